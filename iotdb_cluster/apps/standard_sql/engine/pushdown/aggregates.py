@@ -1,10 +1,11 @@
-"""Rewrites a grouping SELECT so that it reads partial aggregates instead of rows.
+"""Rewrites a grouping SELECT so that it reads partial aggregates from the nodes instead of rows.
 
-The source then has a row for each group of devices and window, with the keys that the SELECT names and a time in the
-window. The SELECT keeps its groups. Only its aggregates change: `avg(x)` becomes a sum of sums over a sum of counts.
+The source then has one row for each group of devices and each time window, with the key columns that the SELECT names
+and a timestamp inside the window. The SELECT keeps its groups. Only its aggregates change: `avg(x)` becomes a sum of
+sums divided by a sum of counts.
 
-That also holds in a join, if nothing but aggregates tells two rows of a group and window apart. The partial row then
-finds exactly the partners that each of its rows would find, be they many or none.
+This also works in a join, if only the aggregates distinguish two rows of the same group and window. The partial row
+then matches exactly the rows of the other side that each of its own rows would match, whether many or none.
 """
 
 from typing import NamedTuple
@@ -66,14 +67,14 @@ class _Call(NamedTuple):
     """An aggregate of the query, and the partial aggregates that give its value."""
 
     node: exp.Expr
-    """It includes FILTER."""
+    """The whole aggregate call, including its FILTER."""
     function: exp.Expr
     value: exp.Expr
     condition: exp.Expr | None
-    """Only the rows that meet it count."""
+    """The condition that a row must meet to be aggregated, from FILTER or CASE."""
     partials: tuple[PartialColumn, ...]
     counts_joined_rows: bool = False
-    """It also counts a row in which an outer join has filled in nulls for this table."""
+    """Whether the aggregate also counts rows in which an outer join has filled in nulls for this table."""
 
 
 def push_aggregates(use: TableUse, selection: Selection, limit: WindowLimit | None) -> Scan | None:
@@ -104,7 +105,7 @@ def push_aggregates(use: TableUse, selection: Selection, limit: WindowLimit | No
 
 
 def _calls_in(use: TableUse) -> list[_Call] | None:
-    """The aggregates that must change. None if the SELECT needs single rows."""
+    """Return the aggregates that must be rewritten, or None if the SELECT needs individual rows."""
     select = use.select
     functions = _aggregates_of(use) if has_only(select, *_CLAUSES) else None
     if functions is None or not (functions or _merges_rows(select)):
@@ -119,7 +120,7 @@ def _calls_in(use: TableUse) -> list[_Call] | None:
 
 
 def _aggregates_of(use: TableUse) -> list[exp.Expr] | None:
-    """The aggregates of the SELECT. None if one has an unknown form, or might belong to another query."""
+    """Return the aggregates of the SELECT, or None if one has an unknown form or might belong to another query."""
     select = use.select
     relations = set(map(id, relations_of(select)))
     functions: list[exp.Expr] = []
@@ -148,7 +149,7 @@ def _is_window_function(node: exp.Expr) -> bool:
 
 
 def _merges_rows(select: exp.Select) -> bool:
-    """True if a SELECT without aggregates gives the same result however often a row occurs."""
+    """Tell whether a SELECT without aggregates gives the same result however often a row occurs."""
     if select.args.get("group"):
         return True
     if isinstance(select.parent, exp.Exists):
@@ -158,7 +159,7 @@ def _merges_rows(select: exp.Select) -> bool:
 
 
 def _ignores_duplicates(function: exp.Expr) -> bool:
-    """True for aggregates such as `count(DISTINCT tag)`, which need no change."""
+    """Tell whether an aggregate ignores duplicate rows, as `count(DISTINCT tag)` does. It then needs no change."""
     argument = function.this.this if isinstance(function.this, exp.Order) else function.this
     is_extreme = isinstance(function, exp.Min | exp.Max | exp.LogicalAnd | exp.LogicalOr) and has_only(function, "this")
     return is_extreme or isinstance(argument, exp.Distinct)
@@ -193,7 +194,7 @@ def _all_of(conditions: list[exp.Expr]) -> exp.Expr | None:
 
 
 def _partials_for(function: exp.Expr, value: exp.Expr, use: TableUse) -> tuple[PartialColumn, ...]:
-    """Nothing unless the value is a field or the time of the table."""
+    """Return the partial aggregates that an aggregate needs: none unless its value is a field or the table's time."""
     table = use.table
     name = use.column_in(value)
     field = table.fields.get(name or "")
@@ -215,7 +216,7 @@ def _partials_for(function: exp.Expr, value: exp.Expr, use: TableUse) -> tuple[P
 
 
 def _combination(call: _Call, use: TableUse) -> exp.Expr:
-    """The aggregate as an expression of its partial aggregates."""
+    """Return the expression that computes an aggregate from its partial aggregates."""
 
     def over(function: type[exp.Expr], *partials: PartialColumn) -> exp.Expr:
         values: list[exp.Expr] = [qualified(use.node.alias_or_name, each.name) for each in partials]
@@ -240,7 +241,10 @@ def _combination(call: _Call, use: TableUse) -> exp.Expr:
 
 
 def _grouping_of(use: TableUse, calls: list[_Call]) -> tuple[tuple[str, ...], Windows] | None:
-    """The keys and the windows within which all expressions but the values of the aggregates are constant."""
+    """Return the key columns and time windows by which the nodes must group, or None if no grouping will do.
+
+    Within such a group, every expression is constant except for the arguments of the aggregates.
+    """
     table = use.table
     arguments = [node for each in calls for node in (each.value, each.function.expression) if node is not None]
     aggregated = {id(without_parentheses(node)) for node in arguments}

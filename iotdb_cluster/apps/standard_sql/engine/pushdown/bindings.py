@@ -23,7 +23,7 @@ class Bindings:
         self._numbers = count(1)
 
     def new_name(self, stem: str) -> str:
-        """A name that no other part of the statement has. It is the same in each run of the statement."""
+        """Return a name that no other part of the statement has. The name is the same in each run of the statement."""
         return f"{stem} <{next(self._numbers)}>"
 
     def rename(self, relation: exp.Expr) -> str:
@@ -34,25 +34,28 @@ class Bindings:
         return alias.name
 
     def select_all(self, relation: exp.Expr) -> exp.Select:
-        """A resolved query of all rows and columns of a relation that is in no tree yet."""
+        """Return a resolved query that selects all rows and columns of a relation which is not yet part of a tree."""
         alias = self.rename(relation)
         items = [qualified(alias, output.name) for output in self.outputs(relation)]
         return exp.Select(expressions=items, from_=exp.From(this=relation))
 
     def source_of(self, relation: exp.Expr) -> Table | pa.Table | None:
-        """The user's table, or the rows in memory, that a relation names."""
+        """Return the user's table or the in-memory rows that a relation names, or None for any other relation."""
         if not isinstance(relation, exp.Table) or not isinstance(relation.this, exp.Identifier):
             return None
         return self._find(relation) if cte_of(relation) is None else None
 
     def table_of(self, relation: exp.Expr) -> Table | None:
-        """The user's table that a relation names, unless an alias renames its columns."""
+        """Return the user's table that a relation names, unless an alias renames its columns."""
         source = self.source_of(relation)
         is_plain = has_only(relation, "this", "db", "catalog", "alias") and not relation.alias_column_names
         return source if isinstance(source, Table) and is_plain else None
 
     def relation_of(self, column: exp.Column) -> exp.Expr | None:
-        """None for a relation of a join in parentheses. No rule knows what such a join does to its rows."""
+        """Return the relation to which a column belongs, or None if that is part of a join in parentheses.
+
+        No rule knows what such a join does to its rows.
+        """
         relation = relation_named_by(column)
         if relation is None or relation.args.get("joins"):
             return None
@@ -60,24 +63,24 @@ class Bindings:
         return relation if isinstance(clause, exp.From | exp.Join) and isinstance(clause.parent, exp.Select) else None
 
     def type_of(self, column: exp.Column) -> pa.DataType | None:
-        """None unless the column belongs to one of the user's tables."""
+        """Return the type of a column of one of the user's tables, or None for any other column."""
         relation = self.relation_of(column)
         table = None if relation is None else self.table_of(relation)
         return None if table is None else table.schema.field(column.name).type
 
     def only_relation_of(self, expression: exp.Expr) -> exp.Expr | None:
-        """The relation to which all columns of an expression belong, if it has columns."""
+        """Return the one relation to which all columns of an expression belong, or None if there is none."""
         columns = list(expression.find_all(exp.Column))
         is_one = columns and all(column.table == columns[0].table for column in columns)
         return self.relation_of(columns[0]) if is_one else None
 
     def is_self_contained(self, part: exp.Expr) -> bool:
-        """False if a column belongs to a relation outside of this part of the statement."""
+        """Tell whether all columns in a part of the statement belong to relations inside that part."""
         aliases = {alias.name for alias in find_all(part, exp.TableAlias) if not isinstance(alias.parent, exp.CTE)}
         return all(column.table in aliases for column in find_all(part, exp.Column))
 
     def outputs(self, relation: exp.Expr) -> list[Output]:
-        """The columns of a relation or a query, under the names that its alias gives them."""
+        """Return the columns of a relation or a query, under the names that its alias gives them."""
         return outputs_of(relation, lambda node: self._find(node).schema)
 
     def output(self, relation: exp.Expr, name: str) -> Output | None:

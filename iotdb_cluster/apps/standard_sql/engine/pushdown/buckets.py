@@ -33,27 +33,27 @@ _FORMAT_UNITS = {
     "day": r'IYYY|YYYY|YY|MONTH|MON|MM|DAY|DY|DDD|DD|D|IW|WW|Q|FM|"[^"\\]*"|[-/.,: ]',
 }
 _FORMAT_PART = re.compile("|".join(f"(?P<{unit}>{parts})" for unit, parts in _FORMAT_UNITS.items()), re.IGNORECASE)
-"""The parts of a format of `to_char`, by the unit within which they are constant."""
+"""Matches one part of a `to_char` format. The group name is the unit of time within which the part is constant."""
 
 _SAMPLE_TIME = "2020-01-15 12:00:00"
-"""The bucket of any one time shows where all buckets begin. No zone changed its clocks near this one."""
+"""A timestamp whose bucket is computed to find where all buckets begin. No zone changed its clocks near it."""
 _MONTH_US = 30 * DAY_US
 """DuckDB's length of a month in an interval."""
 _WIDTH_MAX_US = 100 * 366 * DAY_US
-"""Wider windows could exceed 64 bits in nanoseconds."""
+"""The greatest width of a window. Wider windows could exceed 64 bits in nanoseconds."""
 
 
 class Bucket(NamedTuple):
-    """An expression of the time that has one value in each of the `windows`."""
+    """An expression of the time that is constant within each of the `windows`."""
 
     expression: exp.Expr
     windows: Windows
     span_us: int | None = None
-    """If the expression rounds times down: a time that is at least so much later has a greater value."""
+    """The distance after which a later timestamp is sure to give a greater value, if the expression rounds down."""
 
 
 def bucket_in(node: exp.Expr, table: Table, statement: Statement) -> Bucket | None:
-    """The bucket that an expression is as a whole."""
+    """Return the bucket if the whole expression is one, or else None."""
     time = node.find(exp.Column)
     if time is None or table.column_named(time.name) != TIME:
         return None
@@ -62,7 +62,10 @@ def bucket_in(node: exp.Expr, table: Table, statement: Statement) -> Bucket | No
 
 
 def bucket_around(time: exp.Expr, statement: Statement) -> Bucket | None:
-    """The bucket around one use of the column `time`, or of another instant. None if the query needs exact times."""
+    """Return the bucket expression that encloses a use of the column `time`, or of another instant.
+
+    Returns None if the query needs exact timestamps there.
+    """
     parent = _around(time)
     if parent is None:
         return None
@@ -88,7 +91,7 @@ def bucket_around(time: exp.Expr, statement: Statement) -> Bucket | None:
 
 
 def _of_clock(clock: exp.Expr, statement: Statement) -> Bucket | None:
-    """The bucket around the reading of a clock. Its windows are those of that clock."""
+    """Return the bucket expression that encloses a local (wall-clock) time. Its windows are in local time."""
     parent = _around(clock)
     if parent is None:
         return None
@@ -101,7 +104,10 @@ def _of_clock(clock: exp.Expr, statement: Statement) -> Bucket | None:
 
 
 def _of_calendar(node: exp.Expr) -> Bucket | None:
-    """The forms that apply both to an instant and to a clock. Their windows are those of the clock."""
+    """Return the bucket for a calendar function, such as `date_trunc`, `extract` or `to_char`.
+
+    These apply both to instants and to local times. The windows are in local time.
+    """
     if _is_cast(node, exp.DType.DATE) or (isinstance(node, exp.Date) and len(list(node.iter_expressions())) == 1):
         return _truncated(node, "day")
     if (field := field_of(node)) is not None:
@@ -128,7 +134,7 @@ def _unit_of_format(text: str) -> str | None:
 
 
 def _in_zone(bucket: Bucket | None, zone: str | None) -> Bucket | None:
-    """Turn the windows of a clock into windows of instants."""
+    """Convert a bucket whose windows are in a zone's local time to one whose windows are in absolute time."""
     if bucket is None or zone is None:
         return None
     if zone == "UTC":
@@ -141,12 +147,15 @@ def _in_zone(bucket: Bucket | None, zone: str | None) -> Bucket | None:
 
 
 def _without_span(bucket: Bucket | None) -> Bucket | None:
-    """For a value that may fall again, as a clock or the day of the week does."""
+    """Return the bucket without its span, for a value that may decrease again, such as the day of the week."""
     return bucket and Bucket(bucket.expression, bucket.windows)
 
 
 def _shift_of(node: exp.Expr, time: exp.Expr, statement: Statement) -> int | None:
-    """The microseconds that `time - interval '6 hours'` adds. Plants begin their days and shifts in this way."""
+    """Return the microseconds that an expression such as `time - interval '6 hours'` adds, or None for other forms.
+
+    Factories use this form to set the start of their days and shifts.
+    """
     if not isinstance(node, exp.Add | exp.Sub) or without_parentheses(node.this) is not time:
         return None
     length_us = fixed_length_us(node.expression, statement) if is_constant(node.expression) else None
@@ -163,7 +172,10 @@ def _shifted(bucket: Bucket | None, shift_us: int) -> Bucket | None:
 
 
 def _zone_of_time_bucket(function: exp.Expr, statement: Statement) -> str | None:
-    """UTC if the call has no zone. None if its zone is unknown, or if months in its offset make its buckets uneven."""
+    """Return the time zone of a `time_bucket` call, which is UTC by default.
+
+    Returns None if the zone is unknown, or if months in the offset make the buckets uneven.
+    """
     zone: str | None = "UTC"
     for position, argument in enumerate(function.expressions[2:]):
         is_named = isinstance(argument, exp.Kwarg | exp.PropertyEQ)
@@ -177,7 +189,10 @@ def _zone_of_time_bucket(function: exp.Expr, statement: Statement) -> str | None
 
 
 def _name_by_position(position: int, value: exp.Expr) -> str:
-    """The type of the first further argument says which one it is. An unknown one counts as an offset."""
+    """Return the name of an optional positional argument of `time_bucket`.
+
+    The type of the first optional argument shows which one it is. An unknown argument counts as an offset.
+    """
     if position == 0 and string_in(value) is not None:
         return "timezone"
     is_time = isinstance(value, exp.Cast) and value.to.is_type(*exp.DataType.TEMPORAL_TYPES)
@@ -187,7 +202,10 @@ def _name_by_position(position: int, value: exp.Expr) -> str:
 
 
 def _bins(function: exp.Expr, time_type: str, statement: Statement) -> Bucket | None:
-    """Buckets of one width. DuckDB computes one of them, so their origin and offset may have any form."""
+    """Return the bucket for a call of `date_bin` or `time_bucket`, whose buckets have a constant width.
+
+    DuckDB computes a sample bucket, so the origin and the offset may have any form.
+    """
     width, _, *options = function.expressions
     values = [each.expression if isinstance(each, exp.Kwarg | exp.PropertyEQ) else each for each in options]
     if not all(map(is_constant, [width, *values])):
@@ -212,7 +230,7 @@ def _is_second(argument: exp.Expr, function: exp.Expr) -> bool:
 
 
 def _of_epoch(extraction: exp.Expr) -> Bucket | None:
-    """Grafana's macro gives `floor(extract(epoch from time) / 300) * 300`."""
+    """Return the bucket for the form that Grafana's macro produces: `floor(extract(epoch from time) / 300) * 300`."""
     division = _around(extraction)
     if not isinstance(division, exp.Div) or (seconds := _positive_integer(division.expression)) is None:
         return None

@@ -17,7 +17,7 @@ _OPERATORS: dict[type[exp.Expr], tuple[CompareOp, CompareOp]] = {
     exp.LT: (CompareOp.LT, CompareOp.GT),
     exp.LTE: (CompareOp.LTEQ, CompareOp.GTEQ),
 }
-"""The operator if the constant stands on the right, and if it stands on the left."""
+"""The operator for each node class if the constant is on the right, and if it is on the left."""
 
 _NODES = {operator: kind for kind, (operator, _) in _OPERATORS.items()}
 
@@ -29,14 +29,18 @@ NEGATED = {
     CompareOp.LT: CompareOp.GTEQ,
     CompareOp.LTEQ: CompareOp.GT,
 }
-"""These also hold for NaN, which is greater than every number."""
+"""The negation of each operator. These also hold for NaN, which is greater than every number."""
 
 _NULL_FOR_NULL = (exp.Paren, exp.Cast, exp.Neg, exp.Add, exp.Sub, exp.Mul, exp.Div, exp.Floor, exp.AtTimeZone, exp.Date)
 _NULL_FOR_NULL_NAMES = ("date_trunc", "date_bin", "time_bucket", "timezone", "to_timestamp")
 
 
 class Comparison(NamedTuple):
-    """`subject operator constant` holds for all pairs of operators and constants, or with `is_choice` for one."""
+    """A comparison of an expression with constants.
+
+    `subject operator constant` must hold for all pairs of operators and constants, or for at least one pair if
+    `is_choice` is set.
+    """
 
     subject: exp.Expr
     operators: list[CompareOp]
@@ -45,7 +49,10 @@ class Comparison(NamedTuple):
 
 
 def comparison_in(condition: exp.Expr) -> Comparison | None:
-    """A comparison, BETWEEN or IN, without any parentheses around its operands."""
+    """Return a comparison, BETWEEN or IN with constants as a `Comparison`, or None for any other condition.
+
+    The operands lose their parentheses.
+    """
     if isinstance(condition, exp.Between) and not condition.args.get("symmetric"):
         bounds = [condition.args["low"], condition.args["high"]]
         found = Comparison(condition.this, [CompareOp.GTEQ, CompareOp.LTEQ], bounds)
@@ -65,7 +72,7 @@ def comparison_in(condition: exp.Expr) -> Comparison | None:
 
 
 def _is_one_value(node: exp.Expr) -> bool:
-    """A collation on a constant would change the comparison."""
+    """Tell whether a node is a single constant. It must have no collation, which would change the comparison."""
     return isinstance(node, exp.Literal) or (is_constant(node) and node.find(exp.Any, exp.All, exp.Collate) is None)
 
 
@@ -74,7 +81,7 @@ def has_cast_to_real(node: exp.Expr) -> bool:
 
 
 def sides_of(condition: exp.Expr) -> Iterator[tuple[exp.Expr, CompareOp, exp.Expr]]:
-    """Each order or equality that a condition implies, once with each operand on the left."""
+    """Yield each ordering or equality that a condition implies, once with each operand on the left."""
     pairs: list[tuple[exp.Expr, type[exp.Expr], exp.Expr]] = []
     if isinstance(condition, exp.Between) and not condition.args.get("symmetric"):
         pairs = [(condition.this, exp.GTE, condition.args["low"]), (condition.this, exp.LTE, condition.args["high"])]
@@ -87,12 +94,12 @@ def sides_of(condition: exp.Expr) -> Iterator[tuple[exp.Expr, CompareOp, exp.Exp
 
 
 def compared(left: exp.Expr, operator: CompareOp, right: exp.Expr) -> exp.Expr:
-    """A new comparison of copies."""
+    """Return a new comparison of copies of the two operands."""
     return _NODES[operator](this=exp.paren(left), expression=exp.paren(right))
 
 
 def rejects_null(condition: exp.Expr) -> bool:
-    """True if a condition cannot hold while all its columns are null."""
+    """Tell whether a condition is sure to fail when all its columns are null."""
     condition = without_parentheses(condition)
     if isinstance(condition, exp.Connector):
         parts = [rejects_null(part) for part in condition.flatten()]
@@ -110,12 +117,12 @@ def rejects_null(condition: exp.Expr) -> bool:
 
 
 def is_null_with_column(value: exp.Expr) -> bool:
-    """True if an expression is null while all its columns are."""
+    """Tell whether an expression is sure to be null when all its columns are null."""
     return is_null_with(value, lambda part: isinstance(part, exp.Column))
 
 
 def is_null_with(value: exp.Expr, is_null: Callable[[exp.Expr], bool]) -> bool:
-    """True if an expression is null whenever those of its parts are that `is_null` chooses."""
+    """Tell whether an expression is sure to be null when the parts that `is_null` selects are null."""
     if is_null(value):
         return True
     passes_null = isinstance(value, _NULL_FOR_NULL) or function_name(value) in _NULL_FOR_NULL_NAMES or field_of(value)

@@ -1,7 +1,7 @@
-"""Finds what a row of a relation must meet to have an effect on the result.
+"""Finds the conditions that a row of a relation must meet to affect the query's result.
 
-That comes from WHERE and ON of the SELECT that reads the relation, and from the queries around this SELECT, as far as
-it passes their columns on.
+They come from WHERE and ON of the SELECT that reads the relation. They also come from the enclosing queries, as far as
+this SELECT passes the columns on to them.
 """
 
 from collections.abc import Callable, Iterator
@@ -35,16 +35,20 @@ from iotdb_cluster.apps.standard_sql.engine.templates import column, find_all, h
 from iotdb_cluster.types.filters import CompareOp
 
 _PASSING_CLAUSES = ("expressions", "from_", "joins", "where", "with_", "group", "having", "distinct", "order")
-"""A limit is missing here, because it counts the rows that an outer condition drops."""
+"""The clauses that a SELECT may have and still inherit outer conditions.
+
+LIMIT is not among them, because it counts the rows that an outer condition drops.
+"""
 
 _COLUMNS_MAX_COUNT = 16
-"""Each subquery with `x + x AS x` doubles the columns of an inherited condition."""
+"""The most column references to which an inherited condition may grow. Each subquery with `x + x AS x` doubles them."""
 
 
 class Link(NamedTuple):
-    """A row counts only if `own operator other` holds for some row of `partner`.
+    """A join condition: a row matters only if `own operator other` holds for some row of `partner`.
 
-    The columns of `own` belong to the relation, and those of `other` to the partner. Their qualifiers do not count.
+    The columns of `own` belong to the row's relation, and those of `other` to the partner, which is the other side of
+    the join. The table qualifiers of the columns are ignored.
     """
 
     own: exp.Expr
@@ -55,11 +59,14 @@ class Link(NamedTuple):
 
 @dataclass
 class Requirements:
-    """What a row must meet. The columns of the conditions belong to its relation, and their qualifiers do not count."""
+    """The conditions and links that a row of a relation must meet.
+
+    All columns in the conditions belong to that relation, and their table qualifiers are ignored.
+    """
 
     conditions: list[exp.Expr] = field(default_factory=list)
     removable: list[exp.Expr] = field(default_factory=list)
-    """Those of the conditions that stand in the tree, and that the query need not test again if a scan has."""
+    """The conditions that are nodes of the tree, and that the query need not test again if a scan applies them."""
     links: list[Link] = field(default_factory=list)
 
 
@@ -84,7 +91,7 @@ def requirements_of(relation: exp.Expr, bindings: Bindings) -> Requirements:
 
 
 def use_of(query: exp.Expr) -> exp.Expr | None:
-    """The relation in an outer FROM that has the rows of a query."""
+    """Return the relation in an outer FROM that consists of a query's rows, or None."""
     node = query
     while isinstance(node.parent, exp.Subquery | exp.Lateral) and has_only(node.parent, "this", "alias"):
         node = node.parent
@@ -92,7 +99,10 @@ def use_of(query: exp.Expr) -> exp.Expr | None:
 
 
 def _keeps_its_rows(relation: exp.Expr, bindings: Bindings) -> bool:
-    """The conditions on a table name its columns as it lists them. So its alias must not rename them."""
+    """Tell whether a relation is plain enough for conditions to be pushed into it.
+
+    Conditions on a table use its listed column names, so its alias must not rename the columns.
+    """
     if bindings.source_of(relation) is not None:
         return is_plain_relation(relation)
     return isinstance(relation, exp.Values | exp.Unnest) or has_only(relation, "this", "alias")
@@ -133,13 +143,13 @@ def _links_in(condition: exp.Expr, relation: exp.Expr, bindings: Bindings) -> It
 
 
 def _has_only_joined_rows(query: exp.Expr) -> bool:
-    """True if a query has no row unless one passes its WHERE. With an aggregate, it would have one anyway."""
+    """Tell whether a query is empty unless a row passes its WHERE. With an aggregate, it would have a row anyway."""
     is_plain = isinstance(query, exp.Select) and has_only(query, "expressions", "from_", "joins", "where", "limit")
     return is_plain and all(map(is_scalar, query.expressions))
 
 
 def _links_to_subquery(condition: exp.In, relation: exp.Expr, bindings: Bindings) -> Iterator[Link]:
-    """`(id, time) IN (SELECT ...)` needs a partner, as a join does."""
+    """Yield the links of a condition such as `(id, time) IN (SELECT ...)`, which needs a partner row as a join does."""
     subquery = condition.args["query"]
     values = condition.this.expressions if isinstance(condition.this, exp.Tuple) else [condition.this]
     outputs = bindings.outputs(subquery)
@@ -150,7 +160,10 @@ def _links_to_subquery(condition: exp.In, relation: exp.Expr, bindings: Bindings
 
 
 def _of_filtered_aggregates(relation: exp.Expr, select: exp.Select, bindings: Bindings) -> list[exp.Expr]:
-    """A SELECT without groups needs only the rows that pass the FILTER of one of its aggregates."""
+    """Return the OR of the FILTER conditions of a SELECT without GROUP BY, if each of its aggregates has one.
+
+    Such a SELECT needs only the rows that pass one of the filters.
+    """
     clauses = [*select.expressions, *filter(None, [select.args.get("having")])]
     functions = [function for clause in clauses for function in find_all(clause, exp.AggFunc)]
     if not functions or not has_only(select, "expressions", "from_", "joins", "where", "with_", "having"):
@@ -167,7 +180,7 @@ def _of_filtered_aggregates(relation: exp.Expr, select: exp.Select, bindings: Bi
 
 
 def _inherited(relation: exp.Expr, select: exp.Select, bindings: Bindings) -> Requirements:
-    """What the outer query requires of the rows of a SELECT, in terms of one relation of that SELECT."""
+    """Return what the outer query requires of the rows of a SELECT, in terms of one relation of that SELECT."""
     inherited = Requirements()
     query = _whole_query(select)
     use = use_of(query)
@@ -185,7 +198,7 @@ def _inherited(relation: exp.Expr, select: exp.Select, bindings: Bindings) -> Re
 
 
 def _whole_query(select: exp.Select) -> exp.Expr:
-    """The SELECT, or the UNION, INTERSECT or EXCEPT of which it is a part. A condition filters each part alike."""
+    """Return the SELECT, or the UNION, INTERSECT or EXCEPT that contains it. A condition filters each part alike."""
     query: exp.Expr = select
     node: exp.Expr = select
     while (parent := node.parent) is not None:
@@ -200,7 +213,10 @@ def _whole_query(select: exp.Select) -> exp.Expr:
 def _passed_values(
     relation: exp.Expr, select: exp.Select, use: exp.Expr, bindings: Bindings, *, is_part: bool
 ) -> Callable[[str], exp.Expr | None]:
-    """Gives the value behind a column of `use`, if that depends only on one row of the relation."""
+    """Return a function that maps a column name of `use` to the expression that the SELECT computes for it.
+
+    The function returns None unless that expression depends only on one row of `relation`.
+    """
     outer = bindings.outputs(use)
     inner = bindings.outputs(select)
     if len(outer) != len(inner):
@@ -221,7 +237,10 @@ def _passed_values(
 
 
 def _groups_of_rows(select: exp.Select) -> Iterator[list[exp.Expr | None]]:
-    """The keys of each window and of DISTINCT ON. Their rows affect each other, so only whole groups may go."""
+    """Yield the partition keys of each window function and of DISTINCT ON.
+
+    The rows of a partition affect each other, so only whole partitions may be dropped.
+    """
     for clause in clauses_of(select):
         for window in find_all(clause, exp.Window):
             yield list(window.args.get("partition_by") or ())
@@ -238,7 +257,10 @@ def _value_in(relation: exp.Expr, item: exp.Expr | None, bindings: Bindings) -> 
 
 
 def _has_widest_type(value: exp.Expr, relation: exp.Expr, bindings: Bindings) -> bool:
-    """Another part of a UNION may widen the type of a field, and so change what a comparison means."""
+    """Tell whether a value is the time or a key column, whose type no other part of a UNION can widen.
+
+    The type of a field may be widened, which would change what a comparison means.
+    """
     table = bindings.table_of(relation)
     name = table.column_named(value.name) if table is not None and isinstance(value, exp.Column) else None
     return table is not None and (name == TIME or name in table.keys)

@@ -22,7 +22,10 @@ from iotdb_cluster.types.filters import CompareOp
 
 
 def join_correlated_bounds(select: exp.Select, bindings: Bindings) -> None:
-    """An outer row without a group would have compared its time with null. So the join may drop that row."""
+    """Rewrite the correlated subqueries that bound a time in a SELECT's WHERE as joins.
+
+    An outer row without a matching group would have compared its time with null, so the join may drop that row.
+    """
     for condition in where_of(select):
         subqueries = list(condition.find_all(exp.Subquery))
         if len(subqueries) != 1 or not _bounds_a_time(condition, subqueries[0], select, bindings):
@@ -42,7 +45,7 @@ def _bounds_a_time(condition: exp.Expr, subquery: exp.Subquery, select: exp.Sele
 def _equalities_of(
     subquery: exp.Subquery, select: exp.Select, bindings: Bindings
 ) -> list[tuple[exp.Expr, exp.Expr, exp.Expr]]:
-    """Each condition that equates a tag of the subquery with one of the SELECT, and these two.
+    """Return each condition that equates a tag of the subquery with a tag of the SELECT, together with both tags.
 
     The list is empty unless the subquery is a minimum or maximum that depends on the outer row in no other way.
     """
@@ -73,7 +76,7 @@ def _equalities_of(
 
 
 def _is_one_extreme(value: exp.Expr) -> bool:
-    """True for `max(x)` or `max(x) - interval '1 hour'`. Without rows, both are null."""
+    """Tell whether a value has a form like `max(x)` or `max(x) - interval '1 hour'`, which is null without rows."""
     functions = list(value.find_all(exp.AggFunc))
     if len(functions) != 1 or not isinstance(functions[0], exp.Min | exp.Max) or value.find(exp.Window) is not None:
         return False

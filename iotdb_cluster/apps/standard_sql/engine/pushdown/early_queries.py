@@ -1,7 +1,8 @@
 """Runs a part of a query before the rest, so that its result can bound the scans.
 
 Such a part runs only once, and its rows take its place. If it ran again with the query, it could find a newer row whose
-partners the scans have left out. For the same reason, a WITH query that summarizes rows has one result for all readers.
+join partners the scans have left out. For the same reason, a WITH query that summarizes rows has one result for all its
+readers.
 """
 
 from typing import Protocol
@@ -15,26 +16,30 @@ from iotdb_cluster.apps.standard_sql.engine.pushdown.with_queries import only_fi
 from iotdb_cluster.apps.standard_sql.engine.relations import cte_of, named_tables
 
 ROWS_MAX_COUNT = 100_000
-"""A part with more rows stays in the query."""
+"""The most rows of a part that runs in advance. A part with more rows stays in the query."""
 
 
 class Runner(Protocol):
-    """The engine, as far as the pushdown needs it."""
+    """The interface through which the pushdown has the engine run parts of a query in advance."""
 
     def run(self, query: exp.Expr, most: int, *, keeps_types: bool) -> pa.Table | None:
-        """The rows of a query, which this may change.
+        """Run a query and return its rows. The query's tree may be changed.
 
-        None if it fails, or has more rows than `most`. Rows that are to replace their query need `keeps_types`.
+        Returns None if the query fails or has more than `most` rows. Set `keeps_types` if the rows will replace the
+        query.
         """
 
     def table_for(self, rows: pa.Table) -> exp.Table:
-        """A node by which the statement reads these rows."""
+        """Return a table node through which the statement can read these rows."""
 
 
 def run_first(
     query: exp.Expr, original: exp.Expr, most: int, bindings: Bindings, runner: Runner, *, keeps_types: bool = False
 ) -> pa.Table | None:
-    """Run a new query that has a copy of the part `original`, with the WITH queries that this part reads."""
+    """Run `query`, which contains a copy of the part `original`, with the WITH queries that this part reads.
+
+    Returns None if it cannot run in advance, or has more than `most` rows.
+    """
     needed = needed_ctes(original)
     if needed is None:
         return None
@@ -51,7 +56,7 @@ def run_first(
 
 
 def needed_ctes(part: exp.Expr) -> list[exp.CTE] | None:
-    """The WITH queries of the statement that a part of it reads, in their order. None if they cannot run first."""
+    """Return the statement's WITH queries that a part of it reads, in order, or None if they cannot run in advance."""
     outermost = part.root().args.get("with_")
     is_recursive = outermost is not None and outermost.recursive
     needed: dict[int, exp.CTE] = {}

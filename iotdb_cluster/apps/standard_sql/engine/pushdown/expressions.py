@@ -1,4 +1,4 @@
-"""Questions about expressions that several rules of the pushdown ask."""
+"""Helpers with which several pushdown rules inspect and edit expressions."""
 
 from sqlglot import exp
 
@@ -19,7 +19,7 @@ _SEVERAL_GROUPINGS = (exp.Rollup, exp.Cube, exp.GroupingSets)
 
 
 def conjuncts(condition: exp.Expr | None) -> list[exp.Expr]:
-    """The parts of a condition that AND joins."""
+    """Return the parts of a condition that are joined by AND."""
     found = []
     pending = [] if condition is None else [condition]
     while pending:
@@ -37,7 +37,10 @@ def where_of(select: exp.Select) -> list[exp.Expr]:
 
 
 def set_where(select: exp.Select, conditions: list[exp.Expr]) -> None:
-    """The conditions are moved, and not copied, so the nodes of their tables stay in the tree."""
+    """Replace a SELECT's WHERE with these conditions.
+
+    They are moved rather than copied, so the nodes of their tables stay in the tree.
+    """
     enclosed = [exp.Paren(this=each) for each in conditions]
     select.set("where", exp.Where(this=exp.and_(*enclosed, copy=False)) if enclosed else None)
 
@@ -53,22 +56,22 @@ def joins_of(select: exp.Select) -> list[exp.Join]:
 
 
 def relations_of(select: exp.Select) -> list[exp.Expr]:
-    """The tables, subqueries and functions in FROM and after JOIN, in their order."""
+    """Return the tables, subqueries and functions in FROM and after JOIN, in order."""
     return [clause.this for clause in (select.args.get("from_"), *joins_of(select)) if clause is not None]
 
 
 def is_repeatable(node: exp.Expr) -> bool:
-    """True if an expression or a query has no function that is random or unknown."""
+    """Tell whether an expression or a query is free of random and unknown functions."""
     return consists_of(node, REPEATABLE)
 
 
 def is_transparent(node: exp.Expr) -> bool:
-    """True if the expression has no subquery, and no function that is random, unknown or returns rows."""
+    """Tell whether an expression has no subquery, and no function that is random, unknown or returns rows."""
     return consists_of(node, WINDOWED)
 
 
 def is_scalar(node: exp.Expr) -> bool:
-    """True if the value of an expression depends only on the columns of one row."""
+    """Tell whether the value of an expression depends only on the columns of one row."""
     return consists_of(node, SCALAR)
 
 
@@ -77,24 +80,24 @@ def is_constant(node: exp.Expr) -> bool:
 
 
 def is_about_keys(node: exp.Expr, table: Table) -> bool:
-    """True if an expression has columns, and its value is the same for all rows of a device."""
+    """Tell whether an expression uses key columns (tags and `device`) and no others, so it has one value per device."""
     names = [table.column_named(each.name) for each in node.find_all(exp.Column)]
     return bool(names) and all(name in table.keys for name in names) and is_scalar(node)
 
 
 def column_in(node: exp.Expr | None, table: Table) -> str | None:
-    """The listed name, if an expression is just a column of the table."""
+    """Return the column's listed name if an expression is just a column of the table, or else None."""
     node = None if node is None else without_parentheses(node)
     return table.column_named(node.name) if isinstance(node, exp.Column) else None
 
 
 def moved_to(relation: str, node: exp.Expr) -> exp.Expr:
-    """A copy of a scalar expression, whose columns belong to the relation with this alias."""
+    """Return a copy of a scalar expression in which all columns belong to the relation with this alias."""
     return node.transform(lambda part: qualified(relation, part.name) if isinstance(part, exp.Column) else part)
 
 
 def field_of(node: exp.Expr) -> str | None:
-    """The field that `extract` or `date_part` takes."""
+    """Return the name of the field that a call of `extract` or `date_part` extracts, or None for other nodes."""
     if isinstance(node, exp.Extract):
         return node.name.lower()
     if function_name(node) == "date_part" and len(node.expressions) == 2:
@@ -103,12 +106,12 @@ def field_of(node: exp.Expr) -> str | None:
 
 
 def zone_in(node: exp.Expr) -> str | None:
-    """The zone that a constant names, if it is a known one."""
+    """Return the time zone that a constant names, if it is a known one."""
     return known_zone(string_in(node) or "")
 
 
 def sort_key(node: exp.Expr, select: exp.Select) -> exp.Expr | None:
-    """The expression that ORDER BY or DISTINCT ON means, also by a position. None if that is not certain."""
+    """Return the expression that a key of ORDER BY or DISTINCT ON means, even by position, or None if uncertain."""
     node = without_parentheses(node)
     items = select.expressions
     if not isinstance(node, exp.Literal):
@@ -119,21 +122,24 @@ def sort_key(node: exp.Expr, select: exp.Select) -> exp.Expr | None:
 
 
 def is_plain_relation(node: exp.Expr) -> bool:
-    """True for a table or subquery in FROM that keeps its rows and the names of its columns."""
+    """Tell whether a table or subquery in FROM keeps its rows and the names of its columns."""
     return has_only(node, "this", "db", "catalog", "alias") and not node.alias_column_names
 
 
 def clauses_of(select: exp.Select) -> list[exp.Expr]:
-    """The parts of a SELECT that work on the rows of its FROM."""
+    """Return the parts of a SELECT that work on the rows of its FROM."""
     return [child for child in select.iter_expressions() if not isinstance(child, exp.From | exp.With)]
 
 
 def has_plain_groups(select: exp.Select) -> bool:
-    """False with ROLLUP and its kin, which put a row into several groups, and nulls in place of its keys."""
+    """Tell whether a SELECT is free of ROLLUP, CUBE and GROUPING SETS.
+
+    These put a row into several groups, with nulls in place of its keys.
+    """
     group = select.args.get("group")
     return group is None or (has_only(group, "expressions") and group.find(*_SEVERAL_GROUPINGS) is None)
 
 
 def has_independent_rows(select: exp.Select) -> bool:
-    """True if each row of a SELECT is computed from one row or one group of its source, and from no others."""
+    """Tell whether each row of a SELECT is computed from just one row or one group of its source."""
     return has_plain_groups(select) and all(consists_of(clause, AGGREGATED) for clause in clauses_of(select))

@@ -1,4 +1,4 @@
-"""What the joins of a SELECT do to the rows of one of its relations."""
+"""Determines what the joins of a SELECT do to the rows of one of its relations."""
 
 from collections.abc import Iterator
 from typing import NamedTuple
@@ -14,11 +14,11 @@ class Filter(NamedTuple):
 
     condition: exp.Expr
     must_reject_null: bool
-    """An outer join fills in nulls for a row that is not read. The condition counts only if it drops these, too."""
+    """Whether the condition may be used only if it also rejects nulls, which an outer join fills in for unread rows."""
 
 
 def select_around(relation: exp.Expr) -> exp.Select | None:
-    """The SELECT that has a relation in its FROM, if we know all its joins."""
+    """Return the SELECT that has a relation in its FROM, or None unless all its joins are of kinds that we know."""
     clause = relation.parent
     select = clause.parent if isinstance(clause, exp.From | exp.Join) and clause.this is relation else None
     if not isinstance(select, exp.Select) or select.args.get("laterals"):
@@ -39,18 +39,21 @@ def keeps_right_rows(select: exp.Select) -> bool:
 
 
 def is_optional(relation: exp.Expr) -> bool:
-    """True if an outer join may fill the columns of a relation with nulls."""
+    """Tell whether an outer join may fill the columns of a relation with nulls."""
     select = select_around(relation)
     return select is None or keeps_right_rows(select) or _own_side(relation) == "LEFT"
 
 
 def is_nearest_partner(relation: exp.Expr) -> bool:
-    """An ASOF join chooses the nearest row of this relation. Without that row, it would choose another one."""
+    """Tell whether an ASOF join chooses the nearest row of this relation.
+
+    If a scan left out that row, the join would choose another one.
+    """
     return isinstance(relation.parent, exp.Join) and relation.parent.method == "ASOF"
 
 
 def binding_joins(relation: exp.Expr, select: exp.Select) -> list[exp.Join]:
-    """The joins that drop a row of the relation if it finds no partner."""
+    """Return the joins that drop a row of the relation if the row has no match."""
     if keeps_right_rows(select):
         return []
     if is_nearest_partner(relation):
@@ -59,7 +62,7 @@ def binding_joins(relation: exp.Expr, select: exp.Select) -> list[exp.Join]:
 
 
 def filters_in(select: exp.Select, relation: exp.Expr) -> Iterator[Filter]:
-    """The conditions of WHERE and ON that a row of a relation must pass, together with some rows of the others."""
+    """Yield the conditions of WHERE and ON that a relation's row must pass, along with rows of other relations."""
     may_be_null = is_optional(relation)
     if not is_nearest_partner(relation):
         for condition in where_of(select):

@@ -56,7 +56,7 @@ def _kinds(*lists: str) -> Kinds:
 _AGGREGATES = frozenset(kind for kind in exp.ALL_FUNCTIONS if issubclass(kind, exp.AggFunc))
 
 CONSTANT = _kinds(_LEAVES, _OPERATORS, _OF_NUMBERS, _OF_STRINGS, _OF_TIMES, _OF_ARRAYS, _CLAUSES)
-"""Each gives the same value for the same operands."""
+"""The node classes that always give the same value for the same operands."""
 SCALAR = CONSTANT | {exp.Column, exp.Star}
 AGGREGATED = SCALAR | _AGGREGATES | _kinds(_OF_SEVERAL_ROWS)
 WINDOWED = AGGREGATED | {exp.Window, exp.WindowSpec, exp.RowNumber}
@@ -64,5 +64,5 @@ REPEATABLE = WINDOWED | _kinds(_QUERIES)
 
 
 def consists_of(node: exp.Expr, kinds: Kinds) -> bool:
-    """True if each part is of one of these kinds, or calls a pure function that sqlglot does not know."""
+    """Tell whether each part of a tree is of one of these classes, or calls a pure function unknown to sqlglot."""
     return all(type(part) in kinds or (isinstance(part, exp.Anonymous) and is_pure(part)) for part in nodes_in(node))

@@ -30,17 +30,20 @@ from iotdb_cluster.types.devices import RowLimit
 from iotdb_cluster.types.precision import Precision
 
 COUNT_MAX = 1_000_000
-"""A larger limit is only a tool's guard against endless results."""
+"""The largest limit that is pushed down. A larger one is only a tool's guard against endless results."""
 
 SAMPLE_ROWS = (2_000, 50_000)
-"""So many rows at one end are searched for those that meet a condition which the nodes cannot test."""
+"""The sizes of the samples that are taken at the newest or oldest end of a table.
+
+The samples are searched for rows that meet a condition which the nodes cannot test.
+"""
 _SAMPLE_MAX_BYTES = 16_000_000
 
 _CLAUSES = ("expressions", "from_", "where", "with_", "order", "limit", "offset")
 
 
 class _Head(NamedTuple):
-    """A SELECT needs only its first `row_count` rows, and orders them by `key` before anything else."""
+    """The rows that a SELECT needs: only the first `row_count`, in an order whose first sort key is `key`."""
 
     key: exp.Expr
     row_count: int
@@ -52,9 +55,9 @@ class TimeOrder(NamedTuple):
 
     is_newest: bool
     slack_us: int
-    """It does so only for rows that are at least so far apart."""
+    """The distance that two timestamps must have for the key to be sure to order them correctly."""
     has_ties: bool
-    """Rows with different times may have the same key, and further keys would choose among them."""
+    """Whether rows with different timestamps may have the same key, so that later sort keys choose among them."""
 
 
 def time_order_of(key: exp.Expr, use: TableUse, *, is_descending: bool, is_last: bool) -> TimeOrder | None:
@@ -67,7 +70,7 @@ def time_order_of(key: exp.Expr, use: TableUse, *, is_descending: bool, is_last:
 
 
 def with_row_limit(rows: RowScan, use: TableUse) -> RowScan | None:
-    """The scan for a SELECT of one table that returns its first rows in the order of time. None for any other."""
+    """Return a reduced scan for a SELECT of one table that returns its first rows in time order, or else None."""
     select = use.select
     head = _head_of(select)
     if head is None or not has_only(select, *_CLAUSES) or not all(map(is_scalar, clauses_of(select))):
@@ -85,7 +88,10 @@ def with_row_limit(rows: RowScan, use: TableUse) -> RowScan | None:
 
 
 def window_limit(use: TableUse) -> WindowLimit | None:
-    """The limit for a SELECT that is ordered by a bucket, and has at least one row for each bucket with data."""
+    """Return the limit on time windows for a SELECT that is ordered by a bucket and has a LIMIT, or else None.
+
+    The SELECT must have at least one row for each bucket with data.
+    """
     select, table, statement = use.select, use.table, use.statement
     head = _head_of(select)
     if head is None or not use.owns(head.key) or not _keeps_all_buckets(select):
@@ -106,7 +112,7 @@ def window_limit(use: TableUse) -> WindowLimit | None:
 
 
 def _keeps_all_buckets(select: exp.Select) -> bool:
-    """True if no bucket is filtered out, and the rows of a bucket do not depend on other buckets."""
+    """Tell whether no bucket is filtered out, and the rows of a bucket do not depend on other buckets."""
     if where_of(select) or not has_only(select, *_CLAUSES, "group", "distinct"):
         return False
     if (distinct := select.args.get("distinct")) is not None:
@@ -128,7 +134,7 @@ def _head_of(select: exp.Select) -> _Head | None:
 
 
 def row_count_of(select: exp.Select) -> int | None:
-    """The sum of LIMIT and OFFSET, if both are plain numbers."""
+    """Return the sum of LIMIT and OFFSET if both are plain numbers, or else None."""
     limit = select.args.get("limit")
     if limit is None or not has_only(limit, "expression", "count", "direction", "limit_options"):
         return None
@@ -153,7 +159,10 @@ def number_in(node: exp.Expr) -> int | None:
 def _sampled_times(
     selection: Selection, conditions: list[exp.Expr], limit: RowLimit, slack_us: int, statement: Statement
 ) -> TimeBounds:
-    """A range at one end that has enough rows which meet the conditions. It has all times if samples find too few."""
+    """Return a time range at the newest or oldest end of the table with enough rows that meet the conditions.
+
+    The range is unbounded if the samples contain too few such rows.
+    """
     table = selection.table
     names = {TIME, *[table.column_named(each.name) for node in conditions for each in node.find_all(exp.Column)]}
     query = exp.select(call("epoch_us", qualified(GIVEN, TIME))).from_(GIVEN)
@@ -173,7 +182,10 @@ def _sampled_times(
 
 
 def _sample(scan: RowScan, statement: Statement) -> pa.Table:
-    """Any of the selected rows prove that a range has enough. So the sample may end early."""
+    """Read the rows of a scan, stopping after `_SAMPLE_MAX_BYTES`.
+
+    The sample may end early, because any of the selected rows can prove that a range has enough.
+    """
     batches = []
     size = 0
     for batch in scan.batches(statement.reader):

@@ -41,13 +41,19 @@ from iotdb_cluster.apps.standard_sql.engine.templates import (
 )
 
 _COPIED_NODES_MAX_COUNT = 60
-"""Each further use of a computed column gets a copy of its expression. Nested subqueries would multiply them."""
+"""The most nodes that a merge may copy.
+
+Each additional use of a computed column gets a copy of its expression, and nested subqueries would multiply the copies.
+"""
 
 _AGGREGATES = (exp.AggFunc, exp.Filter, exp.WithinGroup, exp.List)
 
 
 def merge_subqueries(tree: exp.Expr, bindings: Bindings, statement: Statement) -> None:
-    """Inner subqueries come first, so a chain of them ends as one SELECT."""
+    """Merge each simple subquery in FROM into its outer SELECT, where that is safe.
+
+    Inner subqueries come first, so a chain of them ends up as one SELECT.
+    """
     for subquery in reversed(find_all(tree, exp.Subquery)):
         outer = select_around(subquery)
         if outer is not None and has_only(subquery, "this", "alias") and isinstance(subquery.this, exp.Select):
@@ -140,7 +146,10 @@ class _Merge:
         return copied_count <= _COPIED_NODES_MAX_COUNT
 
     def _is_aggregated_with_outer_columns(self, column: exp.Column) -> bool:
-        """With a constant in place of the column, that aggregate would pass to a query around this one."""
+        """Tell whether a column is in an aggregate that also has columns of an enclosing query.
+
+        With a constant in place of the column, the aggregate would belong to that enclosing query.
+        """
         aggregate = _aggregate_around(column)
         if aggregate is None or aggregate.parent_select is not column.parent_select:
             return False
@@ -149,7 +158,10 @@ class _Merge:
         return any(relation is None or relation.parent_select is not self._outer for relation in relations)
 
     def _may_meet_a_real(self, column: exp.Column, items: dict[str, exp.Expr]) -> bool:
-        """A real is compared with a column of integers or numerics as a double, but with a constant as a real."""
+        """Tell whether a column may be compared with a `real`.
+
+        A real is compared as a double with a column of integers or numerics, but as a real with a constant.
+        """
         for comparison in _comparisons_around(column):
             columns = comparison.find_all(exp.Column)
             if has_cast_to_real(comparison) or any(self._may_be_real(each, items) for each in columns):
@@ -190,12 +202,15 @@ def _is_nested_join(relation: exp.Expr) -> bool:
 
 
 def _has_asof_join(select: exp.Select) -> bool:
-    """Its result depends on which rows it gets."""
+    """Tell whether a SELECT has an ASOF join, whose matches depend on which rows it gets."""
     return any(join.method for join in joins_of(select))
 
 
 def _aggregate_around(column: exp.Column) -> exp.Expr | None:
-    """The nearest one, also in an outer query. A function that sqlglot does not know may be an aggregate."""
+    """Return the nearest aggregate around a column, even in an outer query.
+
+    A function that sqlglot does not know may be an aggregate, and so counts as one.
+    """
     node = column.parent
     while node is not None:
         if isinstance(node, _AGGREGATES) or (isinstance(node, exp.Anonymous) and not is_repeatable(node)):
@@ -214,7 +229,10 @@ def _comparisons_around(column: exp.Column) -> Iterator[exp.Expr]:
 
 
 def _with_own_type(item: exp.Expr) -> exp.Expr | None:
-    """A copy that keeps its type in any place. A plain constant would take another one, or stand for a position."""
+    """Return a copy of a selected expression that keeps its type in any context, or None if there is no such form.
+
+    A plain constant could take another type, or be read as a column position.
+    """
     value = without_parentheses(item)
     if isinstance(value, exp.Column):
         # A star may have thousands of columns, and sqlglot's `copy` takes several times as long.
@@ -242,7 +260,7 @@ def _replace(column: exp.Column, item: exp.Expr) -> None:
 
 
 def _without_comma(join: exp.Join) -> exp.Join:
-    """A comma binds less than the joins that will follow it."""
+    """Turn a comma join into a CROSS JOIN, because a comma binds less tightly than the joins that will follow it."""
     if is_comma(join):
         join.set("kind", "CROSS")
     return join

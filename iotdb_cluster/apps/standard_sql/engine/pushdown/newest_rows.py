@@ -22,11 +22,14 @@ _CLAUSES = ("expressions", "from_", "joins", "where", "with_", "distinct", "orde
 
 
 class _Choice(NamedTuple):
-    """A SELECT needs only the first `row_count` rows of each group, in an order. None stands for an unknown key."""
+    """The rows that a SELECT needs: only the first `row_count` of each group, in the given order.
+
+    None stands for an unknown key.
+    """
 
     groups: Sequence[exp.Expr | None]
     order: Sequence[tuple[exp.Expr | None, bool]]
-    """Each key, and whether it is descending."""
+    """The sort keys, each with a flag that is true if it is descending."""
     row_count: int
 
 
@@ -51,7 +54,7 @@ def limit_of_each_device(use: TableUse) -> RowLimit | None:
 
 
 def _of_clauses(select: exp.Select) -> _Choice | None:
-    """DISTINCT ON, or ORDER BY with LIMIT."""
+    """Return the rows that a SELECT needs if it has DISTINCT ON, or ORDER BY with LIMIT."""
     order = select.args.get("order")
     distinct = select.args.get("distinct")
     if order is None or not all(map(is_scalar, [*select.expressions, order, *filter(None, [distinct])])):
@@ -65,7 +68,11 @@ def _of_clauses(select: exp.Select) -> _Choice | None:
 
 
 def _of_row_number(use: TableUse) -> _Choice | None:
-    """`SELECT ... FROM (SELECT *, row_number() OVER (PARTITION BY tag ORDER BY time DESC) AS n ...) WHERE n <= 3`."""
+    """Return the rows that a SELECT needs if its outer query filters on a row number.
+
+    The form is `SELECT ... FROM (SELECT *, row_number() OVER (PARTITION BY tag ORDER BY time DESC) AS n ...) WHERE n <=
+    3`.
+    """
     select = use.select
     numbered = [item.unalias() for item in select.expressions if not is_scalar(item)]
     if len(numbered) != 1 or not has_only(select, "expressions", "from_", "joins", "where", "with_"):
@@ -83,7 +90,7 @@ def _of_row_number(use: TableUse) -> _Choice | None:
 
 
 def _greatest_number(window: exp.Window, use: TableUse) -> int | None:
-    """The greatest row number that the outer query accepts."""
+    """Return the greatest row number that the outer query accepts, or None if it has no such bound."""
     outer = use_of(use.select)
     if outer is None:
         return None

@@ -21,7 +21,7 @@ from iotdb_cluster.apps.standard_sql.engine.templates import find_all, without_p
 
 
 def normalize(tree: exp.Expr, bindings: Bindings, statement: Statement) -> None:
-    """Change the tree in place. Its result stays the same."""
+    """Bring a tree into normal form in place, without changing the query's result."""
     inline_with_queries(tree, bindings)
     for select in find_all(tree, exp.Select):
         _drop_columns_of_exists(select)
@@ -33,7 +33,7 @@ def normalize(tree: exp.Expr, bindings: Bindings, statement: Statement) -> None:
 
 
 def truth_of(constant: exp.Expr, statement: Statement) -> bool | None:
-    """Whether a constant condition keeps a row. None if it is no condition, or fails."""
+    """Tell whether a constant condition keeps a row. Returns None if it is not a condition, or if it fails."""
     match statement.evaluate_once(exp.Select(expressions=[constant.copy()])):
         case [(bool(truth),)]:
             return truth
@@ -43,7 +43,7 @@ def truth_of(constant: exp.Expr, statement: Statement) -> bool | None:
 
 
 def _drop_columns_of_exists(select: exp.Select) -> None:
-    """EXISTS needs none of the columns."""
+    """Replace the selected columns of a subquery in EXISTS with a constant, because EXISTS needs none of them."""
     if not isinstance(select.parent, exp.Exists) or any(map(select.args.get, ("distinct", "group", "order"))):
         return
     if all(isinstance(item.unalias(), exp.Column) for item in select.expressions):
@@ -51,7 +51,7 @@ def _drop_columns_of_exists(select: exp.Select) -> None:
 
 
 def _drop_needless_outer_joins(select: exp.Select, bindings: Bindings) -> None:
-    """If WHERE drops the nulls that a LEFT JOIN fills in, that join is an inner one."""
+    """Turn a LEFT JOIN into an inner join if WHERE drops the rows that the join fills with nulls."""
     joins = [join for join in joins_of(select) if join.side == "LEFT" and not join.method]
     if not joins or keeps_right_rows(select):
         return
@@ -64,14 +64,17 @@ def _drop_needless_outer_joins(select: exp.Select, bindings: Bindings) -> None:
 
 
 def _fold_constant_conditions(select: exp.Select, statement: Statement) -> None:
-    """Tools write `1 = 1` or `$1 IS NULL OR time > $1` for a filter that may be unset."""
+    """Evaluate the constant parts of WHERE, and remove those that have no effect.
+
+    Tools write `1 = 1` or `$1 IS NULL OR time > $1` for a filter that may be unset.
+    """
     conditions = where_of(select)
     if any(is_constant(condition) or isinstance(condition, exp.Or) for condition in conditions):
         set_where(select, [part for condition in conditions for part in _folded(condition, statement)])
 
 
 def _folded(condition: exp.Expr, statement: Statement) -> list[exp.Expr]:
-    """The conditions that together mean the same. One that always holds gives none."""
+    """Return simpler conditions that together equal a condition. The list is empty if the condition always holds."""
     choices = list(condition.flatten(unnest=False)) if isinstance(condition, exp.Or) else [condition]
     remaining = []
     for choice in choices:

@@ -1,4 +1,4 @@
-"""Turns the rows of a small partner into the devices and the ranges of time that a table must read."""
+"""Turns the rows of a small join partner into the devices and time ranges that a table must read."""
 
 from collections.abc import Sequence
 
@@ -22,12 +22,12 @@ from iotdb_cluster.types.filters import CompareOp
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 
 GIVE_FIRST = (CompareOp.EQ, CompareOp.GT, CompareOp.GTEQ)
-"""The operators of the links that give a table its first time."""
+"""The operators of the links that put a lower bound on a table's time."""
 GIVE_LAST = (CompareOp.EQ, CompareOp.LT, CompareOp.LTEQ)
 
 
 def values_for(links: Sequence[Link], table: Table) -> list[exp.Expr]:
-    """What to select of the partner: a column for each link."""
+    """Return the expressions to select from the join partner: one column for each link."""
     items: list[exp.Expr] = []
     for number, link in enumerate(links):
         value = link.other.copy()
@@ -38,7 +38,11 @@ def values_for(links: Sequence[Link], table: Table) -> list[exp.Expr]:
 
 
 def bounded_by_rows(selection: Selection, links: Sequence[Link], rows: pa.Table, statement: Statement) -> Selection:
-    """Rows whose times lie far apart give separate pieces. So one silent device adds no history to the others."""
+    """Narrow a selection to the devices and time ranges that can match the rows of a join partner.
+
+    Rows that lie far apart in time give separate ranges, so one silent device does not make the scan read the history
+    of the others.
+    """
     table = selection.table
     firsts = np.full(len(rows), LEAST_TIME)
     lasts = np.full(len(rows), GREATEST_TIME)
@@ -70,7 +74,10 @@ def _devices_with(keys: Sequence[tuple[pa.Array, pa.Array]], members: NDArray[np
 
 
 def _between_extremes(selection: Selection, link: Link, values: pa.ChunkedArray, statement: Statement) -> Selection:
-    """For an expression of the time, such as a bucket."""
+    """Narrow a selection by the least and greatest of the partner's values.
+
+    This is for a link on an expression of the time, such as a bucket.
+    """
     is_ordered = pa.types.is_integer(values.type) or pa.types.is_timestamp(values.type) or values.type == pa.date32()
     if not (is_ordered or (pa.types.is_floating(values.type) and pc.all(pc.is_finite(values)).as_py())):
         return selection

@@ -34,17 +34,20 @@ from iotdb_cluster.apps.standard_sql.engine.times import SECOND_US
 from iotdb_cluster.types.filters import CompareOp
 
 TABLE_ROWS_MAX_COUNT = 10_000
-"""Nothing tells the size of a table beforehand. So this many of its rows may be read in vain."""
+"""The most rows of a partner table that is read in advance.
+
+A table's size is not known beforehand, so this many rows may be read in vain.
+"""
 
 _RUNS_MAX_COUNT = 8
-"""A statement tries no more partners. Each may have partners of its own."""
+"""The most partners that a statement tries to run in advance. Each may have partners of its own."""
 
 Selections = Mapping[int, Selection]
-"""By the `id` of a table's node."""
+"""The selection of each table, by the `id` of the table's node."""
 
 
 def run_small_sides(tree: exp.Expr, bindings: Bindings, statement: Statement, runner: Runner) -> None:
-    """Replace each partner that has few rows, and that could bound a table, by these rows."""
+    """Run in advance each join partner that has few rows and could bound a table's scan, and replace it by its rows."""
     tried: list[exp.Expr] = []
     while len(tried) < _RUNS_MAX_COUNT:
         required = _Required(bindings)
@@ -60,7 +63,10 @@ def run_small_sides(tree: exp.Expr, bindings: Bindings, statement: Statement, ru
 def with_partners(
     selection: Selection, links: Sequence[Link], selections: Selections, use: TableUse, runner: Runner
 ) -> Selection:
-    """`selections` has what the conditions of each table leave of it."""
+    """Narrow a table's selection by what is known of its join partners.
+
+    `selections` holds what remains of each table after its own conditions.
+    """
     for partner, own_links in _by_partner(_usable(links, use.table, use.statement)):
         if not _reads_tables(partner, use.bindings):
             query = _select_from(partner, values_for(own_links, use.table), use.bindings)
@@ -77,7 +83,7 @@ def with_partners(
 
 
 def _usable(links: Sequence[Link], table: Table, statement: Statement) -> list[Link]:
-    """Those that choose devices or times."""
+    """Return the links that can narrow the table's devices or time range."""
     return [link for link in links if _is_of_key(link, table) or trend_of(link.own, table, statement) is not None]
 
 
@@ -94,7 +100,10 @@ def _by_partner(links: Sequence[Link]) -> Iterator[tuple[exp.Expr, list[Link]]]:
 
 
 class _Required:
-    """The requirements of each relation, until the tree changes. All links of a large join ask for the same ones."""
+    """A cache of each relation's requirements, valid until the tree changes.
+
+    All links of a large join ask for the same ones.
+    """
 
     def __init__(self, bindings: Bindings) -> None:
         self._bindings = bindings
@@ -107,7 +116,7 @@ class _Required:
 
 
 def _promising(tree: exp.Expr, required: _Required, bindings: Bindings, statement: Statement) -> Iterator[exp.Expr]:
-    """The partners whose rows would tell a table more than is known without them."""
+    """Yield the partners whose rows would narrow a table's scan more than is possible without them."""
     for node in find_all(tree, exp.Table):
         table = bindings.table_of(node)
         if table is None:
@@ -130,7 +139,10 @@ def _names_the_time(conditions: Sequence[exp.Expr]) -> bool:
 
 
 def _is_summed(relation: exp.Expr, bindings: Bindings) -> bool:
-    """A table whose fields the query adds up is most likely the large side."""
+    """Tell whether the query sums or averages a table's columns.
+
+    Such a table is most likely the large side of a join.
+    """
     select = relation.parent_select
     if select is None or bindings.table_of(relation) is None:
         return False
@@ -138,9 +150,9 @@ def _is_summed(relation: exp.Expr, bindings: Bindings) -> bool:
 
 
 def _lists_its_keys(link: Link, required: _Required, bindings: Bindings) -> bool:
-    """True if the list of the partner's devices tells its keys as well as its rows would.
+    """Tell whether the partner's list of devices reveals its keys as well as its rows would.
 
-    A condition on the time of the partner rarely leaves out a device. One on its fields is meant to.
+    A condition on the partner's time rarely excludes a device, while a condition on its fields is meant to.
     """
     origin = _origin_of(link.partner, link.other, bindings)
     if origin is None:
@@ -151,14 +163,18 @@ def _lists_its_keys(link: Link, required: _Required, bindings: Bindings) -> bool
 
 
 def _passes_its_times(link: Link, required: _Required, bindings: Bindings) -> bool:
-    """True if the partner has a range of time which the link passes on, as in a join of equal times."""
+    """Tell whether the partner has a time range that the link passes on, as in a join on equal timestamps."""
     table = bindings.table_of(link.partner)
     is_equal_time = table is not None and link.operator is CompareOp.EQ and column_in(link.other, table) == TIME
     return is_equal_time and _names_the_time(required.of(link.partner).conditions)
 
 
 def _likely_size(relation: exp.Expr, required: _Required, bindings: Bindings) -> tuple[bool, bool, int]:
-    """Tables come first, because a try of a query may cost all its work. Those with conditions come before others."""
+    """Return a sort key that puts first the partners that are probably cheapest to run in advance.
+
+    Tables come before queries, because trying a query may cost all its work. Tables with conditions come before other
+    tables.
+    """
     table = bindings.table_of(relation)
     if table is None:
         return True, False, 0
@@ -186,7 +202,7 @@ def _replace_by_its_rows(partner: exp.Expr, bindings: Bindings, runner: Runner) 
 
 
 def _select_from(partner: exp.Expr, items: list[exp.Expr], bindings: Bindings) -> exp.Select:
-    """A query of those rows of a partner that can have an effect."""
+    """Return a query that selects `items` from those rows of a partner that can affect the result."""
     relation = partner.copy()
     if isinstance(relation, exp.Lateral):
         alias = relation.args.get("alias")
@@ -202,7 +218,7 @@ def _select_from(partner: exp.Expr, items: list[exp.Expr], bindings: Bindings) -
 
 
 def _reads_tables(partner: exp.Expr, bindings: Bindings) -> bool:
-    """False if the rows of a partner are the same whenever the statement reads them."""
+    """Tell whether a partner may read stored data. If not, its rows are the same whenever the statement reads them."""
     ctes = needed_ctes(partner)
     if ctes is None:
         return True
@@ -214,7 +230,10 @@ def _reads_tables(partner: exp.Expr, bindings: Bindings) -> bool:
 
 
 def _origin_of(relation: exp.Expr, value: exp.Expr, bindings: Bindings) -> tuple[exp.Expr, Table, str] | None:
-    """The table and its key, if subqueries only pass that key on as this value."""
+    """Trace a value through subqueries that only pass it on, back to a key column of a table.
+
+    Returns the table's node, the table and the column's name, or None if the value is anything else.
+    """
     if not isinstance(value, exp.Column):
         return None
     if (table := bindings.table_of(relation)) is not None:
@@ -241,7 +260,10 @@ def _with_listed_keys(selection: Selection, link: Link, selections: Selections, 
 
 
 def _within_its_times(selection: Selection, link: Link, selections: Selections, statement: Statement) -> Selection:
-    """With `a.time >= b.time - interval '1 hour'`, the first time of b gives a first time of a."""
+    """Narrow a selection by the time range of a join partner.
+
+    For example, with `a.time >= b.time - interval '1 hour'`, the start of b's range gives a start for a's.
+    """
     partner = selections.get(id(link.partner))
     if partner is None or _is_of_key(link, selection.table):
         return selection

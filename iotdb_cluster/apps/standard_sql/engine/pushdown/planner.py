@@ -24,9 +24,10 @@ from iotdb_cluster.apps.standard_sql.engine.templates import find_all
 
 
 def plan_scans(tree: exp.Expr, bindings: Bindings, statement: Statement, runner: Runner) -> dict[int, Scan]:
-    """A scan for each of the user's tables in a normalized tree, by the `id` of its node.
+    """Return a scan for each of the user's tables in a normalized tree, by the `id` of the table's node.
 
-    The tree loses the conditions that the scans apply. Its aggregates may change, and rows may replace its small parts.
+    The conditions that the scans apply are removed from the tree. Its aggregates may change, and its small parts may be
+    replaced by their rows.
     """
     if len(find_all(tree, exp.Select)) > 1 or find_all(tree, exp.Join):
         run_small_sides(tree, bindings, statement, runner)
@@ -44,7 +45,10 @@ def plan_scans(tree: exp.Expr, bindings: Bindings, statement: Statement, runner:
 
 
 def _selections(uses: list[TableUse], runner: Runner, *, takes_clauses: bool) -> dict[int, Selection]:
-    """Conditions leave the tree only at the end, because they also tell which rows of a partner count."""
+    """Return the selection of each table by its node's `id`, and remove the conditions that the scans apply exactly.
+
+    They are removed only at the end, because they also determine which rows of a join partner matter.
+    """
     required: list[Requirements] = [requirements_of(use.node, use.bindings) for use in uses]
     own: dict[int, Selection] = {}
     applied: list[exp.Expr] = []
@@ -72,7 +76,10 @@ def _remove(conditions: list[exp.Expr]) -> None:
 
 
 def _likely_size(selection: Selection) -> tuple[bool, int]:
-    """A table of machines has no range of time, and few fields."""
+    """Return a sort key that estimates the size of a selection.
+
+    A lookup table, such as one of machines, has no time range and few fields.
+    """
     return selection.times.has_first or selection.times.has_last, len(selection.table.fields)
 
 

@@ -1,4 +1,4 @@
-"""Turns conditions into the devices, the range of time and the tests of values with which a scan reads."""
+"""Turns conditions into the devices, time ranges and value tests of a scan."""
 
 from collections.abc import Sequence
 from dataclasses import replace
@@ -25,7 +25,7 @@ from iotdb_cluster.types.filters import CompareOp
 def selection_of(
     table: Table, conditions: Sequence[exp.Expr], statement: Statement, *, tests_values: bool
 ) -> tuple[Selection, list[exp.Expr]]:
-    """The rows that may meet the conditions, and those conditions that each of these rows does meet."""
+    """Return the selection of rows that may meet the conditions, and the conditions that all selected rows do meet."""
     selection = Selection.of_all(table)
     applied = []
     on_keys = []
@@ -58,7 +58,10 @@ def _of_devices(selection: Selection, devices: Positions) -> Selection:
 
 
 def _named_devices(comparison: Comparison, table: Table) -> Positions | None:
-    """The devices for `tag = 'a'` and `tag IN ('a', 'b')`. These usual forms need no statement in DuckDB."""
+    """Return the devices that match `tag = 'a'` or `tag IN ('a', 'b')`, or None for other comparisons.
+
+    These common forms need no statement in DuckDB.
+    """
     keys = table.keys.get(column_in(comparison.subject, table) or "")
     if keys is None or comparison.operators[0] is not CompareOp.EQ:
         return None

@@ -22,7 +22,10 @@ _OF_ONE_VALUE = (exp.Paren, exp.Add, exp.Sub, exp.Mul, exp.Div, exp.Cast, exp.Co
 
 
 def replace_subqueries(tree: exp.Expr, bindings: Bindings, runner: Runner) -> None:
-    """Inner subqueries come first, so an outer one already has their values."""
+    """Run in advance the subqueries that WHERE compares with columns, and replace them with constants.
+
+    Inner subqueries come first, so an outer one already has their values.
+    """
     for node in reversed(find_all(tree, exp.Subquery)):
         if not has_only(node, "this") or node.root() is not tree:
             continue
@@ -43,7 +46,10 @@ def _values_of(node: exp.Subquery, most: int, bindings: Bindings, runner: Runner
 
 
 def _mixes_real_and_integer(node: exp.Subquery, result: pa.Schema, bindings: Bindings) -> bool:
-    """Beside a subquery, these two are compared as doubles. Beside a constant, the integer would be rounded."""
+    """Tell whether the comparison around a subquery may involve both a `real` and an integer.
+
+    With a subquery, the two are compared as doubles. With a constant in its place, the integer would be rounded.
+    """
     condition = node.find_ancestor(exp.In, *_COMPARISONS)
     assert condition is not None
     columns = [each for each in condition.find_all(exp.Column) if each.parent_select is condition.parent_select]
@@ -56,7 +62,7 @@ def _mixes_real_and_integer(node: exp.Subquery, result: pa.Schema, bindings: Bin
 
 
 def _is_compared(node: exp.Subquery) -> bool:
-    """True if a condition of WHERE compares an expression of columns with one of the subquery."""
+    """Tell whether a condition of WHERE compares an expression of columns with an expression of this subquery."""
     operand: exp.Expr = node
     while isinstance(operand.parent, _OF_ONE_VALUE):
         operand = operand.parent
@@ -73,7 +79,10 @@ def _is_required(condition: exp.Expr) -> bool:
 
 
 def constants_of(rows: pa.Table) -> list[exp.Expr] | None:
-    """The distinct values of a query of one column. A query without rows gives one null."""
+    """Return the distinct values of a one-column result as constants, or None if they cannot be written as such.
+
+    An empty result gives one null.
+    """
     if rows.num_columns != 1 or not _can_be_constant(rows.schema.types[0]):
         return None
     values = rows.column(0)
@@ -91,6 +100,6 @@ def constants_of(rows: pa.Table) -> list[exp.Expr] | None:
 
 
 def _can_be_constant(kind: pa.DataType) -> bool:
-    """True if the string of each value reads back as that value."""
+    """Tell whether each value of this type can be written as a string and read back unchanged."""
     is_number = pa.types.is_integer(kind) or pa.types.is_floating(kind)
     return is_number or pa.types.is_timestamp(kind) or kind in (pa.date32(), pa.string())

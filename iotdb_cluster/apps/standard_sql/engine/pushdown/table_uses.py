@@ -1,4 +1,7 @@
-"""How a SELECT uses one of its tables. The rules that shrink a scan decide by that, whatever else it joins."""
+"""Describes how a SELECT uses one of its tables.
+
+The rules that shrink a scan decide on this basis, whatever else the SELECT joins.
+"""
 
 from dataclasses import dataclass
 from functools import cached_property
@@ -19,7 +22,7 @@ from iotdb_cluster.apps.standard_sql.engine.templates import find_all, without_p
 
 @dataclass(frozen=True)
 class TableUse:
-    """One node of the tree that names a table."""
+    """One occurrence of a table in a query's tree."""
 
     node: exp.Table
     table: Table
@@ -28,14 +31,14 @@ class TableUse:
 
     @cached_property
     def select(self) -> exp.Select:
-        """Only for a use that `is_plain`."""
+        """The SELECT that reads the table. It is available only if the use `is_plain`."""
         select = select_around(self.node)
         assert select is not None
         return select
 
     @property
     def is_plain(self) -> bool:
-        """True if the table keeps the names of its columns, and the joins treat each of its rows by itself."""
+        """True if the table keeps its column names, and the joins treat each of its rows independently."""
         node = self.node
         return is_plain_relation(node) and select_around(node) is not None and not is_nearest_partner(node)
 
@@ -44,19 +47,19 @@ class TableUse:
         return not joins_of(self.select)
 
     def column_in(self, node: exp.Expr | None) -> str | None:
-        """The listed name, if an expression is just a column of this table."""
+        """Return the column's listed name if an expression is just a column of this table, or else None."""
         node = None if node is None else without_parentheses(node)
         is_own = isinstance(node, exp.Column) and self.bindings.relation_of(node) is self.node
         return self.table.column_named(node.name) if node is not None and is_own else None
 
     def owns(self, expression: exp.Expr) -> bool:
-        """True if all columns of an expression belong to this table."""
+        """Tell whether all columns of an expression belong to this table."""
         return all(self.bindings.relation_of(each) is self.node for each in expression.find_all(exp.Column))
 
     def columns_in(self, part: exp.Expr) -> list[tuple[exp.Column, str]] | None:
-        """The columns of this table in a part of the SELECT, each with its listed name.
+        """Return this table's columns in a part of the SELECT, each with its listed name.
 
-        None if the part reads all of them with a star, or may treat two equal rows differently.
+        Returns None if the part reads all columns with a star, or may treat two equal rows differently.
         """
         columns = [each for each in find_all(part, exp.Column) if each.table == self.node.alias]
         if any(each.is_star for each in columns) or not is_repeatable(part):
@@ -64,13 +67,13 @@ class TableUse:
         return [(each, each.name) for each in columns]
 
     def depends_only_on_device(self, part: exp.Expr) -> bool:
-        """True if a part of the SELECT has the same value for all rows of a device."""
+        """Tell whether a part of the SELECT has the same value for all rows of a device."""
         columns = self.columns_in(part)
         return columns is not None and all(name in self.table.keys for _, name in columns)
 
 
 def needed_columns(node: exp.Table, table: Table) -> list[str]:
-    """The columns that the statement reads. A scan needs at least one, to count its rows."""
+    """Return the table's columns that the statement reads. A scan needs at least one column, to count its rows."""
     select = node.parent_select
     assert select is not None
     columns = [each for each in find_all(select, exp.Column) if each.table == node.alias]

@@ -1,4 +1,4 @@
-"""Says which times a condition allows."""
+"""Derives from a condition the time ranges that it allows."""
 
 import re
 from collections.abc import Sequence
@@ -31,17 +31,17 @@ _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _NO_TIMES = TimeBounds(1, 0)
 _ALL_TIMES: BoundsUnion = (TimeBounds(),)
 _CONSTANTS_MAX_COUNT = 8
-"""Each constant of a comparison may cost a search."""
+"""The most constants of a comparison that are bounded separately. Each may cost a search (see `time_search`)."""
 _SEARCHES_MAX_COUNT = 16
-"""Of the choices of one OR. Each search runs up to ten statements in DuckDB."""
+"""The most searches for the alternatives of one OR. Each search runs up to ten statements in DuckDB."""
 
 _PLAIN_INSTANT = re.compile(r"\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d(\.\d{1,6})?(Z|[-+](0\d|1[0-4])(:[0-5]\d)?)", re.ASCII)
-"""Dashboards and drivers write times in this form. It means the same to Python, DuckDB and PostgreSQL."""
+"""Matches the timestamps that dashboards and drivers write, which mean the same to Python, DuckDB and PostgreSQL."""
 _PLAIN_UNITS_US = {"SECOND": SECOND_US, "MINUTE": 60 * SECOND_US, "HOUR": HOUR_US}
 
 
 def exact_times(comparison: Comparison, table: Table, statement: Statement) -> TimeBounds | None:
-    """Exactly the times for which a comparison holds. None if it is no bound of the time, or an infinite one."""
+    """Return the exact time range in which a comparison holds, or None if it is not a finite bound on the time."""
     name = column_in(comparison.subject, table)
     if not table.is_time(name) or comparison.is_choice or CompareOp.NEQ in comparison.operators:
         return None
@@ -54,7 +54,7 @@ def exact_times(comparison: Comparison, table: Table, statement: Statement) -> T
 
 
 def possible_times(condition: exp.Expr, table: Table, statement: Statement, *, is_negated: bool = False) -> BoundsUnion:
-    """Ranges outside of which a condition cannot be true, or with `is_negated` cannot be false."""
+    """Return time ranges outside of which a condition cannot be true or, with `is_negated`, cannot be false."""
     condition = without_parentheses(condition)
     if isinstance(condition, exp.Not):
         return possible_times(condition.this, table, statement, is_negated=not is_negated)
@@ -82,7 +82,7 @@ def possible_times(condition: exp.Expr, table: Table, statement: Statement, *, i
 
 
 def _count_searches(condition: exp.Expr, table: Table) -> int:
-    """The comparisons of an expression of the time. Those of the time itself need no search."""
+    """Count the comparisons of an expression of the time. Comparisons of the time column itself need no search."""
     comparisons = filter(None, map(comparison_in, condition.find_all(exp.Predicate)))
     subjects = [each.subject for each in comparisons if not isinstance(each.subject, exp.Column)]
     return sum(any(column_in(each, table) == TIME for each in subject.find_all(exp.Column)) for subject in subjects)
@@ -98,7 +98,10 @@ def _combined(parts: Sequence[BoundsUnion], *, is_choice: bool) -> BoundsUnion:
 
 
 def _of_first_columns(condition: exp.Expr, statement: Statement) -> exp.Expr:
-    """`(time, id) > (a, b)` implies `time >= a`. Tools page through a table in this way."""
+    """Reduce a comparison of rows to its first columns: `(time, id) > (a, b)` implies `time >= a`.
+
+    Tools page through a table in this way. Any other condition is returned unchanged.
+    """
     for left, operator, right in sides_of(condition):
         if isinstance(left, exp.Tuple) and isinstance(right, exp.Tuple) and left.expressions and right.expressions:
             firsts = left.expressions[0], right.expressions[0]
@@ -117,7 +120,7 @@ def _may_be_null(constant: exp.Expr, statement: Statement) -> bool:
 
 
 def _between_extremes(choice: Comparison, table: Table, statement: Statement) -> BoundsUnion:
-    """A long list after IN gives one range."""
+    """Return one range from the earliest to the latest timestamp of a long IN list, or all times if that fails."""
     micros = _micros_of(choice.constants, statement) if column_in(choice.subject, table) == TIME else None
     return (
         _ALL_TIMES if micros is None else [TimeBounds.of_micros(TimeBounds(min(micros), max(micros)), table.precision)]
@@ -125,7 +128,7 @@ def _between_extremes(choice: Comparison, table: Table, statement: Statement) ->
 
 
 def _times_of(comparison: Comparison, table: Table, statement: Statement) -> TimeBounds:
-    """For a comparison with one constant."""
+    """Return a time range outside of which a comparison with one constant cannot hold."""
     if (exact := exact_times(comparison, table, statement)) is not None:
         return exact
     subject, (operator,), (constant,), _ = comparison
@@ -169,7 +172,10 @@ def _micros_of(constants: Sequence[exp.Expr], statement: Statement) -> Sequence[
 
 
 def _plain_micros(node: exp.Expr) -> int | None:
-    """The usual bounds change with each run, and asking DuckDB for them would cost as much as a small query."""
+    """Compute a common form of time bound in Python, in microseconds, or return None for other forms.
+
+    Such bounds change with each run, and asking DuckDB for them would cost as much as a small query.
+    """
     if isinstance(node, exp.Sub) and isinstance(node.this, exp.Cast) and isinstance(node.expression, exp.Interval):
         # This is `now() - interval '1 hour'`.
         instant_us = _plain_micros(node.this)
@@ -190,6 +196,6 @@ def _plain_micros(node: exp.Expr) -> int | None:
 
 
 def _integers(expressions: list[exp.Expr], statement: Statement) -> Sequence[int] | None:
-    """None if a value is no whole number, as with null and infinity."""
+    """Evaluate constant expressions to integers. Returns None if one is not an integer, as with null and infinity."""
     rows = statement.evaluate_once(exp.Select(expressions=expressions))
     return rows[0] if rows is not None and all(type(number) is int for number in rows[0]) else None

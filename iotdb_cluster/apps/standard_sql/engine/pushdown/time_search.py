@@ -1,4 +1,4 @@
-"""Finds the time at which a comparison that follows the time begins or ends to hold.
+"""Finds the time at which a comparison starts or stops holding, if its operand rises or falls with the time.
 
 DuckDB tests the comparison itself at sample times. So no function needs an inverse, and the zone, the types and the
 rounding are those of the query.
@@ -18,13 +18,16 @@ from iotdb_cluster.apps.standard_sql.engine.times import DAY_US, HOUR_US, SECOND
 from iotdb_cluster.apps.standard_sql.engine.zones import REGULAR_SINCE_US
 
 _STEPS_US = (512 * DAY_US, DAY_US, HOUR_US // 12, SECOND_US)
-"""Each round divides one step of the round before it."""
+"""The step size of each round of the search. Each round subdivides one step of the round before it."""
 _REACH_US = 200 * _STEPS_US[0]
-"""The search covers 280 years on each side of 1970."""
+"""The reach of the search: 280 years on each side of 1970."""
 
 
 def search_times(condition: exp.Expr, trend: Trend, statement: Statement, *, holds_late: bool) -> TimeBounds:
-    """The microseconds outside of which a condition fails. It holds for late times, or else for early ones."""
+    """Return a range of microseconds outside of which a condition fails.
+
+    `holds_late` tells whether the condition holds for late times or for early ones.
+    """
     search = _Search(condition, statement, sign=1 if holds_late else -1)
     start = search.first_start()
     if start is None:
@@ -50,7 +53,10 @@ class _Search:
         self._query = exp.select(first).from_(GIVEN).where(moved_to(GIVEN, condition))
 
     def first_start(self) -> int | None:
-        """A position such that the condition fails just before it. None if it holds from the start, or is refused."""
+        """Return a position just before which the condition fails.
+
+        Returns None if the condition holds from the start, or if DuckDB refuses it.
+        """
         start = -_REACH_US
         end = _REACH_US
         for step in _STEPS_US:
@@ -65,7 +71,11 @@ class _Search:
         return start
 
     def first_quarter(self, earliest: int, start: int) -> int:
-        """Look for an earlier quarter of an hour in which the condition holds. It then does so at one of its ends."""
+        """Return the start of the first quarter of an hour since `earliest` in which the condition holds.
+
+        If none comes before `start`, return `start`. A condition that holds within a quarter holds at one of the
+        quarter's ends, so only those are tested.
+        """
         starts = np.arange(earliest // QUARTER_US, start // QUARTER_US + 1) * QUARTER_US
         ends = np.minimum(starts + QUARTER_US, start) - 1
         first = self._first_holding(np.concatenate([starts[starts < start], ends]))
@@ -74,7 +84,10 @@ class _Search:
         return start if first >= start else first // QUARTER_US * QUARTER_US
 
     def _first_holding(self, positions: NDArray[np.int64]) -> int | None:
-        """A position far after all of them if the condition holds for none. None if DuckDB refuses it."""
+        """Return the first of the positions at which the condition holds.
+
+        Returns a position far beyond all of them if the condition holds at none, and None if DuckDB refuses it.
+        """
         times = positions if self.sign > 0 else -positions - 1
         samples = pa.table({TIME: pa.array(times, TIMESTAMPTZ)})
         version = int(positions[0]), int(positions[-1]), len(positions)

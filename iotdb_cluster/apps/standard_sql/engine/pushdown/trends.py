@@ -15,9 +15,12 @@ from iotdb_cluster.apps.standard_sql.engine.zones import zone_step_us
 QUARTER_US = HOUR_US // 4
 
 _ZONE_SLACK_US = 2 * DAY_US
-"""No zone has ever set its clocks back by more than a day. A comparison may convert the clock to an instant again."""
+"""The slack that a time zone conversion adds.
+
+No zone has ever set its clocks back by more than a day, but a comparison may convert the local time back to an instant.
+"""
 _MONTH_SLACK_US = 4 * DAY_US
-"""A month after 31 January and a month after 28 January are the same day."""
+"""The slack that adding months causes. A month after 31 January and a month after 28 January are the same day."""
 
 _FIXED_INTERVAL = re.compile(r"-?\d+:\d\d:\d\d(\.\d+)?")
 _TIME_TYPES = (exp.DType.DATE, exp.DType.TIMESTAMP, exp.DType.TIMESTAMPNTZ, exp.DType.TIMESTAMPTZ)
@@ -25,13 +28,16 @@ _NUMBER_TYPES = (exp.DType.INT, exp.DType.BIGINT, exp.DType.FLOAT, exp.DType.DOU
 
 
 class Trend(NamedTuple):
-    """A later time never gives a smaller value, or with `is_falling` never a greater one."""
+    """The way in which an expression is monotonic in the time.
+
+    A later time never gives a smaller value or, with `is_falling`, never a greater one.
+    """
 
     is_falling: bool = False
     slack_us: int = 0
-    """That holds only for times that are at least so far apart, because clocks go back."""
+    """The distance that two times must have for the trend to hold between them, because clocks can go back."""
     is_aligned: bool = True
-    """It also holds within each quarter of an hour, in the years with regular zones."""
+    """Whether the trend also holds within each quarter of an hour, in the years since `REGULAR_SINCE_US`."""
     is_number: bool = False
 
     def reversed(self) -> "Trend":
@@ -39,7 +45,7 @@ class Trend(NamedTuple):
 
 
 def trend_of(node: exp.Expr, table: Table, statement: Statement) -> Trend | None:
-    """None unless an expression has one column, which is the time, and is known to follow it."""
+    """Return the trend of an expression whose only column is the time, or None unless it is known to be monotonic."""
     node = without_parentheses(node)
     if isinstance(node, exp.Column):
         return Trend() if column_in(node, table) == TIME else None
@@ -55,7 +61,10 @@ def trend_of(node: exp.Expr, table: Table, statement: Statement) -> Trend | None
 
 
 def fixed_length_us(interval: exp.Expr, statement: Statement) -> int | None:
-    """The length of a constant interval without days and months, which is the same in each zone and at each time."""
+    """Return the length of a constant interval without days and months, or None for any other constant.
+
+    Only such an interval has the same length in every zone and at every time.
+    """
     text = _interval_text(interval, statement)
     if text is None or not _FIXED_INTERVAL.fullmatch(text):
         return None
@@ -64,7 +73,10 @@ def fixed_length_us(interval: exp.Expr, statement: Statement) -> int | None:
 
 
 def has_months(interval: exp.Expr, statement: Statement) -> bool:
-    """True also if the constant is not known to be an interval."""
+    """Tell whether a constant interval has months or years.
+
+    Also true if the constant is not known to be an interval.
+    """
     text = _interval_text(interval, statement)
     return text is None or "mon" in text or "year" in text
 
@@ -131,7 +143,7 @@ def _of_time(node: exp.Expr, operand: exp.Expr, inner: Trend, statement: Stateme
 
 
 def _in_zone(trend: Trend, zone: str | None, statement: Statement) -> Trend:
-    """After a conversion between an instant and the clock of a zone. None stands for an unknown zone."""
+    """Return the trend after a conversion between an instant and a zone's local time. None means an unknown zone."""
     if zone == statement.zone == "UTC":
         return trend
     is_regular = (
@@ -146,7 +158,7 @@ def _interval_text(constant: exp.Expr, statement: Statement) -> str | None:
 
 
 def type_and_text(constant: exp.Expr, statement: Statement) -> tuple[str, str]:
-    """Both are empty for a constant that is null or fails."""
+    """Return a constant's DuckDB type and its text. Both are empty if the constant is null or fails."""
     query = exp.Select(expressions=[call("typeof", constant.copy()), cast(constant.copy(), "TEXT")])
     match statement.evaluate_once(query):
         case [(str(kind), str(text))]:

@@ -22,14 +22,21 @@ from iotdb_cluster.types.schema import DataType
 Constant = bool | int | float | bytes
 
 _SHORT_NUMBER = re.compile(r"(?=.{1,15}\Z)[0-9]+(\.[0-9]+)?")
-"""DuckDB converts these to a double without a second rounding."""
+"""Matches the numbers that DuckDB converts to a double without rounding twice."""
 _EXACT_IN_ANY_TYPE = 2**24
-"""DuckDB compares an integer with a real or a double in that type, so it may round a larger one. The nodes do not."""
+"""The bound below which integers are exact in every numeric type.
+
+DuckDB converts an integer to a real or a double to compare it with one, and so may round a larger integer. The nodes do
+not.
+"""
 _STRING_MAX_LENGTH = 1_000
 
 
 def tests_for(node: exp.Expr, table: Table, statement: Statement, *, is_negated: bool = False) -> Condition | None:
-    """Tests that a row passes exactly if the condition is true, or if it is false. None if there are no such tests."""
+    """Return node tests that a row passes exactly if the condition is true (or false, with `is_negated`).
+
+    Returns None if there are no such tests.
+    """
     node = without_parentheses(node)
     if isinstance(node, exp.Not):
         return tests_for(node.this, table, statement, is_negated=not is_negated)
@@ -49,7 +56,10 @@ def count_tests(condition: Condition) -> int:
 
 
 def _combined(parts: Sequence[Condition | None], *, is_choice: bool) -> Condition | None:
-    """Join conditions by OR or by AND."""
+    """Join conditions with OR if `is_choice`, or else with AND.
+
+    Returns None if one is None or the result is too big.
+    """
     combined: Condition = ((),) if is_choice else ()
     for part in parts:
         if part is None or (is_choice and len(combined) * len(part) > SCAN_MAX_TESTS):
@@ -61,13 +71,19 @@ def _combined(parts: Sequence[Condition | None], *, is_choice: bool) -> Conditio
 
 
 def _field_in(node: exp.Expr, table: Table) -> Field | None:
-    """The nodes test a measurement, so all its series must belong to the field."""
+    """Return the field that an expression names, if the nodes can test it.
+
+    The nodes test a whole measurement, so all its series must belong to the field.
+    """
     field = table.fields.get(column_in(node, table) or "")
     return None if field is None or field.measurement in table.divided_measurements else field
 
 
 def _of_is(node: exp.Is, table: Table, *, is_negated: bool) -> Condition | None:
-    """No test holds for a missing value. So IS NULL and IS NOT TRUE have none."""
+    """Return the tests for an IS condition, or None.
+
+    No test holds for a missing value, so IS NULL and IS NOT TRUE cannot be pushed down.
+    """
     field = _field_in(node.this, table)
     if field is not None and isinstance(node.expression, exp.Null) and is_negated:
         return ((MeasurementTest(field.measurement),),)
@@ -99,7 +115,10 @@ def _of_comparison(comparison: Comparison, table: Table, statement: Statement, *
 
 
 def _values_of(constants: Sequence[exp.Expr], field: Field, statement: Statement) -> Sequence[object] | None:
-    """The constants in the type in which DuckDB compares them with the field. An array has that common type."""
+    """Evaluate the constants in the type in which DuckDB compares them with the field.
+
+    An array of the field's type and the constants has that common type.
+    """
     is_short = (isinstance(each, exp.Literal) and _SHORT_NUMBER.fullmatch(each.name) for each in constants)
     if field.type == pa.float64() and all(is_short):
         return [float(each.name) for each in constants]
@@ -109,7 +128,7 @@ def _values_of(constants: Sequence[exp.Expr], field: Field, statement: Statement
 
 
 def _constant_for(value: object, operator: CompareOp, field: Field) -> Constant | None:
-    """A constant with which the nodes' comparison has the result of DuckDB's."""
+    """Return a constant with which the nodes' comparison gives the same result as DuckDB's, if there is one."""
     if field.type == pa.bool_():
         return value if isinstance(value, bool) else None
     if field.type == pa.string():

@@ -9,7 +9,10 @@ from iotdb_cluster.apps.standard_sql.engine.templates import find_all, has_only
 
 
 def inline_with_queries(tree: exp.Expr, bindings: Bindings) -> None:
-    """One that summarizes rows stays if it has several readers, because all of them must see the same result."""
+    """Replace the names of WITH queries by their definitions, where that is safe.
+
+    A WITH query that summarizes rows stays if it has several readers, because all of them must see the same result.
+    """
     for clause in reversed(find_all(tree, exp.With)):
         owner = clause.parent
         if clause.recursive or owner is None:
@@ -25,7 +28,10 @@ def inline_with_queries(tree: exp.Expr, bindings: Bindings) -> None:
 
 
 def only_filters(query: exp.Expr) -> bool:
-    """True if a new row of a table changes no other row of a query. It would with a sum or a LIMIT."""
+    """Tell whether a query only filters and projects, so that a new row in a table changes none of its other rows.
+
+    That is not so with a sum or a LIMIT.
+    """
     if not isinstance(query, exp.Select) or not has_only(query, "expressions", "from_", "where"):
         return False
     if not all(map(is_scalar, [*query.expressions, *where_of(query)])):
@@ -35,7 +41,7 @@ def only_filters(query: exp.Expr) -> bool:
 
 
 def _can_move_to(use: exp.Table, cte: exp.CTE, bindings: Bindings) -> bool:
-    """True if the rows of a WITH query are the same in each run, and in each place."""
+    """Tell whether a WITH query can be inlined at a use: its rows must be the same in each run and in each place."""
     if not has_only(use, "this", "alias") or not isinstance(use.parent, exp.From | exp.Join):
         return False
     return isinstance(cte.this, exp.Query) and is_repeatable(cte.this) and bindings.is_self_contained(cte)

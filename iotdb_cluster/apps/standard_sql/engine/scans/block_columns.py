@@ -1,4 +1,4 @@
-"""Converts a block of the nodes to columns of a table."""
+"""Converts a block of rows from the nodes to the Arrow columns of a table."""
 
 from collections.abc import Callable, Iterator, Mapping
 from functools import cached_property
@@ -19,13 +19,13 @@ from iotdb_cluster.types.schema import DataType
 from iotdb_cluster.types.widening import wider_types
 
 KEY_TYPE = pa.dictionary(pa.int32(), pa.string())
-"""Tags travel as dictionaries, so that no string is copied for each row."""
+"""The Arrow type of key columns. Tags are dictionary-encoded, so that no string is copied for each row."""
 
 _BATCH_ROWS = 65_536
 
 
 class BlockColumns:
-    """A column is None if no device of the block has it."""
+    """Builds a table's Arrow columns from one block. A column is None if no device of the block has it."""
 
     def __init__(self, block: DeviceBlock, selection: Selection) -> None:
         self._block = block
@@ -33,7 +33,7 @@ class BlockColumns:
         self._devices = pa.array(selection.devices[block.positions])
 
     def named(self, name: str) -> pa.Array | None:
-        """A column of the table."""
+        """Return the table's column with this name."""
         table = self._table
         if name in table.keys:
             return pa.DictionaryArray.from_arrays(
@@ -57,7 +57,10 @@ class BlockColumns:
     def stored(
         self, key: ColumnKey, target: pa.DataType, mask: pa.Array | None = None, name: str = ""
     ) -> pa.Array | None:
-        """A column of the block, with nulls where the mask is false. Errors call it by this name."""
+        """Return a column of the block in the type `target`, with nulls where `mask` is false.
+
+        Errors call it `name`.
+        """
         column = self._block.columns.get(key)
         if column is None:
             return None
@@ -69,7 +72,10 @@ class BlockColumns:
         return converted(values, target, self._table.precision)
 
     def batches(self, schema: pa.Schema, columns: Mapping[str, pa.Array | None]) -> Iterator[pa.RecordBatch]:
-        """The size of a block limits its values, but not the nulls of missing columns. So those share their arrays."""
+        """Yield the columns as record batches.
+
+        Missing columns share their arrays of nulls, because the size limit of a block covers only its values.
+        """
         row_count = len(self._block)
         missing_types = {field.type for field in schema if columns[field.name] is None}
         nulls = {kind: pa.nulls(min(row_count, _BATCH_ROWS), kind) for kind in missing_types}
@@ -82,7 +88,10 @@ class BlockColumns:
             yield pa.record_batch(parts, schema=schema)
 
     def _check_types(self, field: Field) -> None:
-        """A series that was widened during the query would give nulls. With LIMIT, no later check may notice that."""
+        """Raise an error if a series of the field was widened to another type during the query.
+
+        The series would give nulls, and with LIMIT no later check may notice that.
+        """
         columns = self._block.columns
         for stored in field.stored_types:
             keys = [(field.measurement, wider) for wider in wider_types(stored) if wider not in field.stored_types]
@@ -95,7 +104,10 @@ class BlockColumns:
         return pa.array(np.arange(len(self._devices), dtype=np.int32).repeat(self._block.counts))
 
     def _rows_with(self, field: Field) -> pa.Array:
-        """A block has one column for types that are stored alike, such as DATE and INT32."""
+        """Return a mask of the rows whose device has the field.
+
+        It is needed because a block has one column for types that are stored alike, such as DATE and INT32.
+        """
         devices = self._table.devices
         has_field = np.array([field.is_in(devices[position].series) for position in self._devices.to_pylist()])
         return pa.array(has_field.repeat(self._block.counts))

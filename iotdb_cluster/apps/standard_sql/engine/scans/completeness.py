@@ -1,7 +1,7 @@
-"""Makes a scan fail instead of ending early.
+"""Makes a scan fail instead of silently ending early.
 
-A node answers "no rows" for series that were dropped or widened, or that the user may no longer read. That looks like
-their end.
+A node responds with no rows for series that were dropped or widened, or that the user may no longer read. That looks
+the same as the end of their data.
 """
 
 import time
@@ -16,7 +16,10 @@ from iotdb_cluster.apps.standard_sql.engine.tables import ALL_DEVICES
 from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState
 
 _PAUSE_FACTOR = 10
-"""While series are being created, each check lists the devices. This pause keeps its share of the time small."""
+"""The time from one check to the next, as a multiple of the check's duration.
+
+While series are being created, each check lists the devices, and this pause keeps the checks' share of the time small.
+"""
 
 
 class CompleteScan:

@@ -14,14 +14,14 @@ from iotdb_cluster.types.devices import SCAN_MAX_LIMIT, RowLimit
 NEWEST_ROW = RowLimit(1, is_newest=True)
 
 _GROWTH = 4
-"""While windows are missing, each range of time is so many times as long as the one before."""
+"""The factor by which each time range is longer than the one before, while more windows are needed."""
 
 
 @dataclass(frozen=True, slots=True)
 class WindowLimit:
-    """Of the windows that have rows, only the newest or the oldest `count` are needed.
+    """A limit to the newest or oldest `count` time windows that have rows.
 
-    Times are in the unit of the cluster. A window begins at `origin`, which is at least 0 and less than `width`.
+    Times are in the cluster's unit. One of the windows begins at `origin`, which is at least 0 and less than `width`.
     """
 
     count: int
@@ -36,7 +36,10 @@ def blocks_within(
     reader: NodeReader,
     read: Callable[[Selection], Iterator[DeviceBlock]],
 ) -> Iterator[DeviceBlock]:
-    """Read whole windows from one end of the selection, in growing ranges. Each range begins at the next row."""
+    """Yield the blocks of whole windows from the newest or oldest end of a selection, until there are enough.
+
+    The windows are read in growing time ranges, and each range begins at the next stored row.
+    """
     if limit is None:
         yield from read(selection)
         return
@@ -61,10 +64,11 @@ def blocks_within(
 
 
 def parts_with_enough_rows(limit: RowLimit, selection: Selection, reader: NodeReader) -> Iterator[Selection]:
-    """Divide the devices into parts whose ranges of time include `limit.count` rows at one end of each device.
+    """Divide the devices into parts whose time ranges include the newest or oldest `limit.count` rows of each device.
 
-    The nodes limit the rows of all devices together. So the times of these rows show which devices have enough of
-    them. The others have stopped earlier or write less often, and are asked again, half of them at a time.
+    The nodes limit the rows of all devices together, so the timestamps of the returned rows show which devices have
+    enough of them. The other devices have stopped earlier or write less often. They are queried again, half of them at
+    a time.
     """
     pending = [] if selection.is_empty else [selection.devices]
     while pending:
@@ -88,7 +92,7 @@ def parts_with_enough_rows(limit: RowLimit, selection: Selection, reader: NodeRe
 
 
 def describe_limit(limit: RowLimit | WindowLimit | None) -> str:
-    """A part of a line of EXPLAIN."""
+    """Return the part of an EXPLAIN line that describes a limit."""
     if limit is None:
         return ""
     unit = "rows" if isinstance(limit, RowLimit) else "windows"
@@ -96,7 +100,7 @@ def describe_limit(limit: RowLimit | WindowLimit | None) -> str:
 
 
 def _edge_of(selection: Selection, reader: NodeReader, *, is_newest: bool) -> int | None:
-    """The time of the newest or the oldest row."""
+    """Return the timestamp of the newest or oldest selected row, or None if there is no row."""
     blocks = reader.rows(replace(selection.request(), limit=RowLimit(1, is_newest=is_newest)))
     if is_newest:
         return max((int(block.times.max()) for block in blocks), default=None)

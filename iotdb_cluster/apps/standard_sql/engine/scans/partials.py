@@ -32,14 +32,14 @@ _NAMES = {
 
 
 class Windows(NamedTuple):
-    """Windows of one length, of which one begins at `origin_us`. The width 0 means one window for all times."""
+    """Time windows of equal width, one of which begins at `origin_us`. A width of 0 means one window for all time."""
 
     width_us: int = 0
     origin_us: int = 0
     depend_on_zone: bool = False
 
     def __and__(self, other: "Windows") -> "Windows":
-        """The widest windows that divide both."""
+        """Return the widest windows that subdivide both sets of windows."""
         if not self.width_us:
             return other
         width_us = gcd(self.width_us, other.width_us, self.origin_us - other.origin_us)
@@ -47,7 +47,10 @@ class Windows(NamedTuple):
 
 
 class PartialColumn(NamedTuple):
-    """A partial aggregate of a field, or else of the rows. It is null where there is no value, even a count."""
+    """A column with a partial aggregate of a field, or of whole rows if `field` is None.
+
+    It is null where there is no value, even for a count.
+    """
 
     function: PartialFunction
     field: Field | None = None
@@ -71,7 +74,7 @@ class PartialColumn(NamedTuple):
         return self.field.type
 
     def requested(self) -> list[Partial]:
-        """What the nodes compute for the column."""
+        """Return the aggregates that the nodes must compute for the column."""
         if self.field is None:
             return [Partial(self.function)]
         functions = [PartialFunction.SUM_HIGH, PartialFunction.SUM_LOW] if self.type == _EXACT_SUM else [self.function]
@@ -95,9 +98,10 @@ class PartialColumn(NamedTuple):
 
 @dataclass(frozen=True)
 class PartialScan:
-    """Each row has a time in its window, the `keys` that the devices of its group share, and the `partials`.
+    """A scan that reads partial aggregates for each group of devices and time window.
 
-    A group may have several rows for one window. It has at least one if the selection has a row of it there.
+    Each row has a timestamp in its window, the `keys` that the devices of its group share, and the `partials`. A group
+    may have several rows for one window. It has at least one if the selection has a row of the group in that window.
     """
 
     selection: Selection

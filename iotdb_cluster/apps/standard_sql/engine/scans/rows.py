@@ -22,13 +22,13 @@ from iotdb_cluster.types.devices import RowChoice, RowLimit
 
 @dataclass(frozen=True)
 class RowScan:
-    """The selected rows, or those at one end. `columns` are in the order of the table."""
+    """A scan that reads the selected rows, or only the newest or oldest ones. `columns` are in the table's order."""
 
     selection: Selection
     columns: Sequence[str]
     limit: RowLimit | WindowLimit | None = None
     device_limit: RowLimit | None = None
-    """Only so many rows of each device are needed."""
+    """How many of the newest or oldest rows of each device are needed, if not all."""
 
     @cached_property
     def schema(self) -> pa.Schema:

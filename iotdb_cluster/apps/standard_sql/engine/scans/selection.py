@@ -37,14 +37,14 @@ class ScanRange(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Selection:
-    """The rows of some devices in a range of time whose values meet a condition."""
+    """The rows that a scan reads: those of some devices, in a time range, whose values meet a condition."""
 
     table: Table
     devices: Positions
     times: TimeBounds
     condition: Condition = ()
     pieces: tuple[ScanRange, ...] = ()
-    """If there are any, only their rows are needed. Their times ascend, and do not overlap."""
+    """Ranges that narrow the selection further, if there are any. Their times ascend, and do not overlap."""
 
     @classmethod
     def of_all(cls, table: Table) -> "Selection":
@@ -59,7 +59,7 @@ class Selection:
         return self.in_pieces([ScanRange(times, self.devices) for times in ranges])
 
     def in_pieces(self, pieces: Sequence[ScanRange]) -> "Selection":
-        """Only the rows that also lie in one of these pieces."""
+        """Return the selection narrowed to the rows that also lie in one of these pieces."""
         parts = [part._in(piece) for part in self.parts() for piece in pieces]
         kept = tuple(ScanRange(part.times, part.devices) for part in parts if not part.is_empty)
         if not kept:
@@ -69,7 +69,7 @@ class Selection:
         return replace(self, devices=devices, times=times, pieces=kept if len(kept) > 1 else ())
 
     def parts(self) -> list["Selection"]:
-        """A selection without pieces for each piece. A scan reads them one after the other."""
+        """Split the selection into one selection for each piece. A scan reads them one after the other."""
         return [self._in(piece) for piece in self.pieces] or [self]
 
     def _in(self, piece: ScanRange) -> "Selection":
@@ -81,7 +81,10 @@ class Selection:
         return not len(self.devices) or self.times.is_empty
 
     def request(self, measurements: frozenset[str] = frozenset()) -> DeviceScan:
-        """A row exists if any series of its device has a value, also one that is not among `measurements`."""
+        """Return the request that reads these measurements of the selected rows.
+
+        A row exists if any series of its device has a value, even a series that is not among `measurements`.
+        """
         times = self.times
         return DeviceScan(self._paths(), measurements, times.first, times.last, RowChoice.ALL, condition=self.condition)
 
@@ -101,7 +104,7 @@ class Selection:
 
 
 class Scan(Protocol):
-    """What DuckDB reads in place of a table. It may read it several times."""
+    """A source of rows from the nodes, which DuckDB reads in place of a table, possibly several times."""
 
     @property
     def selection(self) -> Selection: ...
@@ -112,7 +115,7 @@ class Scan(Protocol):
     def batches(self, reader: NodeReader) -> Iterator[pa.RecordBatch]: ...
 
     def describe(self) -> str:
-        """A line for EXPLAIN."""
+        """Return the line that describes the scan in EXPLAIN."""
 
 
 def _described(test: MeasurementTest) -> str:
