@@ -15,9 +15,10 @@ _KEY = "key"
 
 
 def add_equal_keys(select: exp.Select, keys: Sequence[exp.Expr]) -> None:
-    """USING may have widened a column. If GROUP BY has only one of its two forms, add the other where it is needed.
+    """Add the other form of a column merged by USING to GROUP BY, where the query needs both forms.
 
-    The two forms have the same value, so the groups stay. `keys` are the values of the GROUP BY.
+    USING may have widened the column's type, which gives it a plain and a widened form. Both have the same value, so
+    the groups stay the same. `keys` are the expressions of the GROUP BY.
     """
     group = select.args.get("group")
     if group is None or not has_only(group, "expressions") or find_all(group, *_SEVERAL_GROUPINGS):
@@ -32,9 +33,10 @@ def add_equal_keys(select: exp.Select, keys: Sequence[exp.Expr]) -> None:
 
 
 def give_columns_to_keys(select: exp.Select, keys: Sequence[exp.Expr], resolution: Resolution) -> None:
-    """DuckDB finds a grouped column in a subquery, but no grouped expression. So LATERAL makes a column of such a key.
+    """Turn each computed GROUP BY key that a subquery uses into a column of a LATERAL join.
 
-    Call this last for a SELECT, with the values of its GROUP BY. Keys that no subquery uses stay as they are.
+    In a subquery, DuckDB recognizes a grouped column, but not a grouped expression. Call this last for a SELECT, with
+    the expressions of its GROUP BY. Keys that no subquery uses stay as they are.
     """
     for key in keys:
         if not _needs_own_column(key, keys):
@@ -51,12 +53,12 @@ def give_columns_to_keys(select: exp.Select, keys: Sequence[exp.Expr], resolutio
 
 
 def _after_groups(select: exp.Select) -> list[exp.Expr]:
-    """GROUP BY, and the clauses that see its groups."""
+    """Return the GROUP BY clause and the clauses that see its groups."""
     return [clause for clause in select.iter_expressions() if clause.arg_key not in _BEFORE_GROUPS]
 
 
 def _needs_own_column(key: exp.Expr, keys: Sequence[exp.Expr]) -> bool:
-    """True if a key is computed from one row, and from a column that is no key itself."""
+    """Tell whether a key is computed from one row, and uses a column that is not a key itself."""
     if all(column in keys for column in find_all(key, exp.Column)) or has_random_part(key):
         return False
     return not any(isinstance(part, exp.Query | exp.Window) or is_aggregate(part) for part in nodes_in(key))

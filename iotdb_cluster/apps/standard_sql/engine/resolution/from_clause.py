@@ -28,7 +28,10 @@ from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState
 
 
 class FromClause:
-    """The FROM of one SELECT. In its methods, `earlier` has the relations to the left, which LATERAL makes visible."""
+    """Resolves the FROM of one SELECT.
+
+    In its methods, `earlier` holds the relations to the left, which LATERAL makes visible.
+    """
 
     def __init__(self, resolution: Resolution, outer: Scope | None) -> None:
         self._resolution = resolution
@@ -42,12 +45,18 @@ class FromClause:
         return self._joined(first, select.args.get("joins") or [], NO_NAMES)
 
     def _with_own_joins(self, node: exp.Expr, earlier: Namespace) -> Namespace:
-        """Inside parentheses, sqlglot attaches the joins to the first relation."""
+        """Resolve a relation with the joins attached to it.
+
+        Inside parentheses, sqlglot attaches the joins to the first relation.
+        """
         joins = list(node.args.get("joins") or [])
         return self._joined(self._one(node, earlier), joins, earlier)
 
     def _joined(self, first: Namespace, joins: Sequence[exp.Join], earlier: Namespace) -> Namespace:
-        """A comma binds less than JOIN. So the left side of a join begins after the last comma."""
+        """Resolve a sequence of joins, and return the names that they offer.
+
+        A comma binds less tightly than JOIN, so the left side of a join begins after the last comma.
+        """
         before_comma: Namespace = NO_NAMES
         left = first
         for join in joins:
@@ -93,7 +102,7 @@ class FromClause:
     def _columns_of(
         self, node: exp.Expr, name: str, table: Table | pa.Table | None, earlier: Namespace
     ) -> NamedColumns | None:
-        """The columns before the alias renames them."""
+        """Resolve the contents of a relation, and return its columns as they are before its alias renames them."""
         if table is not None:
             return table.named_columns if isinstance(table, Table) else columns_of_schema(table.schema)
         if isinstance(node, exp.Table) and isinstance(node.this, exp.Identifier):
@@ -118,7 +127,10 @@ class FromClause:
 
 
 def renamed(columns: NamedColumns | None, alias: exp.Expr) -> NamedColumns | None:
-    """The columns under the names that an alias lists. Afterwards, it lists the keys of all columns, or none."""
+    """Return the columns under the names that an alias lists.
+
+    Afterwards, the alias lists the keys of either all columns or none.
+    """
     names = [name.name for name in alias.args.get("columns") or ()]
     if columns is None or not names:
         return columns
@@ -141,7 +153,7 @@ def _own_name(node: exp.Expr) -> str:
 
 
 def _columns_of_values(node: exp.Expr, columns: NamedColumns) -> NamedColumns:
-    """DuckDB has other names than PostgreSQL for the columns that the alias does not list. Both names count."""
+    """Return the columns of VALUES. Those that the alias does not list get both PostgreSQL's name and DuckDB's."""
     listed_count = len(node.alias_column_names)
     if not listed_count:
         _set_column_names(node, [column.key for column in columns.all])
@@ -150,7 +162,10 @@ def _columns_of_values(node: exp.Expr, columns: NamedColumns) -> NamedColumns:
 
 
 def _columns_of_function(node: exp.Expr, function: exp.Expr, name: str) -> NamedColumns | None:
-    """The column has the name of the relation. None for a function that will be refused."""
+    """Return the columns of a function in FROM, or None for a function that will be refused.
+
+    The value column is named after the relation.
+    """
     if table_function_name(function) is None:
         return None
     position = function.args.get("offset")
@@ -171,7 +186,7 @@ def _set_column_names(node: exp.Expr, names: Sequence[str]) -> None:
 
 
 def _select_all_of_join(subquery: exp.Expr) -> None:
-    """`(a JOIN b) AS j` hides both tables, as `(SELECT * FROM a JOIN b) AS j` does."""
+    """Rewrite `(a JOIN b) AS j` as `(SELECT * FROM a JOIN b) AS j`, which hides both tables in the same way."""
     first = subquery.this
     joins = first.args.get("joins")
     first.set("joins", None)

@@ -26,7 +26,10 @@ _LISTS_OF_KEYS = (exp.Group, exp.Tuple, exp.Rollup, exp.Cube, exp.GroupingSets)
 
 
 class SelectKeys:
-    """The keys of one SELECT, whose items are resolved. `columns` are those of its result, if they are known."""
+    """Resolves the sort and group keys of one SELECT, whose select list is already resolved.
+
+    `columns` are the columns of its result, if they are known.
+    """
 
     def __init__(self, select: exp.Select, scope: Scope, columns: NamedColumns | None, resolution: Resolution) -> None:
         self._select = select
@@ -35,7 +38,7 @@ class SelectKeys:
         self._resolution = resolution
 
     def resolve(self) -> None:
-        """Also resolves HAVING and QUALIFY."""
+        """Resolve GROUP BY, ORDER BY and DISTINCT ON, as well as HAVING and QUALIFY."""
         for key in list(_group_keys(self._select.args.get("group"))):
             self._resolve_key(key, self._scope, prefers_selected=False)
         shadowed: list[tuple[exp.Expr, Selected]] = []
@@ -85,7 +88,10 @@ class SelectKeys:
         resolve_expression(key, scope, self._resolution)
 
     def _position_of(self, written: Written, spelling: Spelling) -> int | None:
-        """Beside `*`, an alias wins over the column of its name, although PostgreSQL would refuse that."""
+        """Return the position of the selected column with this name, or None.
+
+        Next to `*`, an alias wins over the column of the same name, although PostgreSQL would refuse that.
+        """
         assert self._columns is not None
         items = [self._scope.selected[at] for at in self._columns.find(written, spelling)]
         items = [item for item in items if item.has_alias] or items
@@ -95,7 +101,7 @@ class SelectKeys:
         return items[0].position if items else None
 
     def _is_gone(self, use: exp.Expr) -> bool:
-        """True if groups or DISTINCT have merged the rows, so that PostgreSQL would refuse this use of a column.
+        """Tell whether grouping or DISTINCT has merged the rows, so that PostgreSQL would refuse this use of a column.
 
         The name then means the alias, as in `SELECT avg(t) AS t ... HAVING t > 5`.
         """
@@ -130,7 +136,7 @@ class SelectKeys:
 
 
 def sort_keys(select: exp.Expr) -> list[exp.Expr]:
-    """The keys of ORDER BY and DISTINCT ON."""
+    """Return the keys of ORDER BY and DISTINCT ON."""
     order = select.args.get("order")
     distinct = select.args.get("distinct")
     keys = [ordered.this for ordered in order.expressions] if order else []
@@ -140,7 +146,10 @@ def sort_keys(select: exp.Expr) -> list[exp.Expr]:
 
 
 def resolve_order_of_union(order: exp.Expr, parts: Sequence[NamedColumns | None], resolution: Resolution) -> None:
-    """The names are those of the first part. DuckDB also finds those of the others."""
+    """Replace the names in the ORDER BY of a UNION with positions.
+
+    The names are those of the first part, but as in DuckDB, those of the other parts are found too.
+    """
     for key in [without_parentheses(ordered.this) for ordered in order.expressions]:
         if isinstance(key, exp.Column) and (positions := _positions_in(parts, written_name(key.this))):
             key.replace(exp.Literal.number(positions[0] + 1))
@@ -149,7 +158,10 @@ def resolve_order_of_union(order: exp.Expr, parts: Sequence[NamedColumns | None]
 
 
 def number_repeated_items(order: exp.Expr, queries: Sequence[exp.Expr]) -> None:
-    """DuckDB lets the order of a UNION repeat a selected expression. Call this before the parts are resolved."""
+    """Replace each sort key of a UNION that repeats a selected expression, as DuckDB allows, with its position.
+
+    Call this before the parts are resolved.
+    """
     selects = [query.unnest() for query in queries]
     lists = [select.expressions for select in selects if isinstance(select, exp.Select) and not select.is_star]
     names = {item.alias_or_name.lower() for items in lists for item in items}
@@ -179,7 +191,7 @@ def _group_keys(node: exp.Expr | None) -> Iterator[exp.Expr]:
 
 
 def _plain(node: exp.Expr) -> exp.Expr:
-    """A copy without parentheses, to compare it."""
+    """Return a copy of an expression without parentheses, for comparing it with others."""
     holder = exp.Paren(this=node.copy())
     for paren in list(holder.this.find_all(exp.Paren)):
         paren.replace(paren.this)

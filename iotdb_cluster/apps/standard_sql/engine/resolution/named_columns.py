@@ -12,12 +12,15 @@ from iotdb_cluster.apps.standard_sql.errors import SqlState
 
 
 class Spelling(Enum):
-    """A name is looked up everywhere with its exact spelling. Another case counts only if that finds nothing."""
+    """The ways in which a name can match a column, in the order in which they are tried.
+
+    A name is first looked up everywhere with its exact spelling. A different case counts only if that finds nothing.
+    """
 
     EXACT = auto()
     ANY_CASE = auto()
     OF_DUCKDB = auto()
-    """The last resort is the `duckdb_name` of a column."""
+    """A match with the column's `duckdb_name`, which is the last resort."""
 
     def matches(self, name: str, written: Written) -> bool:
         return name == written.text if self is Spelling.EXACT else name.lower() == written.text.lower()
@@ -27,15 +30,15 @@ class NamedColumn(NamedTuple):
     """A column of a table or a query."""
 
     name: str
-    """The name by which the query knows it."""
+    """The name by which the query knows the column."""
     key: str
-    """Its name in the resolved tree. The two differ only if another column of the relation has the same `name`."""
+    """The column's name in the resolved tree. It differs from `name` only if another column has the same `name`."""
     type: pa.DataType | None = None
-    """Known only for the columns of tables, and where queries pass them on."""
+    """The column's type. It is known only for the columns of tables, and where queries pass them on."""
     needs_no_quotes: bool = False
-    """True if a user's table has given the name. Without quotes, each case is then its exact spelling."""
+    """Whether the name comes from a user's table. If so, an unquoted name in any case counts as its exact spelling."""
     table_names: Names | None = None
-    """The names of all columns of that table, if only stars have passed this one on. They may collide."""
+    """The names of all columns of that table, which may collide. Set if only stars have passed this column on."""
     duckdb_name: str = ""
     """A second name in lower case. DuckDB calls the first column of VALUES `col0`, and queries rely on that."""
 
@@ -51,7 +54,7 @@ class NamedColumns:
         self._table_names = {column.table_names for column in columns if column.table_names is not None}
 
     def find(self, written: Written, spelling: Spelling) -> list[int]:
-        """The positions of the columns that a name means. Raises `PgError` if series compete for the name."""
+        """Return the positions of the columns that a name means. Raises `PgError` if series compete for the name."""
         lower = written.text.lower()
         if spelling is Spelling.OF_DUCKDB:
             return [at for at, column in enumerate(self.all) if column.duckdb_name and column.duckdb_name == lower]
@@ -71,13 +74,13 @@ class NamedColumns:
 
 
 def columns_of_schema(schema: pa.Schema, table_names: Names | None = None) -> NamedColumns:
-    """Only a user's table has `table_names`."""
+    """Return the columns of an Arrow schema. Pass `table_names` only for a user's table."""
     is_users = table_names is not None
     return NamedColumns([NamedColumn(field.name, field.name, field.type, is_users, table_names) for field in schema])
 
 
 def with_unique_keys(columns: Sequence[NamedColumn]) -> NamedColumns:
-    """Give each column its name as its key. A second `time` gets `time_1`, as it would from DuckDB."""
+    """Give each column a unique key based on its name. A second `time` gets `time_1`, as it would from DuckDB."""
     names = {column.name.lower() for column in columns}
     repeats: dict[str, int] = {}
     keyed = []

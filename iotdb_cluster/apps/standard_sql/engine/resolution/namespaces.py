@@ -14,9 +14,9 @@ from iotdb_cluster.apps.standard_sql.engine.templates import qualified
 from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState
 
 DECIDING_COUNT = "deciding count"
-"""The key under which the `coalesce` of a merged column notes how many of its operands give the value.
+"""The `meta` key under which a merged column's `coalesce` stores how many of its operands give the value.
 
-The further operands only widen the type.
+The remaining operands only widen the type.
 """
 
 Origin = tuple[str, str]
@@ -28,9 +28,9 @@ class Value(NamedTuple):
 
     column: NamedColumn
     origins: tuple[Origin, ...]
-    """The first one that is not null gives the value. Only FULL JOIN with USING merges several."""
+    """The columns that give the value: the first non-null one wins. Only FULL JOIN with USING merges several."""
     wider_origins: tuple[Origin, ...] = ()
-    """USING has found these equal to the value, and their types may be wider."""
+    """The columns that USING has found equal to the value, and whose types may be wider."""
 
     def expression(self) -> exp.Expr:
         first, *others = [qualified(*origin) for origin in (*self.origins, *self.wider_origins)]
@@ -43,20 +43,20 @@ class Value(NamedTuple):
 
 
 class Namespace(Protocol):
-    """A relation, or a join."""
+    """The relations and columns that a single relation or a join makes visible."""
 
     @property
     def relations(self) -> Sequence["Relation"]: ...
 
     @property
     def is_known(self) -> bool:
-        """False if it may have columns that only DuckDB knows, such as those of PIVOT."""
+        """False if the namespace may have columns that only DuckDB knows, such as those of PIVOT."""
 
     def find(self, written: Written, spelling: Spelling) -> list[Value]:
-        """All columns that a name without a table could mean."""
+        """Return all columns that an unqualified name could mean."""
 
     def values(self) -> list[Value]:
-        """The columns of `*`."""
+        """Return the columns that `*` stands for."""
 
 
 @dataclass(eq=False)
@@ -64,16 +64,16 @@ class Relation:
     """A table, a subquery or a function in FROM."""
 
     name: str
-    """The name by which the query knows it."""
+    """The name by which the query knows the relation."""
     alias: str
-    """Its name in the resolved tree."""
+    """The relation's name in the resolved tree."""
     node: exp.Expr
     columns: NamedColumns | None
-    """None if they are unknown."""
+    """The relation's columns, or None if they are unknown."""
     table: Table | pa.Table | None = None
-    """The table that it reads, unless the query has defined it."""
+    """The table that the relation reads, or None if the query itself defines the relation."""
     presence_key: str | None = None
-    """A column that is null only where an outer join has found no row."""
+    """The key of a column that is null only where an outer join has found no row."""
 
     @property
     def relations(self) -> Sequence["Relation"]:
@@ -84,7 +84,10 @@ class Relation:
         return self.columns is not None
 
     def find(self, written: Written, spelling: Spelling) -> list[Value]:
-        """Of several columns with exactly the same name, the first counts. PostgreSQL would refuse the name."""
+        """Return the column that a name means, as a list of at most one.
+
+        Of several columns with exactly the same name, the first one wins, although PostgreSQL would refuse the name.
+        """
         if self.columns is None:
             return []
         found = [self.columns.all[at] for at in self.columns.find(written, spelling)]

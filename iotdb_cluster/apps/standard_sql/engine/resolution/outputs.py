@@ -1,4 +1,4 @@
-"""Reads a resolved tree: the relation that a column names, and the columns of a relation.
+"""Looks up facts in a resolved tree: the relation that a column names, and the columns of a relation.
 
 Nothing here decides what a name means. The answers follow the tree while rules change it.
 """
@@ -19,7 +19,7 @@ from iotdb_cluster.apps.standard_sql.engine.relations import (
 )
 
 Schemas = Callable[[exp.Table], pa.Schema | None]
-"""Gives the columns of a table that the query does not define itself."""
+"""A function that returns the columns of a table which the query does not define itself."""
 
 
 class Output(NamedTuple):
@@ -27,13 +27,16 @@ class Output(NamedTuple):
 
     name: str
     origin: str | Callable[[], Sequence[exp.Expr]]
-    """Its type, or the expressions that give its values. Rules replace those, so they are looked up late."""
+    """The column's type, or a function that returns the expressions which give its values.
+
+    Rules replace these expressions, so they are looked up late.
+    """
     item: exp.Expr | None = None
-    """The selected expression, if it alone gives the values, and only to this reader. A UNION or WITH has none."""
+    """The selected expression, if it alone gives the values and has no other reader. A UNION or WITH has none."""
 
 
 def relation_named_by(column: exp.Column) -> exp.Expr | None:
-    """The table, subquery or function in FROM. None for a name that is left to DuckDB."""
+    """Return the table, subquery or function in FROM that a column names, or None if the name is left to DuckDB."""
     alias = column.table
     select = column.parent_select if alias else None
     while select is not None:
@@ -46,21 +49,24 @@ def relation_named_by(column: exp.Column) -> exp.Expr | None:
 
 
 def outputs_of(node: exp.Expr, schemas: Schemas) -> list[Output]:
-    """The columns of a relation or a query, under the names that its alias gives them. Empty if they are unknown."""
+    """Return the columns of a relation or a query, under the names that its alias gives them.
+
+    The list is empty if they are unknown.
+    """
     outputs = _before_alias(node, schemas)
     renamed = [output._replace(name=name) for name, output in zip(node.alias_column_names, outputs, strict=False)]
     return renamed + outputs[len(renamed) :]
 
 
 def values_of(output: Output) -> Sequence[exp.Expr]:
-    """Expressions with the type of a column."""
+    """Return expressions that together determine the type of a column."""
     if isinstance(output.origin, str):
         return [exp.Cast(this=exp.Null(), to=exp.DataType.build(output.origin, dialect="duckdb"))]
     return output.origin()
 
 
 def _with_joined(relation: exp.Expr) -> Iterator[exp.Expr]:
-    """A relation, or those of a join in parentheses."""
+    """Yield a relation or, for a join in parentheses, all the relations in it."""
     if holds_relations(relation):
         yield from _with_joined(relation.this)
     else:

@@ -25,14 +25,17 @@ from iotdb_cluster.apps.standard_sql.engine.templates import identifier, put
 from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState
 
 _COPIED_NODES_MAX_COUNT = 20_000
-"""Each alias that uses the one before it twice doubles the copies. DuckDB gets further aliases as they are."""
+"""The most nodes that may be copied to replace aliases.
+
+Each alias that uses the previous one twice doubles the copies. Beyond the limit, DuckDB gets the aliases as they are.
+"""
 
 _WITH_OWN_NAMES = (exp.Columns, exp.Comprehension)
-"""These forms of DuckDB find or define names by themselves."""
+"""The DuckDB constructs that look up or define names by themselves."""
 
 
 def resolve_expression(root: exp.Expr, scope: Scope, resolution: Resolution) -> None:
-    """Change an expression or a clause in place. It must have a parent, because it may be replaced."""
+    """Resolve the names of an expression or a clause in place. It must have a parent, because it may be replaced."""
     pending = [root]
     while pending:
         node = pending.pop()
@@ -50,7 +53,7 @@ def resolve_expression(root: exp.Expr, scope: Scope, resolution: Resolution) -> 
 
 
 def resolve_column(column: exp.Column, scope: Scope, resolution: Resolution) -> Value | None:
-    """Returns what the name stands for, if that is a column."""
+    """Resolve one name in place. Returns what the name stands for if that is a column, or else None."""
     if column.table:
         return _resolve_qualified(column, scope, resolution)
     written = written_name(column.this)
@@ -79,7 +82,7 @@ def resolve_column(column: exp.Column, scope: Scope, resolution: Resolution) -> 
 
 
 def resolve_as_column(column: exp.Column, scope: Scope, spelling: Spelling) -> Value | None:
-    """Resolve a name without a table if a column of this SELECT, or of one around it, has this spelling."""
+    """Resolve an unqualified name if a column of this SELECT, or of an enclosing one, has this spelling."""
     written = written_name(column.this)
     for each in scope.outwards():
         if values := each.names.find(written, spelling):
@@ -104,7 +107,7 @@ def put_selected(node: exp.Expr, item: Selected, resolution: Resolution, *, is_i
 
 
 def relation_before(column: exp.Column, scope: Scope, resolution: Resolution) -> Relation | None:
-    """The relation of `press.power` or `works.press.*`."""
+    """Return the relation that qualifies a column, as in `press.power` or `works.press.*`."""
     written = written_name(column.args["table"])
     named = _relations_named(written, scope)
     if column.db:
@@ -143,7 +146,7 @@ def _resolve_qualified(column: exp.Column, scope: Scope, resolution: Resolution)
 
 
 def _resolve_member(column: exp.Column, scope: Scope, resolution: Resolution) -> None:
-    """In DuckDB, `point.x` may also be the member of a structure in the column `point`."""
+    """Resolve `point.x` as a member of the struct in the column `point`, which DuckDB allows."""
     holder = exp.Paren(this=exp.Column(this=column.args["table"].copy()))
     is_member = not column.db and not column.is_star
     if is_member and any(resolve_as_column(holder.this, scope, spelling) for spelling in Spelling):
@@ -160,7 +163,7 @@ def _put_value(column: exp.Column, value: Value) -> exp.Expr:
 
 
 def _relations_named(written: Written, scope: Scope) -> Iterator[Relation]:
-    """The nearest comes first, and those with the exact spelling come before the others."""
+    """Yield the visible relations with this name, nearest first. Exact spellings come before all others."""
     scopes = []
     around: Scope | None = scope
     while around is not None:
@@ -186,7 +189,7 @@ def _reader_of(table: Table, relations: Iterator[Relation], column: exp.Column) 
 
 
 def _mark_column_before_call(node: exp.Expr) -> None:
-    """In DuckDB's `flow.round(1)`, sqlglot takes `flow` for a schema."""
+    """Turn `flow` in DuckDB's method syntax `flow.round(1)` into a column. sqlglot takes it for a schema."""
     if not isinstance(node, exp.Dot) or not isinstance(node.expression, exp.Func):
         return
     names = list(node.this.flatten()) if isinstance(node.this, exp.Dot) else [node.this]

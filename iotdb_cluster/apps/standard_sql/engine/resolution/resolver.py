@@ -1,4 +1,4 @@
-"""The one pass over a statement. It goes through the queries, and through the clauses of each in their order."""
+"""The single pass that resolves a statement's names. It visits each query, and the clauses of each in order."""
 
 from sqlglot import exp
 
@@ -18,7 +18,7 @@ from iotdb_cluster.apps.standard_sql.engine.resolution.unused_columns import dro
 from iotdb_cluster.apps.standard_sql.engine.resolution.with_names import resolve_with_names
 
 _WITH_OWN_RULES = ("with_", "from_", "joins", "expressions", "group", "distinct", "order", "having", "qualify")
-"""The other clauses of a SELECT are plain expressions."""
+"""The clauses of a SELECT that have their own resolution rules. The other clauses are plain expressions."""
 
 
 def resolve_names(tree: exp.Expr, find_table: FindTable) -> bool:
@@ -36,7 +36,10 @@ class _Resolver:
         self.resolution = Resolution(find_table, self.query)
 
     def query(self, node: exp.Expr, outer: Scope | None, *, is_result: bool = False) -> NamedColumns | None:
-        """Returns the columns, or None if they are unknown. With `is_result`, they name those of the statement."""
+        """Resolve a query and return its columns, or None if they are unknown.
+
+        `is_result` means that these columns name the result of the whole statement.
+        """
         for cte in node.ctes if isinstance(node, exp.Query) else ():
             self._note_columns(cte, self.query(cte.this, outer))
         if isinstance(node, exp.Select):
@@ -91,7 +94,7 @@ class _Resolver:
         return columns
 
     def _in_parentheses(self, node: exp.Subquery, outer: Scope | None, *, is_result: bool) -> NamedColumns | None:
-        """In PostgreSQL, ORDER BY after the parentheses belongs to the query in them."""
+        """Resolve a query in parentheses. As in PostgreSQL, an ORDER BY after them belongs to the query inside."""
         order = node.args.get("order")
         if order is not None and isinstance(node.this, exp.Query) and not node.this.args.get("order"):
             node.set("order", None)

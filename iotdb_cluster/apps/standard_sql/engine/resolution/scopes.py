@@ -13,7 +13,7 @@ from iotdb_cluster.apps.standard_sql.engine.resolution.namespaces import NO_NAME
 from iotdb_cluster.apps.standard_sql.engine.tables import Table
 
 FindTable = Callable[[exp.Table], Table | pa.Table | None]
-"""Gives the table of a name that the query does not define itself, or None if there is none."""
+"""A function that returns the table for a name which the query does not define itself, or None if there is none."""
 
 
 class Selected(NamedTuple):
@@ -22,34 +22,37 @@ class Selected(NamedTuple):
     column: NamedColumn
     value: exp.Expr
     position: int
-    """The first item has the position 1."""
+    """The item's position in the select list, counted from 1."""
     has_alias: bool
 
 
 class Scope(NamedTuple):
-    """One SELECT as a place in it sees it, with the SELECTs around it.
+    """The names that are visible from one place in a SELECT, with a link to the enclosing SELECT's scope.
 
     PostgreSQL knows only `names`. DuckDB also knows the `neighbours` and the `selected` aliases, and queries rely on
-    that. So they count for a name that PostgreSQL would refuse.
+    that. So these are consulted for a name that PostgreSQL would refuse.
     """
 
     names: Namespace
     outer: "Scope | None"
     neighbours: Namespace = NO_NAMES
-    """The earlier relations of a FROM, where LATERAL is missing."""
+    """The earlier relations of the same FROM, in a place where no LATERAL makes them visible."""
     selected: Sequence[Selected] = ()
     shadowed: list[tuple[exp.Expr, Selected]] | None = None
-    """If this is a list, it gets each use of a column of `names` that has the name of a selected alias."""
+    """An optional list that collects each use of a column of `names` which has the same name as a selected alias."""
 
     def outwards(self) -> Iterator["Scope"]:
-        """This scope and those around it, up to one with unknown columns, which might hide the further ones."""
+        """Yield this scope and the enclosing ones.
+
+        Stop after one with unknown columns, which might hide outer names.
+        """
         scope: Scope | None = self
         while scope is not None:
             yield scope
             scope = scope.outer if scope.names.is_known else None
 
     def aliased(self, written: Written) -> Selected | None:
-        """The last selected item with this alias."""
+        """Return the last selected item with this alias, if any."""
         items: list[Selected] = [item for item in self.selected[::-1] if item.has_alias]
         for spelling in Spelling:
             for item in items:
@@ -64,20 +67,20 @@ class Resolution:
 
     find_table: FindTable
     resolve_query: Callable[[exp.Expr, Scope | None], NamedColumns | None]
-    """Resolves a subquery, and returns its columns if they are known."""
+    """A callback that resolves a subquery, and returns its columns if they are known."""
     is_complete: bool = True
-    """False once a name is left to DuckDB. That is an unknown name, or one in a form that only DuckDB has."""
+    """False once a name is left to DuckDB, because it is unknown or stands in a construct that only DuckDB has."""
     has_inner_star: bool = False
-    """True once a star is written out in a query that does not name the columns of the result."""
+    """True once a star has been expanded in a query that does not name the columns of the statement's result."""
     with_columns: dict[int, NamedColumns | None] = field(default_factory=dict)
     """The columns of each WITH query, by the `id` of its node."""
     copied_count: int = 0
-    """The number of nodes that have replaced aliases."""
+    """The number of nodes that have been copied to replace aliases."""
     _aliases: dict[str, int] = field(default_factory=dict)
-    """How often each alias in lower case was asked for."""
+    """How often each alias has been requested, by the alias in lower case."""
 
     def new_alias(self, name: str) -> str:
-        """An alias that no other relation has. The first keeps its name, because DuckDB's errors may show it."""
+        """Return an alias that no other relation has. The first keeps its name, because DuckDB's errors may show it."""
         alias = name
         while alias.lower() in self._aliases:
             self._aliases[name.lower()] += 1

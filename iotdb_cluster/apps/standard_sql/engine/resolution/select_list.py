@@ -24,7 +24,7 @@ from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState
 
 
 class SelectList:
-    """The items of one SELECT. An item sees the aliases of the items before it."""
+    """Resolves the select list of one SELECT. An item sees the aliases of the items before it."""
 
     def __init__(self, select: exp.Select, scope: Scope, resolution: Resolution) -> None:
         self.selected: list[Selected] = []
@@ -36,7 +36,10 @@ class SelectList:
         self._unknown: set[int] = set()
 
     def resolve(self, *, is_result: bool) -> NamedColumns | None:
-        """Returns the columns. Only those of the statement's result may have the same name in the tree."""
+        """Resolve the items and return the columns, or None if they are unknown.
+
+        Only the columns of the statement's result may share a name in the tree.
+        """
         if is_result and self._keeps_star():
             return NamedColumns([])
         for item in list(self._select.expressions):
@@ -57,7 +60,11 @@ class SelectList:
         return columns if self.is_known else None
 
     def _keeps_star(self) -> bool:
-        """A table may have thousands of columns. `SELECT *` of it alone needs none of their names."""
+        """Rewrite an outermost `SELECT *` of a single table as `table.*`, and return True if that was possible.
+
+        The star is not expanded, because a table may have thousands of columns, and this query needs none of their
+        names.
+        """
         select = self._select
         table = self._scope.names
         if not isinstance(table, Relation) or not isinstance(table.table, Table):
@@ -115,7 +122,7 @@ class SelectList:
             self._add_unknown(item)
 
     def _add_changed_star(self, star: exp.Expr, names: Namespace) -> None:
-        """DuckDB's `* EXCLUDE (a) REPLACE (b + 1 AS b) RENAME (c AS d)`."""
+        """Expand a star with DuckDB's modifiers: `* EXCLUDE (a) REPLACE (b + 1 AS b) RENAME (c AS d)`."""
         excluded = {value for name in star.args.get("except_") or () for value in self._values_named(name, names)}
         replaced = dict(self._changes(star.args.get("replace") or (), names, by="alias"))
         renamed = dict(self._changes(star.args.get("rename") or (), names, by="this"))
@@ -148,12 +155,16 @@ def _is_star(item: exp.Expr) -> bool:
 
 
 def _stands_for_several(value: exp.Expr) -> bool:
-    """True for DuckDB's `COLUMNS(...)`."""
+    """Tell whether a selected item stands for several columns, because it contains DuckDB's `COLUMNS(...)`."""
     return not isinstance(value, exp.Column) and value.find(exp.Columns) is not None
 
 
 def _selected_by_name(column: NamedColumn, written: str) -> NamedColumn:
-    """A column keeps its name as its table lists it. A name that series compete for stays as the query has it."""
+    """Return the result column for a column that is selected by name.
+
+    It keeps the name under which its table lists it, except that a name for which series compete stays as the query
+    wrote it.
+    """
     if written.lower() == column.duckdb_name:
         return NamedColumn(column.duckdb_name, column.duckdb_name)
     if column.table_names is None or written.lower() not in column.table_names.contested:

@@ -1,4 +1,4 @@
-"""Takes those columns out of the subqueries of a resolved tree that nothing reads.
+"""Removes unused columns from the subqueries of a resolved tree.
 
 A star may stand for thousands of columns, and each later step would spend time on each of them.
 """
@@ -16,11 +16,17 @@ _CLAUSES = (
     *("with_", "expressions", "from_", "joins", "where", "windows", "qualify"),
     *("distinct", "order", "limit", "offset"),
 )
-"""GROUP BY is not among them, because DuckDB must still refuse a column that is not grouped."""
+"""The clauses that a SELECT may have and still lose columns.
+
+GROUP BY is not among them, because DuckDB must still refuse a column that is not grouped.
+"""
 
 
 def drop_unused_columns(tree: exp.Expr) -> None:
-    """Only plain columns go, so no error and no row of a function such as `unnest` is lost."""
+    """Remove the columns of subqueries that nothing reads.
+
+    Only plain column references are removed, so no error and no row of a function such as `unnest` is lost.
+    """
     queries = [(selects, aliases) for query, aliases in _read_by_name(tree) if (selects := _narrowable_parts(query))]
     has_changed = bool(queries)
     while has_changed:
@@ -32,7 +38,7 @@ def drop_unused_columns(tree: exp.Expr) -> None:
 
 
 def _read_by_name(tree: exp.Expr) -> Iterator[tuple[exp.Expr, set[str]]]:
-    """The queries whose columns are read only by their names, each with the aliases of its readers."""
+    """Yield the queries whose columns are read only by name, each with the aliases of its readers."""
     nodes = find_all(tree, exp.Subquery, exp.Lateral, exp.CTE, exp.Table, exp.Exists)
     tables = [node for node in nodes if isinstance(node, exp.Table)]
     for node in nodes:
@@ -47,7 +53,10 @@ def _read_by_name(tree: exp.Expr) -> Iterator[tuple[exp.Expr, set[str]]]:
 
 
 def _narrowable_parts(query: exp.Expr) -> list[exp.Expr]:
-    """A SELECT, or the parts of UNION ALL. Empty if the rows may depend on a column that nothing reads."""
+    """Return the SELECTs that may lose columns: the query itself, or the parts of a UNION ALL.
+
+    The list is empty if the rows may depend on a column that nothing reads.
+    """
     while isinstance(query, exp.Subquery) and has_only(query, "this"):
         query = query.this
     parts = parts_of(query)
@@ -72,7 +81,7 @@ def _keeps_its_rows(select: exp.Expr) -> bool:
 
 
 def _narrow(selects: Sequence[exp.Expr], used_names: set[str]) -> bool:
-    """Returns True if a column has gone. A SELECT keeps at least one."""
+    """Remove the unused columns of the SELECTs, and tell whether any was removed. A SELECT keeps at least one."""
     columns = list(zip(*[select.expressions for select in selects], strict=True))
     keys = [key for select in selects for key in sort_keys(select) if key.is_int]
     positions = {int(key.to_py()) for key in keys}

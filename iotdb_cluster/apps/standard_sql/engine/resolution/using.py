@@ -24,11 +24,11 @@ from iotdb_cluster.apps.standard_sql.engine.times import TIMESTAMPTZ
 from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState
 
 _WIDEST_TYPES = (TIMESTAMPTZ, pa.string(), pa.float64(), pa.bool_())
-"""Each is its own common type with whatever it can be compared with."""
+"""The types that never widen: each is its own common type with whatever it can be compared with."""
 
 
 def join_by_names(join: exp.Join, left: Namespace, right: Namespace, resolution: Resolution) -> Namespace:
-    """Rewrite a join with USING or NATURAL, and return its names."""
+    """Rewrite a join with USING or NATURAL as one with ON, and return the names that it offers."""
     if not (left.is_known and right.is_known):
         resolution.is_complete = False
         return UnknownJoin([*left.relations, *right.relations])
@@ -78,7 +78,7 @@ def _widened_columns(tree: exp.Expr) -> list[exp.Coalesce]:
 
 
 def _pairs_with_one_name(left: Namespace, right: Namespace) -> list[tuple[Value, Value]]:
-    """Another case counts only between the columns of users' tables."""
+    """Return the column pairs that a NATURAL join compares. Case is ignored only between columns of users' tables."""
     partners = defaultdict(list)
     for value in right.values():
         partners[value.column.name.lower()].append(value.column)
@@ -100,7 +100,7 @@ def _named(side: Namespace, name: Written, which: str) -> Value:
 
 
 def _merged(left: Value, right: Value, side: str) -> Value:
-    """The merged column has the name of the left one, and the value of the side that is never missing."""
+    """Return the merged column of USING: it has the left column's name, and the value of the side that is present."""
     kept, other = (right, left) if side == "RIGHT" else (left, right)
     kind = kept.column.type
     keeps_type = kind is not None and (kind == other.column.type or kind in _WIDEST_TYPES)

@@ -1,6 +1,7 @@
-"""Writes out the name of a whole row, as in `count(alarm)` or `to_json(a.*)`.
+"""Expands a reference to a whole row, as in `count(alarm)` or `to_json(a.*)`.
 
-Where an outer join has found no row, the whole row is null. DuckDB would make a structure of nulls, which counts.
+Where an outer join has found no row, the whole row is null. DuckDB would instead make a struct of nulls, which `count`
+would count.
 """
 
 from sqlglot import exp
@@ -14,16 +15,16 @@ from iotdb_cluster.apps.standard_sql.engine.templates import call, find_all, fun
 _PRESENCE = "<is present>"
 
 _STRUCTURE = "structure"
-"""The key under which the text of a selected row notes the row itself."""
+"""The `meta` key under which the text form of a selected row stores the row itself."""
 
 
 def expects_row(column: exp.Expr) -> bool:
-    """True in a place where a whole row is likely."""
+    """Tell whether a name stands where a whole row is likely: in an aggregate, after DISTINCT, or before IS."""
     return isinstance(_user_of(column), exp.AggFunc | exp.Distinct | exp.Is)
 
 
 def replace_whole_row(column: exp.Column, relation: Relation, resolution: Resolution) -> None:
-    """`column` is `name` or `name.*`, inside an expression. The columns of the relation must be known."""
+    """Replace a whole-row reference, `name` or `name.*`, inside an expression. The relation's columns must be known."""
     user = _user_of(column)
     is_null_test = isinstance(user, exp.Is) and isinstance(user.expression, exp.Null)
     if isinstance(user, exp.Count):
@@ -46,7 +47,10 @@ def replace_whole_row(column: exp.Column, relation: Relation, resolution: Resolu
 
 
 def structure_behind(item: exp.Expr) -> exp.Expr | None:
-    """If a selected item is the text of a whole row, that row. Rows are sorted by their members, not by their text."""
+    """Return the row behind a selected item that is the text of a whole row, or else None.
+
+    Rows are sorted by their members, not by their text.
+    """
     while isinstance(item, exp.Paren):
         structure: exp.Expr | None = item.meta_get(_STRUCTURE)
         if structure is not None:
@@ -56,7 +60,10 @@ def structure_behind(item: exp.Expr) -> exp.Expr | None:
 
 
 def _if_present(row: exp.Expr, relation: Relation, resolution: Resolution) -> exp.Expr:
-    """Without an outer join, the test is left out, because GROUP BY might not have its column."""
+    """Wrap a row so that it is null where an outer join has found none.
+
+    Without an outer join, the test is left out, because GROUP BY might not include the tested column.
+    """
     select = relation.node.parent_select
     if select is not None and not any(join.side or join.method for join in find_all(select, exp.Join)):
         return exp.Paren(this=row)
@@ -65,7 +72,7 @@ def _if_present(row: exp.Expr, relation: Relation, resolution: Resolution) -> ex
 
 
 def _user_of(column: exp.Expr) -> exp.Expr:
-    """The expression or the SELECT that gets the value."""
+    """Return the expression or the SELECT that receives a column's value."""
     user = column.parent
     while isinstance(user, exp.Paren | exp.Alias) and user.parent is not None:
         user = user.parent
@@ -74,7 +81,10 @@ def _user_of(column: exp.Expr) -> exp.Expr:
 
 
 def _becomes_text(user: exp.Expr) -> bool:
-    """True for a column of the result, too. DuckDB has another text for a structure than PostgreSQL for a row."""
+    """Tell whether the receiver of a row turns it into text, as a column of the result also does.
+
+    DuckDB's text for a struct differs from PostgreSQL's text for a row.
+    """
     if isinstance(user, exp.Select):
         return user.parent is None
     is_cast = isinstance(user, exp.Cast) and user.to.is_type(*exp.DataType.TEXT_TYPES)
@@ -91,7 +101,10 @@ def _columns_of(relation: Relation) -> list[exp.Expr]:
 
 
 def _presence_of(relation: Relation, resolution: Resolution) -> exp.Expr:
-    """A column that is null only where the row is missing. If the relation has none, a subquery around it adds one."""
+    """Return a column that is null only where the relation's row is missing.
+
+    If the relation has no such column, it is wrapped in a subquery that adds one.
+    """
     if relation.presence_key is None:
         inner = relation.node
         joins = inner.args.get("joins")

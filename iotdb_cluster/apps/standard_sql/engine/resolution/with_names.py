@@ -12,7 +12,10 @@ from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState
 
 
 def resolve_with_names(tree: exp.Expr, find_table: FindTable) -> None:
-    """Afterwards, a name in FROM means a WITH query exactly if one has that name. Neither case nor depth matters."""
+    """Rename WITH queries and their uses, so that a name in FROM means a WITH query exactly if one has that name.
+
+    Afterwards, neither case nor nesting depth matters.
+    """
     nodes = find_all(tree, exp.CTE, exp.Table)
     ctes = [node for node in nodes if isinstance(node, exp.CTE)]
     if not ctes:
@@ -39,7 +42,10 @@ def _check_duplicates(ctes: list[exp.CTE]) -> None:
 
 
 def _meant_cte(node: exp.Table, find_table: FindTable) -> exp.CTE | None:
-    """A WITH query in another case counts only if no table has the exact spelling."""
+    """Return the WITH query that a table name means, if any.
+
+    One that differs in case counts only if no table has the exact spelling.
+    """
     similar = [cte for cte in visible_ctes(node) if cte.alias.lower() == node.name.lower()]
     for cte in similar:
         if cte.alias == node.name:
