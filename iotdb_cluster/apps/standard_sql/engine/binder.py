@@ -1,4 +1,4 @@
-"""Gives each table of a query its source. With pushdown, that may run parts of the query first."""
+"""Connects each table of a query to its data source. With pushdown, parts of the query may run in advance for this."""
 
 from collections.abc import Callable, Mapping
 from contextlib import closing
@@ -20,16 +20,19 @@ from iotdb_cluster.apps.standard_sql.engine.tables import Table
 from iotdb_cluster.apps.standard_sql.errors import PgError
 
 _EARLY_SCHEMA = "\0"
-"""The schema of the rows that have run first. No client can name it."""
+"""The schema that holds the results of the query parts that ran in advance. No client can name it."""
 
 _EARLY_ROWS_MAX_BYTES = 32_000_000
-"""All such rows of a statement together. DuckDB's limit on memory does not count them."""
+"""The limit on the total size of a statement's advance results. DuckDB's memory limit does not count them."""
 _EARLY_RUNS_MAX_COUNT = 200
-"""A part that cannot run first is tried again with each part around it."""
+"""The limit on a statement's attempts to run a part in advance.
+
+Attempts add up, because a part that cannot run in advance is tried again with each part that encloses it.
+"""
 
 
 class QueryBinder:
-    """Binds one statement. It is the `Runner` of the pushdown."""
+    """Connects the tables of one statement to their sources. It also serves as the pushdown's `Runner`."""
 
     def __init__(
         self,
@@ -47,7 +50,10 @@ class QueryBinder:
         self._early_run_count = 0
 
     def bind_plain(self, tree: exp.Expr) -> pa.Schema:
-        """DuckDB gets all rows and columns of each table. Returns the columns of the result."""
+        """Bind a query without pushdown, and return its result schema.
+
+        DuckDB gets all rows and columns of each table.
+        """
         return self._bind(self._statement, tree, {})
 
     def bind_with_pushdown(self, tree: exp.Expr) -> pa.Schema:
@@ -56,7 +62,12 @@ class QueryBinder:
         return self._bind(self._statement, tree, plan_scans(tree, self._bindings, self._statement, self))
 
     def run(self, query: exp.Expr, most: int, *, keeps_types: bool) -> pa.Table | None:
-        """Run a part of the query first. If DuckDB refuses it, the whole query decides what that means."""
+        """Run a part of the query in advance, and return its rows.
+
+        Returns None if there are more than `most` rows, a limit of the statement is reached, or `keeps_types` is set
+        and Arrow would change a type. Also returns None if DuckDB refuses the part: the run of the whole query then
+        decides whether that is an error.
+        """
         self._early_run_count += 1
         if self._early_run_count > _EARLY_RUNS_MAX_COUNT:
             return None

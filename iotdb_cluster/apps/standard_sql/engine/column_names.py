@@ -48,7 +48,7 @@ def _named(item: exp.Expr, text: str) -> exp.Expr:
 
 
 def _own_name(node: exp.Expr, text: str) -> str | None:
-    """The name of a column or a function. It survives a cast."""
+    """Return the column or function name that an expression passes on to its result column, even through a cast."""
     if isinstance(node, (*_WRAPPERS, exp.Cast)):
         return _own_name(node.this, text)
     if isinstance(node, exp.Case):

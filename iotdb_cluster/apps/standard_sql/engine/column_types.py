@@ -1,4 +1,4 @@
-"""The type of a column for the types of its series, and the conversion of their values."""
+"""Chooses the type of a table column from the types of its series, and converts stored values to that type."""
 
 from collections.abc import Collection
 
@@ -28,9 +28,13 @@ _FAMILIES: list[dict[SeriesType, pa.DataType]] = [
     {LogicalType.TIMESTAMP: TIMESTAMPTZ},
     {LogicalType.DATE: pa.date32()},
 ]
-"""Series of one name share a column if their types are of one family. Columns are numbered in this order."""
+"""The families of series types, with the Arrow type of each member.
+
+Series of the same name share a column if their types are in the same family. Columns are numbered in the order of this
+list.
+"""
 FAMILY_NAMES = ("number", "boolean", "text", "bytea", "timestamp", "date")
-"""The columns of a measurement with several families have these in their names, as in `state__text`."""
+"""The name of each family. It is the column's suffix if a measurement has several families, as in `state__text`."""
 
 _FAMILY_OF = {series_type: number for number, family in enumerate(_FAMILIES) for series_type in family}
 
@@ -44,7 +48,7 @@ def stored_type(series_type: SeriesType) -> DataType:
 
 
 def column_type(series_types: Collection[SeriesType]) -> pa.DataType:
-    """The type of a column with series of one family."""
+    """Return the Arrow type of a column whose series have these types, which are all of one family."""
     common = common_type(series_types)
     series_type = next(iter(series_types)) if common is None else common
     return _FAMILIES[family_of(series_type)][series_type]
@@ -74,7 +78,7 @@ def as_doubles(numbers: pa.Array, own: DataType, name: str) -> pa.Array:
 
 
 def _dates(stored: pa.Array) -> pa.Array:
-    """Convert numbers such as 20240305."""
+    """Convert dates that are stored as numbers such as 20240305 to Arrow dates."""
     numbers = stored.fill_null(1970_01_01).to_numpy().astype(np.int64)
     months = (numbers // 10_000 - 1970) * 12 + numbers // 100 % 100 - 1
     days = months.astype("datetime64[M]").astype("datetime64[D]") + (numbers % 100 - 1).astype("timedelta64[D]")

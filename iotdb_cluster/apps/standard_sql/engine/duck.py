@@ -1,4 +1,4 @@
-"""The DuckDB of one connection: its limits, its locked settings, its errors and the types of its results."""
+"""The DuckDB instance of one connection: its limits, its locked settings, its errors and the types of its results."""
 
 import re
 import tempfile
@@ -48,7 +48,7 @@ _ARROW_TYPES = {
     "timestamp with time zone": TIMESTAMPTZ,
     "interval": pa.month_day_nano_interval(),
 }
-"""The types that a result may have, besides decimals and lists."""
+"""The Arrow type for each DuckDB type that a result may have, besides decimals and lists."""
 
 _INTERVAL_MAX_HOURS = 2_562_046
 
@@ -86,13 +86,13 @@ _STATES: list[tuple[type[duckdb.Error], str, SqlState]] = [
     (duckdb.NotImplementedException, "", SqlState.FEATURE_NOT_SUPPORTED),
     (duckdb.InterruptException, "", SqlState.QUERY_CANCELED),
 ]
-"""The first row with the class of an error and a pattern in its message gives the state."""
+"""Maps DuckDB's errors to SQLSTATE codes. The first row whose class and message pattern match an error applies."""
 
 _OWN_MESSAGES = {
     SqlState.DIVISION_BY_ZERO: "division by zero",
     SqlState.CARDINALITY_VIOLATION: "more than one row returned by a subquery used as an expression",
 }
-"""DuckDB's messages for these states recommend settings that users cannot change."""
+"""Our replacements for the messages in which DuckDB recommends settings that users cannot change."""
 
 _UNKNOWN_COLUMN = re.compile(r'(?:Referenced column|does not have a column named) "(.*?)"')
 _UNKNOWN_FUNCTION = re.compile(r'Function with name "?(.*?)"? (?:does not exist|is not in the catalog)')
@@ -100,19 +100,28 @@ _UNKNOWN_FUNCTION = re.compile(r'Function with name "?(.*?)"? (?:does not exist|
 
 @dataclass(frozen=True, slots=True)
 class Limits:
-    """The resources of one connection."""
+    """The resource limits of one connection's DuckDB."""
 
     memory_mb: int = 256
     threads: int = 1
     spill_directory: Path | None = None
-    """Sorts, joins and groups that exceed the memory continue in a directory below this one. Without it, they fail."""
+    """The parent of the directory to which sorts, joins and groupings spill when they exceed the memory limit.
+
+    Without it, they fail.
+    """
     spill_mb: int = 1024
     shares_memory: bool = False
-    """If true, `memory_mb` is only the first limit, and `DuckMemory` can change it."""
+    """Whether connections share memory.
+
+    If so, `memory_mb` is only the initial limit, and `DuckMemory` can change it.
+    """
 
 
 def _own_directory(parent: Path) -> tempfile.TemporaryDirectory[str] | None:
-    """None on a full disk. The connection then answers the queries that fit into its memory."""
+    """Create a spill directory for one connection, or return None if the disk is full.
+
+    The connection can then still run the queries that fit into its memory.
+    """
     try:
         return tempfile.TemporaryDirectory(prefix="spill-", dir=parent)
     except OSError as error:
@@ -122,7 +131,7 @@ def _own_directory(parent: Path) -> tempfile.TemporaryDirectory[str] | None:
 
 
 class Duck:
-    """A DuckDB that reads no file, loads no extension and opens no connection.
+    """A locked-down DuckDB instance that reads no files, loads no extensions and opens no network connections.
 
     Even then, DuckDB permits files in its spill directory. So each connection has a directory of its own.
     """
@@ -147,7 +156,7 @@ class Duck:
         self._has_actions = False
 
     def cursor(self, time_zone: str) -> duckdb.DuckDBPyConnection:
-        """A cursor for one statement. The sources that are registered in it end with it."""
+        """Return a new cursor for one statement. Sources that are registered in the cursor disappear when it closes."""
         cursor = self._connection.cursor()
         cursor.execute(f"SET TimeZone = {duckdb.ConstantExpression(duckdb_zone(time_zone))}")
         return cursor
@@ -159,7 +168,11 @@ class Duck:
         )
 
     def is_as_new(self) -> bool:
-        """Tell whether another connection could use it. An action would act for the connection that has defined it."""
+        """Tell whether another connection could reuse this DuckDB.
+
+        That is not so after `define_action`, for example, because the action would act for the connection that defined
+        it.
+        """
         lacks_directory = self._spill is None and self._limits.spill_directory is not None
         if self._has_actions or lacks_directory or self.memory.limit_mb != self._limits.memory_mb:
             return False
@@ -170,14 +183,17 @@ class Duck:
         return True
 
     def has_spilled(self) -> bool:
-        """True while a query has temporary files. Any thread may ask."""
+        """Tell whether a query currently has temporary files. Any thread may call this."""
         if self._spill is None:
             return False
         # With its first temporary file, DuckDB marks the directory as its own. That mark stays after the query.
         return any(not file.name.endswith("_owner") for file in Path(self._spill.name).glob("*"))
 
     def out_of_memory(self) -> PgError:
-        """DuckDB's own message recommends settings that users cannot change."""
+        """Return the error for a query that ran out of memory.
+
+        DuckDB's own message recommends settings that users cannot change.
+        """
         setting = "pg_memory_limit_mb" if self._limits.shares_memory else "query_memory_limit_mb"
         cause = f"the query needs more than the {self.memory.limit_mb} MB of memory that it may use now"
         remedy = f"select fewer rows or columns, or raise {setting}"
@@ -201,7 +217,7 @@ def with_postgres_types(relation: duckdb.DuckDBPyRelation) -> duckdb.DuckDBPyRel
 
 
 def survives_arrow(kind: DuckDBPyType) -> bool:
-    """True if DuckDB finds this type again when it reads a result. JSON would come back as text."""
+    """Tell whether DuckDB gets the same type back when it reads a result from Arrow. JSON would come back as text."""
     return kind.id != "interval" and _cast_for(kind) is None and "JSON" not in str(kind)
 
 
@@ -215,7 +231,7 @@ def _for_arrow(column: str, kind: DuckDBPyType) -> str:
 
 
 def arrow_type(kind: DuckDBPyType) -> pa.DataType:
-    """The type in which a column of `with_postgres_types` arrives."""
+    """Return the Arrow type in which a column of `with_postgres_types` arrives."""
     if kind.id == "list":
         return pa.list_(arrow_type(_element_of(kind)))
     if kind.id == "decimal":
@@ -241,9 +257,11 @@ def _cast_for(kind: DuckDBPyType) -> str | None:
 
 
 def error_of(error: BaseException, columns: Iterable[str] = ()) -> PgError:
-    """Convert an error of DuckDB. While rows stream, pyarrow reports it with only its text.
+    """Convert an error of DuckDB to a `PgError`.
 
-    `columns` are all those of the query's tables. DuckDB cannot suggest them, because it gets only those that are used.
+    While rows are streaming, pyarrow passes on only the text of the error, so the class is derived from the text.
+    `columns` are all columns of the query's tables, for the "did you mean" hint. DuckDB cannot suggest them, because it
+    gets only the columns that are used.
     """
     kind, _, message = str(error).partition(" Error: ")
     error_class = getattr(duckdb, kind.title().replace(" ", "") + "Exception", type(error))
@@ -256,7 +274,10 @@ def error_of(error: BaseException, columns: Iterable[str] = ()) -> PgError:
 
 
 def _with_own_hint(message: str, columns: Iterable[str]) -> str:
-    """DuckDB always suggests a name, however different it is."""
+    """Rewrite a message about an unknown column or function, suggesting only a name that is really similar.
+
+    DuckDB always suggests a name, however different it is.
+    """
     first_line, _, hint = message.partition("\n")
     suggested = re.findall(r'"(.*?)"', hint)
     if unknown := _UNKNOWN_COLUMN.search(first_line):

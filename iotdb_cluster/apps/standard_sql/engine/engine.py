@@ -1,4 +1,4 @@
-"""The engine of one connection."""
+"""The query engine of one connection, which describes and executes parsed queries."""
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, ExitStack, closing, contextmanager
@@ -36,13 +36,13 @@ _EXPLAIN_SCHEMA = pa.schema([("QUERY PLAN", pa.string())])
 
 
 class Extension(Protocol):
-    """Adds tables and functions to the engine. PostgreSQL's catalog is one."""
+    """A plug-in that adds tables and functions to the engine, such as the emulation of PostgreSQL's catalog."""
 
     def rewrite(self, tree: exp.Expr) -> exp.Expr:
         """Change a query before it is translated, or return another one. Its parameters are constants already."""
 
     def table(self, schema: str | None, name: str) -> pa.Table | None:
-        """The rows of a table, or None to look among the user's tables."""
+        """Return the rows of one of the extension's tables, or None to let the engine search the user's tables."""
 
 
 class Description(NamedTuple):
@@ -53,11 +53,14 @@ class Description(NamedTuple):
 class _Prepared(NamedTuple):
     tree: exp.Expr
     is_resolved: bool
-    """False if a name is left to DuckDB. The pushdown could not tell which columns the query needs."""
+    """Whether all names were resolved. If one is left to DuckDB, the pushdown cannot tell which columns are needed."""
 
 
 class Rows:
-    """The result of a query. It is computed while it is read. No batch is empty, and names of columns may repeat."""
+    """The result of a query, as record batches that are computed while they are read.
+
+    No batch is empty, and column names may repeat.
+    """
 
     def __init__(
         self,
@@ -101,8 +104,8 @@ class Rows:
 class Engine:
     """Runs the queries of one connection, for one thread at a time. All methods raise only `PgError`.
 
-    The caller opens and closes the `session`, which must have the current dialect. The engines of one `user` may share
-    `listings` and `workspaces`. Without the latter, an engine has a DuckDB of its own with these `limits`.
+    The caller opens and closes the `session`, which must use the current dialect. The engines of one `user` may share
+    `listings` and `workspaces`. Without `workspaces`, an engine has a DuckDB of its own with the given `limits`.
     """
 
     def __init__(
@@ -118,10 +121,16 @@ class Engine:
     ) -> None:
         self.search_path: list[str] = []
         self.has_chosen_path = True
-        """False if the search path is simply all databases. Then a table that several of them have is ambiguous."""
+        """Whether the user chose the search path.
+
+        If not, the path is simply all databases, and a table name that occurs in several of them is ambiguous.
+        """
         self.extension = extension
         self.pushdown = pushdown
-        """Without pushdown, DuckDB gets all rows and columns of each table. The results are the same."""
+        """Whether the nodes do part of a query's work.
+
+        Without pushdown, DuckDB gets all rows and columns of each table. The results are the same.
+        """
         self._time_zone = "UTC"
         self._interruption = Interruption()
         self._reader = NodeReader(session, self._interruption)
@@ -152,7 +161,7 @@ class Engine:
         self._time_zone = zone
 
     def schemas(self) -> list[str]:
-        """A schema for each database that the user may see."""
+        """Return the names of the schemas: one for each database that the user may see."""
         with self._call():
             return list(self._schemas.databases())
 
@@ -161,11 +170,11 @@ class Engine:
             return self._schemas.tables(schema)
 
     def find_table(self, schema: str | None, name: str) -> Table:
-        """The table in a schema, or else in the search path. The names count as quoted."""
+        """Find a table in a schema, or in the search path if `schema` is None. The names are treated as quoted."""
         return self._find_table(Written(schema, is_quoted=True) if schema else None, Written(name, is_quoted=True))
 
     def describe(self, query: Query, declared: Sequence[pa.DataType | None] = ()) -> Description:
-        """The types of the parameters and the columns of the result. No data is read."""
+        """Return the types of a query's parameters and the columns of its result, without reading any data."""
         with closing(self._new_statement()) as statement, self._call(statement):
             types = self._parameter_types(statement, query, declared)
             tree = self._prepared(statement, query, stand_ins(query.tree, types)).tree
@@ -190,24 +199,24 @@ class Engine:
             return Rows(schema, batches, partial(self._call, statement), resources.pop_all())
 
     def may_maintain(self) -> bool:
-        """True if the user may see and stop the queries of all users."""
+        """Tell whether the user may see and stop the queries of all users."""
         with self._call():
             return self._reader.may_maintain()
 
     def define_action(self, name: str, action: Callable[[int], bool]) -> None:
-        """Add a function that has an effect. DuckDB calls it only while a query runs, and not for a null."""
+        """Add an SQL function with a side effect. DuckDB calls it only while a query runs, and never for a null."""
         self._duck.define_action(name, action)
 
     def interrupt(self) -> None:
-        """Make the running call raise `PgError`. Any thread may call this, and should repeat it until then."""
+        """Make the running call raise `PgError`. Any thread may call this, and should repeat it until the call ends."""
         self._interruption.request()
 
     def has_spilled(self) -> bool:
-        """True while a query has temporary files. Any thread may ask."""
+        """Tell whether a query currently has temporary files. Any thread may call this."""
         return self._duck.has_spilled()
 
     def close(self) -> None:
-        """Give up the DuckDB. Call this once, because another engine may have it afterwards."""
+        """Release the engine's DuckDB. Call this only once, because another engine may own the DuckDB afterwards."""
         if self._open_result_count:
             self._workspace.close()
         else:
@@ -225,7 +234,7 @@ class Engine:
         return Statement(self._duck, self._time_zone, self._workspace.shapes, self._reader, self._list_tables)
 
     def _prepared(self, statement: Statement, query: Query, parameters: Sequence[Parameter]) -> _Prepared:
-        """A resolved copy of the query, with constants for all that depends on the session."""
+        """Return a copy of the query with resolved names, and constants for all that depends on the session."""
         tree = with_values(query.tree, parameters)
         if self.extension is not None:
             tree = self.extension.rewrite(tree)
@@ -273,7 +282,7 @@ class Engine:
         return None if (found := self._resolve_known(node)) is None else found.schema
 
     def _resolve_known(self, node: exp.Table) -> Table | pa.Table | None:
-        """None for an unknown table. The extension may still remove it from the query."""
+        """Look up a table, and return None if it is unknown. The extension may still remove it from the query."""
         try:
             return self._resolve(node)
         except PgError as error:
@@ -283,7 +292,11 @@ class Engine:
 
     @contextmanager
     def _call(self, statement: Statement | None = None) -> Iterator[None]:
-        """Surrounds each public call. The extension calls back, and must see the same tables as its statement."""
+        """Wrap a public call: make it interruptible, convert its errors to `PgError`, and forget the tables afterwards.
+
+        A nested call does none of this, because the extension calls back into the engine and must see the same tables
+        as its statement.
+        """
         if self._is_in_call:
             yield
             return

@@ -1,6 +1,6 @@
-"""Tells what kind of function a call has: a pure one, a random one, or an aggregate.
+"""Classifies the function of a call as pure, random or aggregate.
 
-sqlglot has classes for the functions that it knows. DuckDB's own list answers for the others.
+sqlglot has classes for the functions that it knows. The others are looked up in DuckDB's list of functions.
 """
 
 from contextlib import closing
@@ -16,7 +16,9 @@ _TRANSLATED_FUNCTIONS = frozenset(
     {"date_bin", "date_part", "date_trunc", "time_bucket", "to_char", "to_date", "to_timestamp", "timezone"}
     | {"make_date", "make_timestamptz", "epoch_ms", "btrim", "make_interval", "substr", "unhex", "age"}
 )
-"""These are pure, too. DuckDB lacks them, or they are so usual that they should not wait for its list.
+"""Functions that count as pure without a lookup in DuckDB's list.
+
+Either DuckDB lacks them, or they are so common that a query should not wait for the list.
 
 DuckDB 2.0.1 counts `age` as changing for its form with one argument, which `with_fixed_now` replaces.
 """
@@ -28,19 +30,19 @@ _FUNCTIONS_OF_DUCKDB = (
 
 class _DuckFunctions(NamedTuple):
     pure: frozenset[tuple[str, int]]
-    """Each with its number of arguments. A macro may hide an aggregate, so none is among them."""
+    """The pure functions, each with its number of arguments. Macros are left out, because one may hide an aggregate."""
     volatile: frozenset[str]
     aggregates: frozenset[str]
 
 
 def is_pure(function: exp.Anonymous) -> bool:
-    """True if a function that sqlglot does not know is scalar, and gives the same result for the same arguments."""
+    """Tell whether a function unknown to sqlglot is scalar, and always gives the same result for the same arguments."""
     name = function_name(function)
     return name in _TRANSLATED_FUNCTIONS or (name, len(function.expressions)) in _duck_functions().pure
 
 
 def has_random_part(expression: exp.Expr) -> bool:
-    """True if two copies of an expression may have different values in one row."""
+    """Tell whether two copies of an expression may have different values in the same row."""
     for part in expression.find_all(exp.Rand, exp.Uuid, exp.Anonymous):
         if not isinstance(part, exp.Anonymous):
             return True
@@ -50,7 +52,10 @@ def has_random_part(expression: exp.Expr) -> bool:
 
 
 def is_aggregate(node: exp.Expr) -> bool:
-    """True for the call of an aggregate, and for its FILTER or WITHIN GROUP. With OVER, it is a window function."""
+    """Tell whether a node is an aggregate call, or its FILTER or WITHIN GROUP.
+
+    With OVER, the call is a window function and does not count.
+    """
     if isinstance(node, exp.Anonymous):
         is_call = not is_pure(node) and function_name(node) in _duck_functions().aggregates
     else:

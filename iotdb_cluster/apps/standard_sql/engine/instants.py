@@ -1,6 +1,7 @@
-"""Takes the instants out of the text of a query, and puts them into its tree.
+"""Replaces the timestamp literals ("instants") in a query's text with placeholders, and restores them in the tree.
 
-The panel of a dashboard comes with another time range at each refresh. Without its instants, it is parsed only once.
+A dashboard panel sends the same query with a different time range at each refresh. Without its timestamps the text
+stays the same, so it is parsed only once.
 """
 
 import re
@@ -13,14 +14,14 @@ from iotdb_cluster.apps.standard_sql.engine.templates import find_all
 _INSTANT = re.compile(r"(?<=')\d{4}-\d\d-\d\d[T ][\d:.]{8,18}(?:Z|[-+][\d:]{2,5})?(?=')", re.ASCII)
 
 _PLACEHOLDER = "\0"
-"""A number follows it. No client can send this character."""
+"""The first character of a placeholder, which is followed by a number. No client can send this character."""
 
 _PLAIN_PLACES = (exp.Between, exp.GT, exp.GTE, exp.LT, exp.LTE, exp.EQ, exp.Cast)
-"""The parser does not look into a string there. It does after INTERVAL, for example."""
+"""The parent nodes under which the parser does not interpret a string. After INTERVAL, for example, it does."""
 
 
 def without_instants(text: str) -> tuple[str, Mapping[str, str]]:
-    """Return the text with placeholders, and the instant for each of them."""
+    """Return the text with placeholders instead of timestamp literals, and the timestamp for each placeholder."""
     instants: dict[str, str] = {}
 
     def placeholder_for(instant: re.Match[str]) -> str:
@@ -32,9 +33,10 @@ def without_instants(text: str) -> tuple[str, Mapping[str, str]]:
 
 
 def with_instants(tree: exp.Expr, instants: Mapping[str, str]) -> exp.Expr | None:
-    """Return a copy of a tree with the instants in place of their placeholders.
+    """Return a copy of a tree with the timestamps in place of their placeholders.
 
-    None unless each placeholder is a whole string in a plain place. It may stand in a name or a longer string, too.
+    Returns None unless each placeholder is a whole string under one of `_PLAIN_PLACES`. A placeholder may also have
+    ended up inside a name or a longer string.
     """
     tree = tree.copy()
     strings = [node for node in find_all(tree, exp.Literal) if node.name in instants]

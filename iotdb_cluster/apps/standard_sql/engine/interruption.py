@@ -10,7 +10,7 @@ _CHECK_INTERVAL_S = 0.05
 
 
 class Interruption:
-    """Knows what the engine waits for at present, such as DuckDB or a node, and how to stop that."""
+    """Tracks what the engine is currently waiting for, such as DuckDB or a node, so that another thread can stop it."""
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
@@ -18,7 +18,7 @@ class Interruption:
         self._is_requested = False
 
     def request(self) -> None:
-        """Stop the running call, if there is one. DuckDB misses a request between two of its steps, so repeat it."""
+        """Stop the running call, if any. Repeat the request, because DuckDB misses one between two of its steps."""
         with self._lock:
             self._is_requested = bool(self._stops)
             for stop in self._stops:
@@ -31,7 +31,7 @@ class Interruption:
 
     @contextmanager
     def holding(self, lock: threading.Lock) -> Iterator[None]:
-        """Hold a lock that other connections use, too. A request ends the wait for it."""
+        """Hold a lock that other connections use too. A stop request ends the wait for the lock."""
         while not lock.acquire(timeout=_CHECK_INTERVAL_S):
             self.check()
         try:
@@ -41,7 +41,10 @@ class Interruption:
 
     @contextmanager
     def stoppable(self, stop: Callable[[], None]) -> Iterator[None]:
-        """Run a step that `stop` can end. Steps may nest. A request ends with the outermost step."""
+        """Run a step that `stop` can interrupt.
+
+        Steps may nest, and a stop request lasts until the outermost one ends.
+        """
         with self._lock:
             self._stops.append(stop)
         try:

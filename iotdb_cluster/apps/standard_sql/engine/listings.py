@@ -11,7 +11,7 @@ from iotdb_cluster.types.helpers.sizes import MIB
 
 _DEVICE_BYTES = 400
 _SERIES_BYTES = 1_000
-"""These estimate the memory of a device, and of a series that similar devices share, with its column."""
+"""The estimated memory of a series with its column, which similar devices share. `_DEVICE_BYTES` is per device."""
 
 
 class _Key(NamedTuple):
@@ -26,7 +26,7 @@ class _Listing(NamedTuple):
 
 
 class ListingCache:
-    """Has the newest listing for each user and database. Any thread may use it."""
+    """A cache of the newest list of tables for each user and database. Any thread may use it."""
 
     def __init__(self, max_bytes: int = 256 * MIB) -> None:
         self._listings: BoundedCache[_Key, _Listing] = BoundedCache(max_bytes)
@@ -34,7 +34,10 @@ class ListingCache:
         self._turns_lock = Lock()
 
     def tables(self, user: str, schema: str, database: str, reader: NodeReader) -> Tables:
-        """The present tables. The version covers the user's grants, and the node is asked for it each time."""
+        """Return the current tables of a database, listing its devices only if the schema version has changed.
+
+        The version also covers the user's grants, and is fetched from the node on each call.
+        """
         key = _Key(user, schema, database)
         version = reader.schema_version(database)
         if (tables := self._known(key, version)) is not None:

@@ -1,4 +1,4 @@
-"""The memory of one connection's DuckDB, as the watchdog sees it."""
+"""The memory use and memory limit of one connection's DuckDB, for the watchdog thread."""
 
 from threading import Lock
 
@@ -8,12 +8,15 @@ from iotdb_cluster.types.helpers.sizes import MIB
 
 
 class DuckMemory:
-    """One other thread may measure it and change its limit, while a query runs and after the connection has closed."""
+    """Measures the memory of one DuckDB and changes its limit.
+
+    One other thread may use it, even while a query runs or after the connection has closed.
+    """
 
     def __init__(self, cursor: duckdb.DuckDBPyConnection, limit_mb: int) -> None:
         self.limit_mb = limit_mb
         self.is_contested = False
-        """True if its limit would be higher without the queries of other connections."""
+        """Whether the limit would be higher without the queries of other connections."""
         self._cursor: duckdb.DuckDBPyConnection | None = cursor
         self._lock = Lock()
 
@@ -29,7 +32,10 @@ class DuckMemory:
         return sum(int(size) for (size,) in rows) // MIB
 
     def try_limit(self, limit_mb: int) -> None:
-        """A lower limit moves data to temporary files. If that is not possible, `limit_mb` stays as it was."""
+        """Try to change the memory limit.
+
+        A lower limit moves data to temporary files. If that is not possible, `limit_mb` stays as it was.
+        """
         with self._lock:
             if self._cursor is not None and limit_mb != self.limit_mb:
                 try:

@@ -1,8 +1,9 @@
 """Decides what the name of a column, table or schema means, if several have the same name or differ only in case.
 
-The port keeps no state, so it cannot know which of them came first. Instead, each one *claims* all names that it may
-have had while there were fewer. A name with several claimants is refused. A newcomer only adds claims, so it can make a
-query fail, but cannot change what the query reads. The one exception is that a quoted name prefers its exact spelling.
+The port keeps no state, so it cannot know which of them came first. Instead, each entry *claims* all names that it may
+have had while there were fewer entries. A name with several claimants is refused as ambiguous. A new entry only adds
+claims, so it can make a query fail, but cannot change what the query reads. The one exception is that a quoted name
+prefers its exact spelling.
 """
 
 import re
@@ -20,34 +21,34 @@ _CHOICES_SHOWN = 10
 
 
 class Written(NamedTuple):
-    """A name in a query."""
+    """A name as it is written in a query."""
 
     text: str
     is_quoted: bool
 
 
 class Named(NamedTuple):
-    """A column, table or schema."""
+    """A column, table or schema that needs a name in SQL."""
 
     spelling: str
-    """The name that it would have if it were alone."""
+    """The name that the entry would have if no other entry collided with it."""
     kind: str
-    """Tells apart those of one spelling, such as `tag` and `number`. It must not change."""
+    """A label that distinguishes entries with the same spelling, such as `tag` and `number`. It must not change."""
     is_permanent: bool = False
-    """True if it has always been there, as `time` has. Then no other one can have had its name."""
+    """Whether the entry has always existed, as `time` has. If so, no other entry can ever have had its name."""
 
 
 class Names:
-    """The names of the columns of a table, the tables of a schema, or the schemas.
+    """The SQL names of a set of entries: the columns of a table, the tables of a schema, or the schemas.
 
-    The order of `entries` numbers those that collide: the second `temp` is `temp_2`. A newcomer may take any position,
-    but the order of the others must stay. Two names collide if `fold` makes them equal.
+    Entries that collide are numbered in the order of `entries`: the second `temp` is `temp_2`. A new entry may take any
+    position, but the order of the others must stay the same. Two names collide if `fold` makes them equal.
     """
 
     def __init__(self, entries: Sequence[Named], fold: Callable[[str], str]) -> None:
         self._entries = entries
         self._claims: dict[str, list[int]] = defaultdict(list)
-        """The positions of the claimants, by the name in lower case."""
+        """For each name in lower case, the positions of the entries that claim it."""
         self._exact: dict[str, list[int]] = defaultdict(list)
         groups: dict[str, list[int]] = defaultdict(list)
         for at, entry in enumerate(entries):
@@ -75,7 +76,7 @@ class Names:
         """The name of each entry in the catalog and in `SELECT *`. No two collide."""
 
     def meanings(self, written: Written) -> list[int]:
-        """The positions of the entries that a name could mean."""
+        """Return the positions of the entries that a name could mean."""
         found = self._claims.get(written.text.lower(), [])
         exact = self._exact.get(written.text, []) if written.is_quoted else []
         if len(exact) == 1:
@@ -84,7 +85,7 @@ class Names:
 
     @cached_property
     def contested(self) -> dict[str, list[int]]:
-        """The claims to names in lower case that are not simply the listed name of their only claimant."""
+        """The claimants of each lower-case name, except the names that are the listed name of their only claimant."""
         return {
             name: found
             for name, found in self._claims.items()
@@ -92,7 +93,7 @@ class Names:
         }
 
     def choice(self, at: int) -> str:
-        """How a query should write the name of an entry, so that it lasts."""
+        """Return the way in which a query should write an entry's name, so that it keeps meaning that entry."""
         entry = self._entries[at]
         name = next(filter(self._means_only(at), [entry.spelling, *_lasting_names(entry)]), self.listed[at])
         is_plain = _PLAIN.fullmatch(name) and self.meanings(Written(name, is_quoted=False)) == [at]
@@ -111,7 +112,10 @@ class Names:
         return listed
 
     def _with_spare_names(self, names: list[str], at: int) -> Iterator[str]:
-        """The spare ones are only reached if somebody has named series after all the others."""
+        """Yield `names`, and then an endless series of fallback names for the entry at position `at`.
+
+        A fallback is only needed if somebody has given series all of the entry's other names.
+        """
         yield from names
         for length in count(1):
             spare = _lasting_names(self._entries[at])[-1] + "_" * length
@@ -128,6 +132,9 @@ def ambiguous(what: str, written: Written, choices: Sequence[str], state: SqlSta
 
 
 def _lasting_names(entry: Named) -> list[str]:
-    """These depend on no other entry. The second also tells apart spellings that differ only in case."""
+    """Return two names for an entry that do not depend on any other entry.
+
+    The second name also distinguishes spellings that differ only in case.
+    """
     name = f"{entry.spelling}__{entry.kind}"
     return [name, f"{name}_{blake2b(entry.spelling.encode(errors='surrogatepass'), digest_size=3).hexdigest()}"]

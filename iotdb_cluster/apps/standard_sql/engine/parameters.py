@@ -31,18 +31,18 @@ _VALUE_TYPES = {
 }
 
 _SHORT_DECIMAL = re.compile(r"-?(\d{1,30}|(?=.{3,16}\Z)\d+\.\d+)")
-"""DuckDB converts these to a double without a second rounding."""
+"""Matches the decimal numbers that DuckDB converts to a double without rounding twice."""
 
 
 class Parameter(NamedTuple):
-    """`value` is None, a string in PostgreSQL's text form of the type, or a Python value."""
+    """A parameter of a prepared statement. `value` is None, a string in PostgreSQL's text format, or a Python value."""
 
     value: object
     type: pa.DataType | None = None
 
     @property
     def known_type(self) -> pa.DataType | None:
-        """The declared type, or else that of the Python value."""
+        """The declared type, or else the type of the Python value."""
         if self.type is None and isinstance(self.value, datetime):
             return TIMESTAMPTZ if self.value.tzinfo else pa.timestamp("us")
         return _VALUE_TYPES.get(type(self.value)) if self.type is None else self.type
@@ -53,7 +53,7 @@ class Parameter(NamedTuple):
 
 
 def with_values(tree: exp.Expr, parameters: Sequence[Parameter]) -> exp.Expr:
-    """A copy of the tree with constants in place of the parameters. Pushdown can then use their values."""
+    """Return a copy of the tree with constants in place of the parameters, whose values the pushdown can then use."""
     tree = tree.copy()
     for node in find_all(tree, exp.Parameter, exp.Placeholder):
         number = int(node.name)
@@ -69,7 +69,10 @@ def with_values(tree: exp.Expr, parameters: Sequence[Parameter]) -> exp.Expr:
 
 
 def stand_ins(tree: exp.Expr, types: Sequence[pa.DataType | None]) -> list[Parameter]:
-    """Values with which a statement can be described. Null suits all but the arguments that must be constants."""
+    """Return dummy parameter values with which a statement can be described.
+
+    They are nulls, except for function arguments that must be constants.
+    """
     values = [Parameter(None, kind) for kind in types]
     for node in find_all(tree, exp.Parameter, exp.Placeholder):
         function = function_name(node.parent) if node.parent else ""
@@ -85,7 +88,10 @@ def stand_ins(tree: exp.Expr, types: Sequence[pa.DataType | None]) -> list[Param
 def parameter_types(
     tree: exp.Expr, count: int, declared: Sequence[pa.DataType | None], types_in: Callable[[exp.Expr], Types]
 ) -> tuple[pa.DataType, ...]:
-    """The declared types. Another parameter has the type of its first place in the query, or else it is text."""
+    """Return the type of each parameter.
+
+    An undeclared parameter gets the type that its first use in the query implies, or else text.
+    """
     known = [*declared, *[None] * (count - len(declared))]
     found = {}
     if None in known:
@@ -129,5 +135,9 @@ def _text_of(value: object) -> str:
 
 
 def _type_name(kind: pa.DataType) -> str:
-    """A decimal of DuckDB has a fixed number of digits, which a description could not know."""
+    """Return DuckDB's name for the type of a parameter.
+
+    Decimals become doubles, because a DuckDB decimal has a fixed number of digits, which is not yet known when the
+    statement is described.
+    """
     return re.sub(r"DECIMAL\(.*\)", type_names.DOUBLE, type_names.name_of(kind))

@@ -17,11 +17,14 @@ from iotdb_cluster.apps.standard_sql.engine.zone_warnings import zones_in
 from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState, write_refused
 
 MAX_PARAMETERS = 65_535
-"""The protocol counts parameters in 16 bits."""
+"""The most parameters that a statement can have. The protocol counts them in 16 bits."""
 
 _CACHED_CHARACTERS = 20_000
 _NODES_A_TOKEN = 20
-"""sqlglot parses some forms twice, such as `ARRAY[...]`. If they nest, only this limit bounds its work."""
+"""The most tree nodes that the parser may create per token. sqlglot parses some forms twice, such as `ARRAY[...]`.
+
+If such forms nest, only this limit bounds its work.
+"""
 
 _POSTGRES = sqlglot.Dialect.get_or_raise("postgres")
 
@@ -35,7 +38,7 @@ _WRITES = frozenset(
 _UNPARSED_FUNCTIONS = frozenset(
     {"date_bin", "date_part", "date_trunc", "make_interval", "substr", "to_char", "to_date", "to_timestamp", "to_hex"}
 )
-"""sqlglot would lose or change arguments of these functions."""
+"""The functions that we hide from sqlglot's parser, because it would lose or change their arguments."""
 
 _PRECISION = [TokenType.L_PAREN, TokenType.NUMBER, TokenType.R_PAREN]
 _NO_TYPES = {TokenType.NULL, TokenType.UNION}
@@ -50,7 +53,7 @@ class Query:
     parameter_count: int
     is_explain: bool = False
     zones: frozenset[str] = frozenset()
-    """The time zones that it names."""
+    """The time zones that the query names."""
 
 
 def parse(text: str) -> Query:
@@ -122,7 +125,7 @@ def _query_of(text: str) -> Query:
 
 
 def _unify_memberships(tree: exp.Expr) -> None:
-    """Give IN, ANY and ALL one form each: VALUES and SELECT stand in a `Subquery`, and an array in parentheses."""
+    """Give IN, ANY and ALL one form each: VALUES and SELECT go into a `Subquery`, and an array into parentheses."""
     for function in find_all(tree, exp.Anonymous):
         # sqlglot takes `ALL(array)` and `SOME(array)` for the calls of functions.
         kind = {"all": exp.All, "some": exp.Any}.get(function_name(function))
@@ -180,7 +183,10 @@ def _prepared(tokens: Sequence[Token], text: str) -> list[Token]:
 
 
 def _read_prefixed_integers(tokens: Sequence[Token], text: str) -> None:
-    """`0x0F` is an integer, and `x'0F'` a string of bits. sqlglot has one kind of token for both."""
+    """Turn tokens such as `0x0F` into number tokens.
+
+    `0x0F` is an integer and `x'0F'` is a bit string, but sqlglot has one kind of token for both.
+    """
     for token in tokens:
         base = {TokenType.HEX_STRING: 16, TokenType.BIT_STRING: 2}.get(token.token_type)
         if base is not None and text[token.start] == "0" and len(token.text) <= 64:
@@ -201,7 +207,7 @@ def _with_enclosed_constants(tokens: Sequence[Token]) -> list[Token]:
 
 
 def _start_of_type(tokens: Sequence[Token]) -> int | None:
-    """The position of the name of a type with which the tokens end."""
+    """Return the position at which a type name starts if the tokens end with one, or else None."""
     end = len(tokens)
     if [_word(token) for token in tokens[-3:]] in (["WITH", "TIME", "ZONE"], ["WITHOUT", "TIME", "ZONE"]):
         end -= 3
@@ -211,7 +217,10 @@ def _start_of_type(tokens: Sequence[Token]) -> int | None:
 
 
 def _rename_position_calls(tokens: Sequence[Token]) -> None:
-    """In quotes or after its schema, `position(string, part)` is `strpos`. sqlglot would swap its arguments."""
+    """Rename a quoted or schema-qualified call `position(string, part)` to `strpos`, which is what it means.
+
+    sqlglot would swap its arguments.
+    """
     for previous, name, following in zip(tokens, tokens[1:], tokens[2:], strict=False):
         is_plain_name = name.token_type is TokenType.IDENTIFIER or previous.token_type is TokenType.DOT
         if is_plain_name and _word(name) == "POSITION" and following.token_type is TokenType.L_PAREN:
@@ -219,7 +228,10 @@ def _rename_position_calls(tokens: Sequence[Token]) -> None:
 
 
 def _check_interval_fields(tokens: Sequence[Token]) -> None:
-    """PostgreSQL cuts `interval '1.5' hour` to whole hours. In sqlglot's tree, it equals `interval '1.5 hour'`."""
+    """Raise `PgError` for an interval such as `interval '1.5' hour`, whose value is not a whole number.
+
+    PostgreSQL truncates it to whole hours, but in sqlglot's tree it equals `interval '1.5 hour'`.
+    """
     for keyword, value, field in zip(tokens, tokens[1:], tokens[2:], strict=False):
         is_interval = keyword.token_type is TokenType.INTERVAL and value.token_type is TokenType.STRING
         is_cut = is_interval and _word(field) in ("YEAR", "MONTH", "DAY", "HOUR", "MINUTE")
@@ -229,7 +241,7 @@ def _check_interval_fields(tokens: Sequence[Token]) -> None:
 
 
 def _unqualified(tokens: Sequence[Token]) -> Iterator[Token]:
-    """The tokens without `pg_catalog.`, and with `OPERATOR(pg_catalog.~)` as `~`."""
+    """Yield the tokens without the prefix `pg_catalog.`, and with `OPERATOR(pg_catalog.~)` reduced to `~`."""
     words = [_word(token) for token in tokens]
     at = 0
     while at < len(tokens):

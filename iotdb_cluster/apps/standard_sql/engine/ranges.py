@@ -13,7 +13,7 @@ _RANGE_TEXT = re.compile(r'([\[(])"?([^",]*)"?,"?([^",]*)"?([\])])')
 
 
 def replace_range_tests(tree: exp.Expr) -> None:
-    """Raises `PgError` for any other use of a range."""
+    """Replace each range containment test with comparisons. Raises `PgError` for any other use of a range."""
     for node in list(tree.find_all(exp.Cast)):
         name = node.to.this.name.lower() if isinstance(node.to.this, exp.DType) else ""
         if name in _BOUND_TYPES:
@@ -23,7 +23,7 @@ def replace_range_tests(tree: exp.Expr) -> None:
 
 
 def _constructor_of(name: str, constant: exp.Expr) -> exp.Expr:
-    """The call that equals a constant such as `'[2024-01-01,2024-02-01)'::daterange`."""
+    """Return the constructor call that equals a range constant such as `'[2024-01-01,2024-02-01)'::daterange`."""
     parts = _RANGE_TEXT.fullmatch(constant.name.strip()) if constant.is_string else None
     if parts is None:
         raise _refusal(name)
@@ -61,7 +61,7 @@ def _is_range(node: exp.Expr) -> bool:
 
 
 def _test(value: exp.Expr, end: str, bound: exp.Expr, type_name: str) -> exp.Expr:
-    """A bound that is null does not limit the range."""
+    """Return the comparison of a value with one bound of a range. A null bound does not limit the range."""
     typed = cast(bound.copy(), type_name)
     if not (bound.is_string or (isinstance(bound, exp.Cast) and bound.this.is_string)):
         infinity = exp.Literal.string("-infinity" if end in "[(" else "infinity")

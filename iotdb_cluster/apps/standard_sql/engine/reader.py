@@ -14,11 +14,17 @@ from iotdb_cluster.types.paths import stored_path
 from iotdb_cluster.types.precision import Precision
 
 _NO_DEVICE = "root.__none.__none"
-"""A scan of a path outside all databases needs no data group, so it also works while one is down."""
+"""A device path outside all databases, used to probe what the nodes support.
+
+Scanning it needs no data group, so the probe also works while a group is down.
+"""
 
 
 class NodeReader:
-    """DuckDB may read several sources in threads of its own, so the requests take turns on the session."""
+    """Reads databases, devices and rows from the nodes through the user's session.
+
+    DuckDB may read several sources in its own threads, so a lock serializes the requests.
+    """
 
     def __init__(self, session: InternalSession, interruption: Interruption) -> None:
         self._session = session
@@ -26,7 +32,7 @@ class NodeReader:
         self._lock = threading.Lock()
         self._takes_clauses = False
         self.version_of_last_page: int | None = None
-        """The `schema_version` of its database after the last page of any scan was read, if the node has sent one."""
+        """The schema version that the node sent with the final page of the latest scan, or None if it sent none."""
 
     @property
     def precision(self) -> Precision:
@@ -42,7 +48,7 @@ class NodeReader:
             return [stored_path(row[0]) for row in self._session.query("SHOW DATABASES")]
 
     def schema_version(self, database: str) -> int:
-        """A number that changes with the result of `devices`."""
+        """Return a number that changes whenever the result of `devices` changes."""
         with self._request():
             return self._session.own_schema_version(f"{database}.**")
 
@@ -54,7 +60,10 @@ class NodeReader:
         return [Device(path, series[kind], found.kinds[kind].tag_keys) for path, kind in kinds]
 
     def takes_clauses(self) -> bool:
-        """False until an upgrade has finished: the nodes can then neither test values, nor limit, nor aggregate."""
+        """Tell whether the nodes can filter by value, limit and aggregate.
+
+        They cannot until an upgrade has finished.
+        """
         if not self._takes_clauses:
             probe = DeviceScan([_NO_DEVICE], frozenset(), 0, 0, RowChoice.ALL, limit=RowLimit(1, is_newest=True))
             try:

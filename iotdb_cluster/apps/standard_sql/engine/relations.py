@@ -18,14 +18,14 @@ from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState
 _TABLE_FUNCTIONS = frozenset({"generate_series", "unnest"})
 
 _REFUSED_FUNCTIONS = frozenset({"json_serialize_plan", "write_log", "getenv", "current_query"})
-"""These scalar functions bind a string as a statement, or reach outside the query."""
+"""The forbidden scalar functions. They bind a string as a statement, or reach outside the query."""
 
 
 _SERIALIZE = "SELECT json_serialize_sql(?, skip_null := true, skip_empty := true)"
 
 
 def visible_ctes(node: exp.Table) -> Iterator[exp.CTE]:
-    """The WITH queries that a name in FROM could mean. The nearest comes first."""
+    """Yield the WITH queries that are in scope for a name in FROM, nearest first."""
     if node.db or not isinstance(node.this, exp.Identifier):
         return
     child: exp.Expr = node
@@ -38,19 +38,19 @@ def visible_ctes(node: exp.Table) -> Iterator[exp.CTE]:
 
 
 def cte_of(node: exp.Table) -> exp.CTE | None:
-    """The WITH query that a table name refers to, if any. In a resolved tree, it has its exact spelling."""
+    """Return the WITH query that a table name refers to, if any. In a resolved tree, the spellings match exactly."""
     return next((cte for cte in visible_ctes(node) if cte.alias == node.name), None)
 
 
 def is_recursion(node: exp.Expr) -> bool:
-    """True for the UNION of a WITH query that reads itself. Its first part decides the types."""
+    """Tell whether a node is the UNION of a WITH query that reads itself. The first part of it decides the types."""
     cte = node.parent
     is_recursive = isinstance(cte, exp.CTE) and isinstance(cte.parent, exp.With) and cte.parent.recursive
     return is_recursive and any(cte_of(table) is cte for table in node.expression.find_all(exp.Table))
 
 
 def parts_of(node: exp.Expr) -> list[exp.Expr]:
-    """The queries that a chain of UNION, INTERSECT and EXCEPT combines."""
+    """Return the queries that a chain of UNION, INTERSECT and EXCEPT combines."""
     parts = []
     while isinstance(node, exp.SetOperation):
         parts.append(node.expression)
@@ -63,7 +63,7 @@ def is_comma(clause: exp.Expr) -> bool:
 
 
 def holds_relations(node: exp.Expr) -> bool:
-    """True for the parentheses around a join or a table. For sqlglot, they are a subquery, too."""
+    """Tell whether a node is parentheses around a join or a table, which sqlglot also represents as a subquery."""
     if not isinstance(node, exp.Subquery):
         return False
     inner = node.this
@@ -72,7 +72,7 @@ def holds_relations(node: exp.Expr) -> bool:
 
 
 def table_function_of(relation: exp.Expr) -> exp.Expr | None:
-    """The call, if a relation in FROM is a function."""
+    """Return the function call if an item of FROM is a function, or else None."""
     if isinstance(relation, exp.Unnest):
         return relation
     is_call = isinstance(relation, exp.Table | exp.Lateral) and isinstance(relation.this, exp.Func)
@@ -80,7 +80,7 @@ def table_function_of(relation: exp.Expr) -> exp.Expr | None:
 
 
 def table_function_name(function: exp.Expr) -> str | None:
-    """None for a function that must not stand in FROM."""
+    """Return the name of a function that is allowed in FROM, or None for any other function."""
     if isinstance(function, exp.GenerateSeries):
         return "generate_series"
     if isinstance(function, exp.Unnest | exp.Explode):
@@ -89,13 +89,13 @@ def table_function_name(function: exp.Expr) -> str | None:
 
 
 def named_tables(tree: exp.Expr) -> list[exp.Table]:
-    """The nodes that name a table which the query does not define itself."""
+    """Return the table nodes that do not refer to one of the query's own WITH queries."""
     names = [node for node in find_all(tree, exp.Table) if isinstance(node.this, exp.Identifier)]
     return [node for node in names if cte_of(node) is None]
 
 
 def point_to_source(node: exp.Table, source: str) -> None:
-    """Let a table node read a registered source. The rest of the query still knows it by its name."""
+    """Make a table node read a registered source. An alias keeps the original name valid for the rest of the query."""
     if not node.alias:
         node.set("alias", exp.TableAlias(this=node.this))
     node.set("this", exp.to_identifier(source, quoted=True))
@@ -104,7 +104,7 @@ def point_to_source(node: exp.Table, source: str) -> None:
 
 
 def rewrite_table_functions(tree: exp.Expr) -> None:
-    """Write the functions in FROM as DuckDB has them. Refuse unknown functions."""
+    """Rewrite the functions in FROM in the form that DuckDB needs, and refuse unknown functions."""
     for node in find_all(tree, exp.Table, exp.Lateral, exp.Unnest):
         function = table_function_of(node)
         if not isinstance(node.parent, exp.From | exp.Join) or function is None:
@@ -118,9 +118,9 @@ def rewrite_table_functions(tree: exp.Expr) -> None:
 
 
 def check_statement(cursor: duckdb.DuckDBPyConnection, sql: str, sources: Collection[str]) -> None:
-    """Check the translated statement as DuckDB's own parser reads it. Raises `PgError`.
+    """Check that a translated statement reads only `sources` and calls no forbidden function. Raises `PgError`.
 
-    So the rules hold even where sqlglot and DuckDB understand a text differently.
+    The check uses DuckDB's own parser, so the rules hold even where sqlglot and DuckDB understand a text differently.
     """
     ((text,),) = cursor.execute(_SERIALIZE, [sql]).fetchall()
     parsed = json.loads(text)
@@ -147,14 +147,17 @@ def check_statement(cursor: duckdb.DuckDBPyConnection, sql: str, sources: Collec
 
 @dataclass(frozen=True, slots=True)
 class _Scope:
-    """A WITH query that a part of the statement can name, and the further ones."""
+    """A linked list of the WITH queries that a part of the statement can name, innermost first."""
 
     name: bytes
     outer: "_Scope | None"
 
 
 def _check_table(node: dict[str, Any], sources: Collection[bytes], scope: _Scope | None) -> None:
-    """DuckDB would look for any other name among its own views, and then for a file."""
+    """Raise `PgError` unless a table name means a registered source or a WITH query.
+
+    DuckDB would look for any other name among its own views, and then for a file.
+    """
     name = _folded(node["table_name"])
     while scope is not None and scope.name != name:
         scope = scope.outer
@@ -164,7 +167,7 @@ def _check_table(node: dict[str, Any], sources: Collection[bytes], scope: _Scope
 
 
 def _objects_in(value: Any) -> Iterator[tuple[dict[str, Any], _Scope | None]]:
-    """All objects of DuckDB's tree, each with the WITH queries that DuckDB finds from there.
+    """Yield each object of DuckDB's parse tree, with the WITH queries that are in scope there.
 
     A WITH query sees the earlier ones. It sees itself only after the UNION of a recursion.
     """
@@ -191,7 +194,7 @@ def _ctes_of(node: dict[str, Any]) -> list[dict[str, Any]]:
 
 
 def _folded(name: str) -> bytes:
-    """DuckDB ignores only the case of ASCII letters."""
+    """Fold the case of a name as DuckDB does, which ignores only the case of ASCII letters."""
     return name.encode().lower()
 
 

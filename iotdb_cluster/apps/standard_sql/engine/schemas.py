@@ -11,13 +11,13 @@ from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState
 from iotdb_cluster.types.paths import name_of, nodes_of
 
 ListTables = Callable[[str, str, NodeReader], Tables]
-"""Gets the name of a schema and the path of its database."""
+"""A function that returns the tables of a schema, given the schema's name, its database path and a reader."""
 
 
 class _Databases(NamedTuple):
     names: Names
     paths: Mapping[str, str]
-    """By the listed name of the schema."""
+    """The database path of each schema, by the schema's listed name."""
 
 
 class Schemas:
@@ -28,23 +28,23 @@ class Schemas:
         self._tables: dict[str, Tables] = {}
 
     def expire(self) -> None:
-        """Ask the node again at the next use. Between two such calls, a statement sees the same tables."""
+        """Forget the cached schemas and tables. Between two such calls, a statement always sees the same tables."""
         self._databases = None
         self._tables.clear()
 
     def databases(self) -> Mapping[str, str]:
-        """The database of each schema."""
+        """Return the database path of each schema."""
         return self._known().paths
 
     def tables(self, schema: str) -> Mapping[str, Table]:
-        """The tables of a schema, by its listed name. An unknown schema has none."""
+        """Return the tables of the schema with this listed name. An unknown schema has none."""
         return self._tables_of(schema).by_name if schema in self.databases() else {}
 
     def find(self, schema: Written | None, name: Written, search_path: Sequence[str], *, has_order: bool) -> Table:
-        """The table that a query names. Raises `PgError`.
+        """Find the table that a query names. Raises `PgError` if the name is unknown or ambiguous.
 
-        If the user has given the search path an order, the first schema with the name counts, as in PostgreSQL.
-        Otherwise all count, because a new database would take any position.
+        If the user has chosen the search path (`has_order`), the first schema with such a table wins, as in PostgreSQL.
+        Otherwise all schemas count, because a new database could take any position.
         """
         found: list[tuple[int, Table]] = []
         for written in [schema] if schema else [Written(each, is_quoted=True) for each in search_path]:
@@ -94,6 +94,10 @@ class Schemas:
 
 
 def _named(database: str) -> Named:
-    """Two databases have the same spelling if one has a dot in a name: ``root.`a.b` `` and `root.a.b`."""
+    """Return the naming entry for the schema of a database, with a hash of the path as its kind.
+
+    The hash is needed because two databases can have the same spelling if one has a dot in a name: ``root.`a.b` `` and
+    `root.a.b`.
+    """
     mark = blake2b(database.encode(errors="surrogatepass"), digest_size=3).hexdigest()
     return Named(".".join(map(name_of, nodes_of(database)[1:])), mark)

@@ -1,7 +1,7 @@
-"""Proves that the check of statements works with the installed DuckDB.
+"""A startup test that the security check of statements (`check_statement`) works with the installed DuckDB.
 
-The check reads the tree of DuckDB's parser, which is no stable interface. If a release renamed a kind of node, the
-check would accept every statement without a word.
+The check reads DuckDB's parse tree, which is not a stable interface. If a release renamed a kind of node, the check
+would silently accept every statement.
 """
 
 from contextlib import closing
@@ -21,11 +21,11 @@ _IS_ACCEPTED = {
     "SELECT getenv('HOME')": False,
     f"SELECT * FROM (DESCRIBE {_SOURCE})": False,
 }
-"""These statements are only parsed."""
+"""Sample statements, and whether the check must accept each one. They are only parsed, never run."""
 
 
 def prove_check_of_statements() -> None:
-    """Raises `StartRefused`."""
+    """Run the statement check on the samples, and raise `StartRefused` if it gets one wrong."""
     with closing(Duck(Limits())) as duck, closing(duck.cursor("UTC")) as cursor:
         for sql, is_accepted in _IS_ACCEPTED.items():
             if _accepts(cursor, sql) != is_accepted:

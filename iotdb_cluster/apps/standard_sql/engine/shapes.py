@@ -1,7 +1,7 @@
-"""What a connection remembers of its queries: translations, types and constants, but never rows of a table.
+"""The query caches of a connection: translations, types and constants, but never rows of a table.
 
-The pushdown takes the conditions that the nodes apply out of a query. What remains is its shape. A panel of a dashboard
-has the same shape for all its time ranges and devices, so it is translated, checked and bound only once.
+The pushdown removes from a query the conditions that the nodes apply. What remains is the query's *shape*. A dashboard
+panel has the same shape for all its time ranges and devices, so it is translated, checked and bound only once.
 """
 
 from collections.abc import Callable, Hashable, Iterable, Iterator
@@ -17,14 +17,17 @@ from iotdb_cluster.types.helpers.bounded_cache import BoundedCache
 
 SHAPES_MAX_COUNT = 64
 _SHAPE_MAX_SIZE = 20_000
-"""A larger query is not kept. Its size counts the characters of its translation, and 20 for each column it reads."""
+"""The size of the largest query that is cached: the characters of its translation, plus 20 per column it reads."""
 _COLUMN_SIZE = 20
 _TYPES_MAX_CHARACTERS = 100_000
 _VALUES_MAX_CHARACTERS = 200_000
 
 
 def shape_of(tree: exp.Expr) -> tuple[object, ...]:
-    """A key that only equal trees share. sqlglot's own equality compares hashes, and ignores the case of some names."""
+    """Return a cache key that only equal trees share.
+
+    sqlglot's own equality compares hashes, and ignores the case of some names.
+    """
     parts: list[object] = []
     pending: list[object] = [tree]
     while pending:
@@ -46,7 +49,7 @@ class Source:
     def __init__(self, schema: pa.Schema) -> None:
         self.schema = schema
         self.read: Callable[[], Iterable[pa.RecordBatch]] | None = None
-        """Each run of a query sets its own."""
+        """The function that produces the batches. Each run of a query sets its own."""
         self.error: Exception | None = None
 
     def __arrow_c_schema__(self) -> object:
@@ -67,7 +70,7 @@ class Source:
 
 @dataclass(frozen=True, slots=True)
 class BoundQuery:
-    """A checked translation, in a cursor in which its sources are registered. It can run again and again."""
+    """A translated and checked query, with a cursor in which its sources are registered. It can run repeatedly."""
 
     sql: str
     cursor: duckdb.DuckDBPyConnection
@@ -79,7 +82,10 @@ class BoundQuery:
 
 
 class Shapes:
-    """For one connection at a time. Keys include the time zone."""
+    """The caches of bound queries, types and constant values, used by one connection at a time.
+
+    The keys of queries and values include the time zone.
+    """
 
     def __init__(self) -> None:
         self.types: BoundedCache[str, str] = BoundedCache(_TYPES_MAX_CHARACTERS)
@@ -87,7 +93,7 @@ class Shapes:
         self.values: BoundedCache[Hashable, list[tuple[Any, ...]]] = BoundedCache(_VALUES_MAX_CHARACTERS)
         """The values of constants, and the devices that meet conditions on tags."""
         self._idle: dict[Hashable, BoundQuery] = {}
-        """The one that has waited longest comes first."""
+        """The bound queries that are not running, with the one that has been idle longest first."""
 
     def keep_values(self, key: Hashable, values: list[tuple[Any, ...]]) -> None:
         size = len(repr((key, values)))
@@ -95,11 +101,14 @@ class Shapes:
             self.values.put(key, values, size)
 
     def take(self, key: Hashable) -> BoundQuery | None:
-        """A cursor runs one query at a time. So its caller owns it until `keep`."""
+        """Remove a bound query from the cache and return it, if there is one.
+
+        A cursor runs one query at a time, so the caller owns the query until it calls `keep`.
+        """
         return self._idle.pop(key, None)
 
     def keep(self, key: Hashable, query: BoundQuery) -> None:
-        """Keep a query that does not run, or close it."""
+        """Put an idle query into the cache, or close it if it is too large or already cached."""
         size = len(query.sql) + _COLUMN_SIZE * sum(len(source.schema) for source in query.sources.values())
         if key in self._idle or size > _SHAPE_MAX_SIZE:
             query.cursor.close()

@@ -23,10 +23,10 @@ from iotdb_cluster.apps.standard_sql.engine.templates import to_sql
 from iotdb_cluster.apps.standard_sql.errors import PgError
 
 GIVEN = "given"
-"""The name under which `Statement.evaluate` offers its rows."""
+"""The table name under which a query in `Statement.evaluate` reads the rows that the caller passes."""
 
 INEXACT_MARK = {b"numeric": b"inexact"}
-"""The metadata of a column of a result whose doubles stand in for numerics."""
+"""The Arrow metadata that marks a result column whose doubles stand in for PostgreSQL numerics."""
 
 _BATCH_ROWS = 16_384
 _BATCH_CELLS = 500_000
@@ -35,13 +35,13 @@ Values = list[tuple[Any, ...]]
 
 
 class Statement:
-    """Give each table its source, then call `bind`, and then `start`."""
+    """One run of a query in DuckDB. Give each table its source, then call `bind`, and then `start`."""
 
     def __init__(self, duck: Duck, zone: str, shapes: Shapes, reader: NodeReader, list_tables: ListTables) -> None:
         self.zone = zone
         self.reader = reader
         self.earlier_scans: list[Scan] = []
-        """Those of the subqueries that have run before the query."""
+        """The scans of the subqueries that ran in advance of the query."""
         self._list_tables = list_tables
         self._duck = duck
         self._shapes = shapes
@@ -62,9 +62,9 @@ class Statement:
         self._tables[self._new_source(node)] = rows
 
     def bind(self, tree: exp.Expr, *, marks_numerics: bool = False) -> pa.Schema:
-        """Translate a query whose tables have their sources, and find the columns of its result. Reads nothing.
+        """Translate a query whose tables have their sources, and return its result schema. No data is read.
 
-        A result that another query will use needs `marks_numerics`.
+        Set `marks_numerics` if another query will use the result, so that inexact numerics get `INEXACT_MARK`.
         """
         schemas = [(name, schema.serialize().to_pybytes()) for name, schema in self._schemas.items()]
         self._key = self.zone, shape_of(tree), marks_numerics, *schemas
@@ -84,7 +84,10 @@ class Statement:
         return self._to_the_end(self._streams.enter_context(self._bound.relation.to_arrow_reader(batch_rows)))
 
     def all_rows(self, max_count: int, max_bytes: int) -> pa.Table | None:
-        """Run the query. None if its result is larger than this, or DuckDB fails. But a scan's error is raised."""
+        """Run the query and return all its rows, or None if they exceed a limit or DuckDB fails.
+
+        The error of a failed scan is raised instead.
+        """
         assert self._bound is not None
         schema = self._bound.schema
         batches = []
@@ -100,9 +103,9 @@ class Statement:
         return pa.Table.from_batches(batches, schema)
 
     def evaluate(self, query: exp.Expr, rows: pa.Table | None = None) -> Values | None:
-        """Run a part of the query before the rest. It may read `rows` under the name `GIVEN`.
+        """Run a part of the query in advance, and return its values. It may read `rows` under the name `GIVEN`.
 
-        Returns None if it fails. The whole query then decides whether that is an error.
+        Returns None if the part fails. The run of the whole query then decides whether that is an error.
         """
         query = query.copy()
         types = self.types_in(query, lambda node: None if rows is None else rows.schema)
@@ -121,7 +124,10 @@ class Statement:
     def evaluate_once(
         self, query: exp.Expr, rows: Callable[[], pa.Table | None] = lambda: None, version: Hashable = None
     ) -> Values | None:
-        """Like `evaluate`, for a query that has the same result for each `version` of its rows."""
+        """Run a query as `evaluate` does, and cache the result.
+
+        The query must always give the same result for the same `version` of the rows.
+        """
         key = self.zone, shape_of(query), version
         values = self._shapes.values.get(key)
         if values is None and (values := self.evaluate(query, rows())) is not None:
@@ -168,7 +174,7 @@ class Statement:
 
     @property
     def _cursor(self) -> duckdb.DuckDBPyConnection:
-        """A statement of a known shape usually needs no cursor of its own."""
+        """The statement's own cursor, opened on first use. A statement with a cached shape usually needs none."""
         if self._own_cursor is None:
             self._own_cursor = self._duck.cursor(self.zone)
         return self._own_cursor
@@ -207,12 +213,18 @@ class Statement:
         return BoundQuery(sql, cursor, sources, relation, schema, keeps_types)
 
     def _to_the_end(self, batches: pa.RecordBatchReader) -> Iterator[pa.RecordBatch]:
-        """Only a query that has run to its end is sure to hold no memory and no temporary file."""
+        """Yield all batches, and then mark the bound query as reusable unless a scan failed.
+
+        Only a query that has run to its end is sure to hold no memory and no temporary file.
+        """
         yield from batches
         self._is_reusable = self.scan_error is None
 
     def _type_of(self, expression: str) -> str | None:
-        """None if DuckDB refuses the expression. The whole query then fails with a better message."""
+        """Return DuckDB's type for an expression, or None if DuckDB refuses it.
+
+        The whole query then fails with a better message.
+        """
         sql = f"SELECT {expression}"
         if (known := self._shapes.types.get(sql)) is not None:
             return known

@@ -40,7 +40,7 @@ class Device:
     series: Mapping[str, SeriesType]
     """The type of each measurement that the user may read. Similar devices share this mapping."""
     tag_keys: tuple[str, ...] = ()
-    """The keys for the last names of the path."""
+    """The tag keys whose values are the last nodes of the path."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,18 +61,21 @@ class Field:
         return DataType.INT32 in self.series_types or DataType.INT64 in self.series_types
 
     def is_in(self, series: Mapping[str, SeriesType]) -> bool:
-        """True if a device with these series has values for the column."""
+        """Tell whether a device with these series has values for the column."""
         return series.get(self.measurement) in self.series_types
 
 
 class ListedDatabase(NamedTuple):
     path: str
     schema_version: int
-    """As it was before the devices were listed. So any change that the listing may lack gives another version."""
+    """The schema version before the devices were listed. Any change that the listing missed gives another version."""
 
 
 class Table:
-    """A row is one device at one time. The columns are the time, then the `keys`, then the `fields`."""
+    """An SQL table over a set of devices, with one row per device and timestamp.
+
+    The columns are the time, then the `keys`, then the `fields`.
+    """
 
     def __init__(
         self,
@@ -91,7 +94,7 @@ class Table:
         self.devices = devices
         self.precision = precision
         self.version = object()
-        """Stands for this listing of the table in the keys of caches, without keeping it alive."""
+        """A token that represents this listing of the table in cache keys, without keeping the table alive."""
         self._groupings: BoundedCache[tuple[str, ...], NDArray[np.int32]] = BoundedCache(_GROUPINGS_MAX_COUNT)
         self._has_tags = has_tags
         self._has_device = has_device
@@ -139,7 +142,10 @@ class Table:
         return tuple(device.path for device in self.devices)
 
     def groups_by(self, keys: tuple[str, ...]) -> NDArray[np.int32]:
-        """A number for each device. Devices with one number agree in these keys, and in the types of their series."""
+        """Return a group number for each device.
+
+        The devices of a group agree in these key columns, and in the types of their series.
+        """
         groups = self._groupings.get(keys)
         if groups is None:
             mixed = sorted(self.mixed_measurements)
@@ -161,7 +167,7 @@ class Table:
         return columns_of_schema(self.schema, self.names)
 
     def column_named(self, written: str) -> str | None:
-        """The listed name of a column, in any case."""
+        """Return the listed name of the column that matches `written` regardless of case, or None."""
         return self._names.get(written.lower())
 
     def is_time(self, name: str | None) -> bool:
@@ -177,7 +183,7 @@ class Table:
 
     @cached_property
     def _series_types(self) -> dict[tuple[str, int], set[SeriesType]]:
-        """For each field, by its measurement and its family of types."""
+        """The series types of each field, keyed by the field's measurement and type family."""
         types: dict[tuple[str, int], set[SeriesType]] = defaultdict(set)
         for series in {id(device.series): device.series for device in self.devices}.values():
             for measurement, series_type in series.items():
@@ -196,7 +202,7 @@ class Tables(NamedTuple):
 
     names: Names
     by_name: Mapping[str, Table]
-    """By the listed name."""
+    """The tables by their listed names."""
 
 
 def tables_of(schema_name: str, database: ListedDatabase, devices: Iterable[Device], precision: Precision) -> Tables:
@@ -226,9 +232,10 @@ def tables_of(schema_name: str, database: ListedDatabase, devices: Iterable[Devi
 
 
 def _table_and_keys(nodes: Sequence[str], tag_keys: tuple[str, ...]) -> tuple[str, tuple[str, ...]]:
-    """The table and the tag keys of a device with these nodes below its database.
+    """Return the table name and the tag keys of a device whose path has these nodes below its database.
 
-    If its plain path is taken, line protocol adds the keys or a backslash to the name of a measurement.
+    If the plain path is taken, line protocol appends the tag keys or a backslash to the name of its measurement. This
+    function removes them again.
     """
     name = name_of(nodes[0])
     keyed = split_keyed_name(name, len(nodes) - 1)

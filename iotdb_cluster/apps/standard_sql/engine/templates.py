@@ -9,10 +9,10 @@ import sqlglot
 from sqlglot import exp
 
 UNPARSED = "unparsed__"
-"""The parser puts this before the names of some functions, so that sqlglot leaves their arguments as they are."""
+"""The prefix that the parser adds to some function names, so that sqlglot leaves their arguments as they are."""
 
 _READ_FIRST = {"with_": 0, "from_": 1, "this": 2, "joins": 3, "expressions": 4}
-"""The parts of a query that define names come before those that use them."""
+"""The order in which the parts of a query are visited: parts that define names come before those that use them."""
 
 Node = TypeVar("Node", bound=exp.Expr)
 
@@ -22,7 +22,10 @@ _PLACEHOLDER = re.compile(r"_(\d+)")
 
 
 def filled(template: str, *arguments: exp.Expr) -> exp.Expr:
-    """An expression in DuckDB's dialect, in parentheses. `_0` stands for the first argument, `_1` for the second."""
+    """Return the expression for a template in DuckDB's dialect, in parentheses.
+
+    In the template, `_0` stands for the first argument, `_1` for the second, and so on.
+    """
 
     def fill(node: exp.Expr) -> exp.Expr:
         placeholder = _PLACEHOLDER.fullmatch(node.name) if isinstance(node, exp.Column) else None
@@ -32,7 +35,7 @@ def filled(template: str, *arguments: exp.Expr) -> exp.Expr:
 
 
 def evaluated_once(template: str, **arguments: exp.Expr) -> exp.Expr:
-    """An expression in DuckDB's dialect that may use its arguments many times, by their names.
+    """Return the expression for a template in DuckDB's dialect that may use each named argument many times.
 
     Each argument is computed only once, so one such as `random()` has the same value in all its places.
     """
@@ -45,17 +48,17 @@ def evaluated_once(template: str, **arguments: exp.Expr) -> exp.Expr:
 
 
 def invoked(body: exp.Expr, parameters: list[exp.Identifier], arguments: list[exp.Expr]) -> exp.Expr:
-    """The call of a lambda."""
+    """Return an expression that calls a lambda with this body and these parameters on `arguments`."""
     return call("invoke", exp.Lambda(this=body, expressions=parameters, colon=True), *arguments)
 
 
 def call(name: str, *arguments: exp.Expr) -> exp.Expr:
-    """A call that reaches DuckDB exactly as it is written here."""
+    """Return a function call that reaches DuckDB exactly as it is written here."""
     return exp.Anonymous(this=name, expressions=list(arguments))
 
 
 def cast(value: exp.Expr, type_name: str) -> exp.Expr:
-    """A cast to one of DuckDB's types."""
+    """Return a cast of a value to one of DuckDB's types."""
     return exp.Cast(this=value, to=_type(type_name).copy())
 
 
@@ -72,12 +75,15 @@ def qualified(relation: str, name: str) -> exp.Column:
 
 
 def has_only(node: exp.Expr, *clauses: str) -> bool:
-    """True if a node has no other clauses than these. So a clause that we do not know keeps a rule from acting."""
+    """Tell whether a node has no clauses other than these.
+
+    Rules use this to skip nodes with a clause that they do not know.
+    """
     return all(key in clauses for key, value in node.args.items() if value)
 
 
 def function_name(node: exp.Expr) -> str:
-    """The name of a called function in lower case. It is empty if the node is no call."""
+    """Return the name of a called function in lower case, or an empty string if the node is not a call."""
     if isinstance(node, exp.Anonymous):
         return node.name.lower().removeprefix(UNPARSED)
     return node.sql_name().lower() if isinstance(node, exp.Func) else ""
@@ -90,7 +96,7 @@ def without_parentheses(node: exp.Expr) -> exp.Expr:
 
 
 def nodes_in(tree: exp.Expr) -> list[exp.Expr]:
-    """All nodes, level by level, but not the names inside columns. This takes a fraction of sqlglot's `walk`."""
+    """Return all nodes level by level, except the names inside columns. This is much faster than sqlglot's `walk`."""
     nodes = [tree]
     for node in nodes:
         if type(node) in _LEAVES:
@@ -104,7 +110,10 @@ def nodes_in(tree: exp.Expr) -> list[exp.Expr]:
 
 
 def find_all(tree: exp.Expr, *kinds: type[Node]) -> list[Node]:
-    """As sqlglot's method, for the searches that each statement makes in its whole tree."""
+    """Return all nodes of the given classes.
+
+    This is a faster version of sqlglot's `find_all`, for the searches that every statement makes in its whole tree.
+    """
     return [node for node in nodes_in(tree) if isinstance(node, kinds)]
 
 
@@ -142,7 +151,10 @@ def _children_first(tree: exp.Expr) -> list[exp.Expr]:
 
 
 def to_sql(node: exp.Expr) -> str:
-    """DuckDB's SQL. Raises `UnsupportedError` instead of dropping what DuckDB cannot do."""
+    """Return the SQL for a tree in DuckDB's dialect.
+
+    Raises `UnsupportedError` instead of dropping what DuckDB cannot do.
+    """
     return node.sql("duckdb", comments=False, unsupported_level=sqlglot.ErrorLevel.RAISE)
 
 

@@ -1,4 +1,4 @@
-"""Converts between the times of a cluster and those of PostgreSQL, which count microseconds."""
+"""Time ranges, and conversions between the cluster's timestamps and PostgreSQL's, which count microseconds."""
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
@@ -18,21 +18,24 @@ HOUR_US = 3600 * SECOND_US
 DAY_US = 24 * HOUR_US
 
 RANGES_MAX_COUNT = 16
-"""Each range of a scan costs a request. So more ranges are joined across their shortest gaps."""
+"""The most time ranges of one scan.
+
+Each range costs a request, so additional ranges are merged across their shortest gaps.
+"""
 _GAP_MIN_US = HOUR_US // 6
-"""A shorter gap is not worth a request."""
+"""The gap up to which two ranges are always merged, because skipping it is not worth another request."""
 
 
 @dataclass(frozen=True, slots=True)
 class TimeBounds:
-    """What a condition demands of the time, in the unit of the cluster. Each bound is included, or is missing."""
+    """The time range that a condition allows, in the cluster's time unit. Each bound is inclusive, or missing."""
 
     first: int = LEAST_TIME
     last: int = GREATEST_TIME
 
     @classmethod
     def of_micros(cls, micros: "TimeBounds", precision: Precision) -> "TimeBounds":
-        """Exactly those times that `to_timestamps` puts into a range of microseconds."""
+        """Return the range of exactly those cluster timestamps that `to_timestamps` maps into `micros`."""
         first = first_time_from(micros.first, precision) if micros.has_first else LEAST_TIME
         last = first_time_from(micros.last + 1, precision) - 1 if micros.has_last else GREATEST_TIME
         return cls(first, last) & cls()
@@ -53,7 +56,7 @@ class TimeBounds:
         return self.first > self.last
 
     def describe(self) -> str:
-        """The range for EXPLAIN."""
+        """Return the range as text for EXPLAIN."""
         if self.is_empty:
             return "none"
         ends = []
@@ -65,11 +68,11 @@ class TimeBounds:
 
 
 BoundsUnion = Sequence[TimeBounds]
-"""They ascend, and do not overlap. With none, no time is left."""
+"""Time ranges that ascend and do not overlap. An empty sequence allows no timestamp at all."""
 
 
 def union_of(ranges: Sequence[TimeBounds]) -> BoundsUnion:
-    """Few ranges that include all of these."""
+    """Return at most `RANGES_MAX_COUNT` ranges that together cover all the given ones."""
     kept = [times for times in ranges if not times.is_empty]
     if len(kept) < 2:
         return kept
@@ -81,7 +84,10 @@ def union_of(ranges: Sequence[TimeBounds]) -> BoundsUnion:
 def joined_ranges(
     firsts: NDArray[np.int64], lasts: NDArray[np.int64], *, gap_min: int = _GAP_MIN_US
 ) -> Iterator[tuple[TimeBounds, NDArray[np.int64]]]:
-    """Few ranges that include all given ones, each with the positions of its members. Empty ones are left out."""
+    """Merge ranges into at most `RANGES_MAX_COUNT` that cover them all, leaving out empty ranges.
+
+    Each merged range is yielded with the positions of the ranges that it covers.
+    """
     order = np.flatnonzero(firsts <= lasts)
     order = order[np.argsort(firsts[order], kind="stable")]
     if not len(order):
@@ -95,12 +101,12 @@ def joined_ranges(
 
 
 def first_time_from(micros: int, precision: Precision) -> int:
-    """The first time of the cluster that is not before a microsecond."""
+    """Return the first timestamp in the cluster's unit that is not before the given microsecond."""
     return -(-micros * precision.per_second // SECOND_US)
 
 
 def to_timestamps(times: pa.Array, precision: Precision) -> pa.Array:
-    """Convert 64-bit times of the cluster. Nanoseconds are rounded down, also before 1970."""
+    """Convert the cluster's 64-bit timestamps to `timestamptz`. Nanoseconds are rounded down, also before 1970."""
     if precision is Precision.NS:
         micros = pc.divide(times, 1000)
         was_rounded_up = pc.greater(pc.multiply(micros, 1000), times)

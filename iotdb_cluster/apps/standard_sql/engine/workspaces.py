@@ -10,11 +10,11 @@ from iotdb_cluster.apps.standard_sql.engine.duck import Duck, Limits
 from iotdb_cluster.apps.standard_sql.engine.shapes import Shapes
 
 IDLE_MAX_COUNT = 10
-"""For all users together. Each takes about as much memory as an idle connection."""
+"""The most idle workspaces for all users together. Each takes about as much memory as an idle connection."""
 
 
 class Workspace:
-    """A DuckDB with the queries that are bound in it. It has no login, session setting or row of a table."""
+    """A DuckDB instance with the queries that are bound in it. It holds no login, session setting or row of a table."""
 
     def __init__(self, limits: Limits) -> None:
         self.duck = Duck(limits)
@@ -26,17 +26,17 @@ class Workspace:
 
 
 class Workspaces:
-    """Lends each workspace to one engine at a time. Any thread may use it."""
+    """A pool that lends each workspace to one engine at a time. Any thread may use it."""
 
     def __init__(self, limits: Limits, idle_max_count: int = IDLE_MAX_COUNT) -> None:
         self._limits = limits
         self._idle_max_count = idle_max_count
         self._lock = Lock()
         self._idle: list[tuple[str, Workspace]] = []
-        """Each with its user. The one that has waited longest comes first."""
+        """The idle workspaces with their users, with the one that has been idle longest first."""
 
     def take(self, user: str) -> Workspace:
-        """Return the workspace that the user has left last, or a new one."""
+        """Return the workspace that the user gave back most recently, or a new one."""
         with self._lock:
             for position in reversed(range(len(self._idle))):
                 if self._idle[position][0] == user:
@@ -44,7 +44,7 @@ class Workspaces:
         return Workspace(self._limits)
 
     def give_back(self, user: str, workspace: Workspace) -> None:
-        """Keep a workspace in which no query is open, or close it."""
+        """Take back a workspace in which no query is open. It is kept if it can be reused, and closed otherwise."""
         if not workspace.duck.is_as_new():
             workspace.close()
             return

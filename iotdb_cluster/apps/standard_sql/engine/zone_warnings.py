@@ -1,7 +1,7 @@
-"""Finds the zones of a query for which DuckDB has other rules than the node.
+"""Finds the time zones of a query for which DuckDB's rules differ from the node's.
 
-DuckDB computes with rules that are built into it, while the node shows the results, and answers IoTDB's SQL, by
-its own.
+DuckDB computes with its built-in time zone rules, while the node uses its own rules to display results and to run
+IoTDB's SQL.
 """
 
 from datetime import UTC, datetime
@@ -29,13 +29,16 @@ _OFFSETS = """
 
 
 def zones_in(tree: exp.Expr) -> set[str]:
-    """The zones that the strings of a query name, by themselves or after a time."""
+    """Return the time zones that the strings of a query name, either alone or after a timestamp."""
     strings = [node.name for node in tree.find_all(exp.Literal) if "/" in node.name]
     return {zone for text in strings if (zone := known_zone(text.rpartition(" ")[2])) is not None}
 
 
 def warning_about(zone: str) -> str | None:
-    """None if the rules agree from 2000 to the end of the next year. Rules for later times may still change."""
+    """Return a warning if DuckDB and the node disagree about a time zone, or else None.
+
+    Only the years from 2000 to the end of next year are compared, because the rules for later years may still change.
+    """
     if zone == "UTC" or known_zone(zone) is None:
         return None
     times_s = _differing_times_s(zone, datetime.now(UTC).year + 2)
@@ -52,7 +55,11 @@ def warning_about(zone: str) -> str | None:
 
 @cache
 def _differing_times_s(zone: str, stop_year: int) -> tuple[int, int] | None:
-    """The first and the last one. DuckDB does not list its clock changes, so it is asked for each day and for ours."""
+    """Return the first and last sampled time at which DuckDB's UTC offset differs from the node's, or None.
+
+    DuckDB does not list its clock changes, so it is sampled once per day and around each clock change that the node
+    knows.
+    """
     days = range(COMPARED_S.start, int(datetime(stop_year, 1, 1, tzinfo=UTC).timestamp()), _SAMPLE_S)
     changes = np.array(changes_of(named_zone(zone)))
     around = [int(time_s) - before for time_s in changes[:, 0] if days.start < time_s < days.stop for before in (0, 1)]

@@ -1,4 +1,4 @@
-"""The time zones of connections."""
+"""Looks up the time zones of connections by name, and finds the grid on which their days and clock changes fall."""
 
 from datetime import UTC, datetime
 from functools import cache
@@ -14,11 +14,14 @@ from iotdb_cluster.zone_rules import named_zone, zone_names
 _REGULAR_SINCE_S = int(datetime(2012, 1, 1, tzinfo=UTC).timestamp())
 
 REGULAR_SINCE_US = _REGULAR_SINCE_S * SECOND_US
-"""Before this time, some zones had offsets with seconds, or changed their clocks a minute after midnight."""
+"""The time since which all zones are regular.
+
+Before it, some zones had offsets with seconds, or changed their clocks a minute after midnight.
+"""
 
 
 def zone_named(name: str) -> str:
-    """The proper spelling of the name of a zone. Raises `PgError`."""
+    """Return the canonical spelling of a time zone's name or offset. Raises `PgError` for an unknown zone."""
     if name.upper() in ("UTC", "Z"):
         return "UTC"
     if (offset := OFFSET_ZONE.fullmatch(name)) is not None:
@@ -33,13 +36,16 @@ def zone_named(name: str) -> str:
 
 
 def known_zone(name: str) -> str | None:
-    """The proper spelling of a name such as Europe/Berlin, if there is such a zone."""
+    """Return the canonical spelling of a zone name such as Europe/Berlin, or None if there is no such zone."""
     return _zones().get(name.lower())
 
 
 @cache
 def zone_step_us(name: str) -> int:
-    """Since `REGULAR_SINCE_US`, the days of a zone begin, and its clocks change, at multiples of this length."""
+    """Return a length of time such that a zone's days begin, and its clocks change, only at multiples of it.
+
+    This holds since `REGULAR_SINCE_US`.
+    """
     if name == "UTC":
         return DAY_US
     changes = changes_of(fixed_zone(name) or named_zone(name))
