@@ -1,1 +1,1 @@
-"""Standard SQL on a PostgreSQL port. It runs in a process of its own, and reads through an ordinary client."""
+"""Standard SQL on a PostgreSQL port, served by a separate process that reads data through an ordinary client."""

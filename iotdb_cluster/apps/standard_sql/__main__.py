@@ -1,4 +1,7 @@
-"""The process behind the PostgreSQL port. Its arguments are the descriptors of the port and of a link to its node."""
+"""The entry point of the process that serves the PostgreSQL port.
+
+Its two arguments are file descriptors: the listening socket, and a socket that connects the process to its node.
+"""
 
 import faulthandler
 import json
@@ -27,9 +30,9 @@ from iotdb_cluster.types.processes.gateway_proof import GATEWAY_KEY_VARIABLE
 from iotdb_cluster.types.processes.sql_process import EXIT_IDLE, SETTINGS_VARIABLE, SPILL_DIRECTORY
 
 NICENESS = 5
-"""When CPU time is short, the node's writes go first."""
+"""The increment of this process's nice value. When CPU time is short, the node's writes go first."""
 KILL_FIRST = "1000"
-"""When the machine has no memory left, the kernel kills the process with the highest score."""
+"""This process's `oom_score_adj`. When memory runs out, the kernel kills the process with the highest score."""
 
 
 def main() -> None:
@@ -66,7 +69,10 @@ def main() -> None:
 
 
 def _certificate_directories(settings: Settings) -> set[Path]:
-    """A renewal replaces the files, so a right for the files themselves would not last."""
+    """Return the directories that contain the TLS files, which the confined process must be able to read.
+
+    A renewal replaces the files, so a Landlock right for the files themselves would not last.
+    """
     if settings.client_tls == "off":
         return set()
     files = [Path(name) for name in (settings.tls_ca, settings.tls_cert, settings.tls_key)]

@@ -1,4 +1,4 @@
-"""The logged-in connections of the port, and what each one runs. PostgreSQL calls them backends."""
+"""The logged-in connections of the PostgreSQL port, and what each one runs. PostgreSQL calls them backends."""
 
 import itertools
 import secrets
@@ -28,14 +28,14 @@ class Activity(NamedTuple):
     query_id: str = ""
     started_at: datetime | None = None
     started_at_s: float = 0.0
-    """The same by the monotonic clock."""
+    """The start of the statement according to the monotonic clock."""
     transaction_started_at: datetime | None = None
-    """Outside a transaction block, that is the start of the running request."""
+    """The start of the transaction. Outside a transaction block, it is the start of the running request."""
 
 
 @dataclass(eq=False)
 class Backend:
-    """One connection. Its thread replaces `activity`, and any thread may read it."""
+    """One logged-in connection. The connection's own thread replaces `activity`, and any thread may read it."""
 
     user: str
     address: str
@@ -43,22 +43,29 @@ class Backend:
     application_name: Callable[[], str]
     stop_step: Callable[[PgError], None]
     wake_up: Callable[[], None]
-    """Ends the wait of its thread for the client."""
+    """A callback that wakes the connection's thread if it is waiting for the client."""
     pid: int = 0
-    """Set when it is listed. It is random, so that it means nothing at another node behind the same load balancer."""
+    """The process ID that clients see, assigned by `Backends.listing`.
+
+    It is random, so that it means nothing at another node behind the same load balancer.
+    """
     secret: bytes = field(default_factory=lambda: secrets.token_bytes(4))
-    """A cancel request needs no login, but must know this."""
+    """The key that a cancel request must present. Such a request needs no login."""
     logged_in_at: datetime = field(default_factory=lambda: datetime.now(UTC))
     activity: Activity = field(default_factory=lambda: Activity(IDLE, datetime.now(UTC)))
     termination: PgError | None = None
-    """Why the connection must end."""
+    """The reason why the connection must close, once it has been told to."""
     has_ended: threading.Event = field(default_factory=threading.Event)
     _stopped: tuple[str, PgError] | None = None
     """The id of the last statement that was stopped, and the reason."""
     _statement_numbers: Iterator[int] = field(default_factory=lambda: itertools.count(1))
 
     def note_statement(self, text: str) -> None:
-        """The steps of an extended query name the same statement again."""
+        """Record that the connection is running this statement.
+
+        Each step of an extended query reports the same statement again. If the statement was stopped in the meantime,
+        the new step is stopped too.
+        """
         statement = text[:STATEMENT_MAX_CHARACTERS]
         if (self.activity.state, self.activity.statement) != (ACTIVE, statement):
             now = datetime.now(UTC)
@@ -69,7 +76,7 @@ class Backend:
             self.stop_step(self._stopped[1])
 
     def stop_statement(self, reason: PgError) -> None:
-        """This also works between two steps. It has no effect on an idle connection."""
+        """Stop the current statement, even between two of its steps. This has no effect on an idle connection."""
         self._stopped = self.activity.query_id, reason
         self.stop_step(reason)
 
@@ -89,7 +96,7 @@ class Backend:
 
 
 class Backends:
-    """All connections of this process. Thread-safe."""
+    """The registry of all logged-in connections of this process. Any thread may use it."""
 
     def __init__(self) -> None:
         self._guard = threading.Lock()
@@ -110,17 +117,17 @@ class Backends:
 
     @contextmanager
     def holding(self, pid: int) -> Iterator[Backend | None]:
-        """The connection with this number, if any. Its socket stays open until the block ends."""
+        """Yield the connection with this process ID, or None. Its socket stays open until the `with` block ends."""
         with self._guard:
             yield self._by_pid.get(pid)
 
     def of_user(self, user: str) -> list[Backend]:
-        """The connections of a user, or all if the name is empty. The oldest comes first."""
+        """Return the connections of a user, or all connections if the name is empty. The oldest comes first."""
         with self._guard:
             return [backend for backend in self._by_pid.values() if user in ("", backend.user)]
 
     def running(self, request: QueryRequest) -> list[PortQuery]:
-        """Carry out a request of the node."""
+        """Return the running queries that match a request from the node, and stop them if the request says so."""
         queries = []
         for backend in self.of_user(request.user):
             activity = backend.activity

@@ -1,4 +1,7 @@
-"""The third wall: the kernel's Landlock takes files and connections away from a thread and its future threads.
+"""Sandboxes the process with Landlock, the Linux feature that restricts a thread's access to files and the network.
+
+The restrictions also apply to all threads that the confined thread starts later. They are the third line of defense,
+after the check of each statement and DuckDB's locked settings.
 
 The process confines itself before it loads a library that starts threads. Each connection then confines its own thread
 further, before its engine starts.
@@ -32,10 +35,13 @@ _READ = _READ_FILE | _READ_DIRECTORY
 _READ_AND_WRITE = _READ | _WRITE_FILE | _TRUNCATE | _MAKE_FILE | _REMOVE_FILE | _MAKE_DIRECTORY | _REMOVE_DIRECTORY
 
 _FILE_RIGHT_COUNTS = {1: 13, 2: 14, 3: 15, 5: 16, 9: 17}
-"""How many rights for files the kernel knows, from each version of Landlock on. The last is that for Unix sockets."""
+"""The number of file access rights that the kernel knows, by the Landlock version from which that number applies.
+
+The last right to be added is the one for Unix sockets.
+"""
 NETWORK_VERSION = 4
 _NETWORK_RIGHT_COUNTS = {1: 0, NETWORK_VERSION: 2, 10: 4}
-"""The same for the network: to bind and to connect, first with TCP and then with UDP."""
+"""The number of network rights by Landlock version: binding and connecting, first for TCP and later for UDP."""
 _SCOPES_VERSION = 6
 
 _SYSTEM_PATHS = (
@@ -48,16 +54,16 @@ _SYSTEM_PATHS = (
 
 @dataclass(frozen=True, slots=True)
 class Rights:
-    """All that a confined thread may still do. A directory includes everything below it."""
+    """Everything that a confined thread may still access. A directory includes everything below it."""
 
     readable: tuple[Path, ...]
     writable: tuple[Path, ...]
     port: int
-    """The only TCP port to which it may connect."""
+    """The only TCP port to which the thread may connect."""
 
 
 def landlock_version() -> int:
-    """0 if the kernel has no Landlock, has it turned off, or a container's filter hides it."""
+    """Return the kernel's Landlock version, or 0 if Landlock is missing, disabled, or hidden by a container filter."""
     try:
         return _system_call(_CREATE_RULESET, None, 0, _ASK_VERSION)
     except OSError as error:
@@ -67,7 +73,7 @@ def landlock_version() -> int:
 
 
 def confine(rights: Rights, version: int) -> None:
-    """Confine the calling thread for good, as far as this version of Landlock can. Raises `OSError`."""
+    """Confine the calling thread permanently, as far as this version of Landlock can. Raises `OSError`."""
     if not version:
         return
     known, network = _known_rights(_FILE_RIGHT_COUNTS, version), _known_rights(_NETWORK_RIGHT_COUNTS, version)
@@ -96,7 +102,7 @@ def pin(paths: Iterable[Path]) -> None:
 
 
 def library_paths() -> tuple[Path, ...]:
-    """The code and the data of Python, its packages and the system's libraries."""
+    """Return the paths of the code and data that Python, its packages and the system's libraries need to read."""
     package = Path(iotdb_cluster.__file__).parent
     # A checkout and the working directory are on Python's path, but may also hold a node's configuration and data.
     searched = [Path(entry).resolve() for entry in sys.path]
@@ -124,7 +130,7 @@ def _system_call(number: int, *arguments: int | bytes | None) -> int:
 
 
 def _call(function: str, *arguments: int | bytes | None) -> int:
-    """Call a function of the C library whose numbers are all `long`."""
+    """Call a function of the C library, passing each integer as a `long`. Raises `OSError` if the call fails."""
     call = getattr(ctypes.CDLL(None, use_errno=True), function)
     result: int = call(*(ctypes.c_long(each) if isinstance(each, int) else each for each in arguments))
     if result < 0:

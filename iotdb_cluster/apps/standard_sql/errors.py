@@ -7,7 +7,7 @@ from iotdb_cluster.types.messages.old_wording import QUERY_KILLED
 
 
 class SqlState(StrEnum):
-    """The codes and their names are those of PostgreSQL."""
+    """The SQLSTATE error codes that the port sends, with the names that PostgreSQL gives them."""
 
     WARNING = "01000"
     CONNECTION_FAILURE = "08006"
@@ -85,12 +85,15 @@ _STATES = {
 
 
 def was_killed(error: RequestError) -> bool:
-    """True if KILL QUERY has stopped a request. Its code is also that of a statement which the node refuses."""
+    """Tell whether KILL QUERY stopped the request.
+
+    The status code cannot tell, because the node uses the same code for a statement that it refuses.
+    """
     return error.message == QUERY_KILLED
 
 
 def pg_error_of(error: ClusterError) -> PgError:
-    """Convert an error of the client or of a node."""
+    """Convert an error from the cluster client or from a node to a `PgError` with a suitable SQLSTATE."""
     if isinstance(error, PgError):
         return error
     if isinstance(error, Busy):
@@ -103,7 +106,7 @@ def pg_error_of(error: ClusterError) -> PgError:
 
 
 def write_refused(what: str) -> PgError:
-    """The error for a statement that would change something. `what` names it, such as `INSERT`."""
+    """Return the error for a statement that would change something. `what` names the statement, such as `INSERT`."""
     return PgError(
         SqlState.READ_ONLY_SQL_TRANSACTION,
         f"cannot execute {what}: the PostgreSQL port only reads. Write with IoTDB's SQL (iotdb-cluster sql), "

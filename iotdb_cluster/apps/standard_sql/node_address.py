@@ -1,4 +1,4 @@
-"""Where the process reaches its node."""
+"""The address at which the process of the PostgreSQL port reaches its node."""
 
 import socket
 from typing import NamedTuple, Self
@@ -8,20 +8,20 @@ from iotdb_cluster.types.identity import host_to_reach
 
 
 class NodeAddress(NamedTuple):
-    """The process looks the name up once, before it is confined.
+    """The node's host name, IP addresses and client port. The process resolves the name once, before it is confined.
 
     A later look-up would need UDP and Unix sockets. It would also fail after `/etc/hosts` or `/etc/resolv.conf` was
     replaced, because Landlock's right belongs to the old file.
     """
 
     name: str
-    """The node's certificate has this name."""
+    """The host name in the node's TLS certificate."""
     ips: tuple[str, ...]
     port: int
 
     @classmethod
     def look_up(cls, settings: Settings) -> Self:
-        """Raises `OSError`."""
+        """Resolve the node's address from its settings. Raises `OSError`."""
         found = socket.getaddrinfo(host_to_reach(settings.bind_address), None, type=socket.SOCK_STREAM)
         ips = dict.fromkeys(str(address[0]) for *_, address in found)
         return cls(settings.local_ip, tuple(ips), settings.local_client_port)

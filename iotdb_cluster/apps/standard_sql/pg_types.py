@@ -5,7 +5,7 @@ from dataclasses import dataclass, replace
 import pyarrow as pa
 
 SERVER_MAJOR = 18
-"""The release of PostgreSQL that the port reports. Tools choose their queries by it, and refuse old ones."""
+"""The PostgreSQL major version that the port reports. Tools choose their queries by it, and refuse old versions."""
 
 VARIABLE_SIZE = -1
 ARRAY_CATEGORY = "A"
@@ -13,7 +13,10 @@ ARRAY_CATEGORY = "A"
 
 @dataclass(frozen=True, slots=True)
 class PgType:
-    """The numbers and letters are those of PostgreSQL's `pg_type`. Clients have them built in."""
+    """A PostgreSQL data type with its Arrow equivalent.
+
+    The oids, sizes and category letters are those of PostgreSQL's `pg_type`, because clients have them built in.
+    """
 
     oid: int
     name: str
@@ -72,7 +75,7 @@ TYPES = {each.oid: each for scalar in _SCALARS for each in (scalar, scalar.array
 
 
 def pg_type_of(kind: pa.DataType) -> PgType:
-    """The type under which a client gets a column of the engine."""
+    """Return the PostgreSQL type in which a client receives a result column of this Arrow type."""
     if pa.types.is_timestamp(kind):
         return TIMESTAMPTZ if kind.tz else TIMESTAMP
     if pa.types.is_decimal(kind):

@@ -25,7 +25,10 @@ SIGNALS: dict[str, Callable[[Backend], None]] = {
 }
 
 _WAIT_MAX_MS = 1_500
-"""Nothing can interrupt the wait for the end of a connection, and that end takes only moments."""
+"""The longest time that `pg_terminate_backend` waits for a connection to close.
+
+Nothing can interrupt the wait, and closing takes only moments.
+"""
 
 
 def _connections(context: Context) -> Iterator[Row]:
@@ -75,13 +78,19 @@ PG_STAT_ACTIVITY = Relation(
 
 
 class Signals:
-    """The functions of `SIGNALS` in the engine of one connection. They act when DuckDB computes them."""
+    """Implements `pg_cancel_backend` and `pg_terminate_backend` in the engine of one connection.
+
+    The functions take effect when DuckDB evaluates them.
+    """
 
     def __init__(self, context: Context) -> None:
         self._context = context
         self._defined: set[str] = set()
         self._may_maintain = False
-        """Asked anew for each statement that has such a call, so that a REVOKE takes effect."""
+        """Whether the user has MAINTAIN.
+
+        It is fetched for each statement with such a call, so a REVOKE takes effect.
+        """
         self._wait_ms = 0
 
     def rewritten_call(self, node: exp.Expr) -> exp.Expr:
@@ -99,7 +108,11 @@ class Signals:
         return call(name, cast(node.expressions[0], "INTEGER"))
 
     def _refuse_limit(self, node: exp.Expr) -> None:
-        """DuckDB also computes the rows that a LIMIT drops, which would stop too many. Tools add large limits."""
+        """Raise `PgError` if a LIMIT or OFFSET could drop rows of the query that contains the call.
+
+        DuckDB also computes the dropped rows, which would stop too many connections. A limit that covers all
+        connections is accepted, because tools add large limits.
+        """
         query = node.parent_select
         if query is None or not query.args.get("from_"):
             return
@@ -114,7 +127,10 @@ class Signals:
             query = query.parent_select
 
     def _send(self, name: str, pid: int) -> bool:
-        """False if no connection has this number."""
+        """Cancel or terminate the connection `pid`, as the function `name` requires.
+
+        Returns False if there is no such connection, or if it does not close within the requested timeout.
+        """
         own = self._context.backend
         with self._context.backends.holding(pid) as target:
             if target is None:
@@ -131,7 +147,7 @@ class Signals:
 
 
 def _timeout_ms(node: exp.Expr) -> int:
-    """How long `pg_terminate_backend(pid, timeout)` waits for the end of the connection."""
+    """Return how long a call of `pg_terminate_backend(pid, timeout)` waits for the connection to close."""
     name, arguments = function_name(node), node.expressions
     if len(arguments) == 1:
         return 0
@@ -153,7 +169,11 @@ def _timeout_ms(node: exp.Expr) -> int:
 
 
 def _refuse_unused_result(node: exp.Expr) -> None:
-    """DuckDB does not compute a column of a subquery that nothing uses. Tools wrap a query in `SELECT * FROM`."""
+    """Raise `PgError` if the call is in a subquery and the outer query does not select its result.
+
+    DuckDB does not compute an unused column of a subquery, so the call would have no effect. A star counts as a use,
+    because tools wrap a query in `SELECT * FROM`.
+    """
     carrier: exp.Expr = node
     while (query := carrier.parent_select) is not None and (outer := query.parent_select) is not None:
         while carrier.parent is not query and carrier.parent is not None:

@@ -11,14 +11,18 @@ from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState
 from iotdb_cluster.apps.standard_sql.pg_types import OID, TYPES, PgType
 
 TYPE_NAME = "CASE _0 " + " ".join(f"WHEN {oid} THEN '{kind.sql_name}'" for oid, kind in TYPES.items()) + " END"
-"""The template for the name of the type with the oid `_0`."""
+"""An SQL template that gives the name of the type whose oid is the argument `_0`."""
 
 _OIDS_OF_TYPES = {name: oid for oid, kind in TYPES.items() for name in (kind.name, kind.sql_name)}
 _ENGINE_TYPES = {"oid": "BIGINT", "oid[]": "BIGINT[]", "name": "TEXT", "name[]": "TEXT[]", '"char"': "TEXT"}
 
 
 def rewritten_cast(node: exp.Cast, context: Context) -> exp.Expr:
-    """A value of a `reg` type is an oid that is shown as a name. Its place in the query decides which one we use."""
+    """Translate a cast to one of the catalog's types for the engine. Any other cast is returned unchanged.
+
+    A value of a `reg` type, such as `regclass`, is an oid that is displayed as a name. The position of the cast in the
+    query decides whether we produce the oid or the name.
+    """
     target, value = _target_of(node), node.this
     if target in _ENGINE_TYPES:
         return cast(value, _ENGINE_TYPES[target])
@@ -37,20 +41,26 @@ def rewritten_cast(node: exp.Cast, context: Context) -> exp.Expr:
 
 
 def type_oid(name: str | None) -> exp.Expr:
-    """Null for a type that does not exist."""
+    """Return an SQL constant with the oid of the named type, or a null if the type does not exist."""
     oid = _OIDS_OF_TYPES.get((name or "").removeprefix(f"{PG_CATALOG}."))
     return cast(exp.Null() if oid is None else exp.Literal.number(oid), "INTEGER")
 
 
 def oid_parameters(query: Query) -> dict[int, PgType]:
-    """The types of the parameters that are cast to oids, by their position from 0. The engine has no such type."""
+    """Return the types of the parameters that the query casts to `oid` or `oid[]`, by their position from 0.
+
+    The engine cannot infer them, because it has no oid type.
+    """
     kinds = {kind.sql_name: kind for kind in (OID, OID.array)}
     casts = [node for node in query.tree.find_all(exp.Cast) if isinstance(node.this, exp.Parameter | exp.Placeholder)]
     return {int(node.this.name) - 1: kinds[_target_of(node)] for node in casts if _target_of(node) in kinds}
 
 
 def _target_of(node: exp.Cast) -> str:
-    """The engine's parser reads `oid[]` as an array of unsigned integers."""
+    """Return the name of a cast's target type in lower case.
+
+    The engine's parser reads `oid[]` as an array of unsigned integers, which is undone here.
+    """
     name = node.to.sql("postgres").lower()
     return "oid[]" if name == "uint[]" else name
 
@@ -73,7 +83,7 @@ def _relation(value: exp.Expr, context: Context, *, as_name: bool) -> exp.Expr:
 
 
 def _find_relation(text: str, context: Context) -> tuple[str, str]:
-    """The schema and the name of a table, from the way in which SQL writes it."""
+    """Return the schema and the name of the table that `text` refers to in SQL syntax."""
     *qualifiers, name = [part.name if part.args.get("quoted") else part.name.lower() for part in _parts_of(text)]
     schema = qualifiers[-1] if qualifiers else None
     if name in pg_catalog.RELATIONS and schema in (None, PG_CATALOG):

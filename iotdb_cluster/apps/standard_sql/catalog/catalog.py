@@ -22,7 +22,7 @@ _BYTE_ORDER_COLLATIONS = ("default", "c", "posix")
 
 
 class Catalog:
-    """An `Extension` of the engine. `variables` returns those of the session."""
+    """The engine `Extension` that emulates PostgreSQL's catalog. `variables` returns the session's variables."""
 
     def __init__(
         self, engine: Engine, backend: Backend, backends: Backends, variables: Callable[[], Mapping[str, str]]
@@ -61,7 +61,10 @@ class Catalog:
 
 
 def reads_only_catalog(tree: exp.Expr) -> bool:
-    """True for a query that is quick, because it reads no data, generates no rows, and does not sleep."""
+    """Tell whether a query reads only the catalog.
+
+    Such a query is quick: it reads no stored data, generates no rows, and does not sleep.
+    """
     for node in tree.walk():
         if isinstance(node, exp.Table) and _relation_named(node.db or None, node.name) is None and not cte_of(node):
             return False
@@ -71,7 +74,10 @@ def reads_only_catalog(tree: exp.Expr) -> bool:
 
 
 def _is_function_as_oid(node: exp.Expr) -> bool:
-    """True for `typreceive` in `typreceive != 0` and in `pg_proc.oid = typreceive`."""
+    """Tell whether a node is a column of function names that the query compares as an oid.
+
+    Examples are `typreceive` in `typreceive != 0` and in `pg_proc.oid = typreceive`.
+    """
     if not isinstance(node, exp.Column) or node.name not in pg_catalog.FUNCTION_COLUMNS:
         return False
     sides = node.parent.iter_expressions() if isinstance(node.parent, exp.EQ | exp.NEQ) else ()
@@ -79,14 +85,14 @@ def _is_function_as_oid(node: exp.Expr) -> bool:
 
 
 def _relation_named(schema: str | None, name: str) -> Relation | None:
-    """As in PostgreSQL, `pg_catalog` comes before the search path."""
+    """Return the catalog table with this name, if any. As in PostgreSQL, `pg_catalog` comes before the search path."""
     if schema in (None, PG_CATALOG):
         return pg_catalog.RELATIONS.get(name)
     return information_schema.RELATIONS.get(name) if schema == INFORMATION_SCHEMA else None
 
 
 def _finds_no_row(node: exp.Expr) -> bool:
-    """True if each row of a query or a table would need a row of a table that is always empty."""
+    """Tell whether a query or table is sure to be empty, because each row would need a row of an always-empty table."""
     if isinstance(node, exp.Subquery):
         return _finds_no_row(node.this)
     if isinstance(node, exp.Table):
@@ -103,7 +109,10 @@ def _finds_no_row(node: exp.Expr) -> bool:
 
 
 def _make_empty(query: exp.Select) -> None:
-    """Replace a query by one without rows. Only the outermost one qualifies, because its columns lose their types."""
+    """Rewrite a query in place so that it returns no rows.
+
+    Only an outermost query is rewritten, because the columns lose their types.
+    """
     outer = query.parent
     while isinstance(outer, exp.SetOperation):
         outer = outer.parent
@@ -119,9 +128,10 @@ def _make_empty(query: exp.Select) -> None:
 
 
 def _adapt_type_lookup(tree: exp.Expr) -> None:
-    """asyncpg looks up each array type but `text[]` and `oid[]` with one query, whose result has an `oid[]`.
+    """Adapt the query with which asyncpg looks up types, so that its `oid[]` column becomes `text[]`.
 
-    Our oids are integers, so it would look up `integer[]` without end. The column is always null here.
+    asyncpg runs this query for each array type except `text[]` and `oid[]`. Our oids are integers, so the result would
+    make it look up `integer[]` endlessly. The column is always null here.
     """
     if isinstance(tree, exp.Select) and [cte.alias for cte in tree.ctes] == ["typeinfo_tree"]:
         as_texts = exp.alias_(cast(exp.column("attrtypoids"), "TEXT[]"), "attrtypoids")

@@ -1,4 +1,4 @@
-"""What the catalog knows of its connection."""
+"""The state of a connection that the catalog's tables and functions need."""
 
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
@@ -20,21 +20,21 @@ class Context:
 
     @property
     def database(self) -> str:
-        """The name with which the client has connected. It is the catalog's name for all schemas."""
+        """The database name with which the client connected. The catalog reports it as the database of all schemas."""
         return self.backend.database
 
     def tables(self) -> Iterator[Table]:
-        """All tables that the user may see."""
+        """Yield all tables that the user may see."""
         for schema in self.engine.schemas():
             yield from self.engine.tables(schema).values()
 
     def searched_schemas(self) -> list[str]:
-        """The schemas of the search path that exist."""
+        """Return the schemas of the search path that exist."""
         existing = set(self.engine.schemas())
         return [schema for schema in self.engine.search_path if schema in existing]
 
     def visible_tables(self) -> list[Table]:
-        """The tables that a name without a schema finds."""
+        """Return the tables that a query can name without a schema."""
         by_name: dict[str, Table] = {}
         for schema in self.searched_schemas():
             by_name = {**self.engine.tables(schema), **by_name}

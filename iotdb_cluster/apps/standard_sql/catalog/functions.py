@@ -1,4 +1,4 @@
-"""PostgreSQL's functions on the session and the catalog, as expressions that the engine can compute."""
+"""Rewrites PostgreSQL's session and catalog functions as expressions that the engine can compute."""
 
 from collections.abc import Callable, Sequence
 
@@ -48,11 +48,11 @@ _TEMPLATES = {
     **dict.fromkeys((f"pg_get_{what}" for what in _DEFINITIONS), _NULL),
     **dict.fromkeys(_SIZES, "CAST(NULL AS BIGINT)"),
 }
-"""In DuckDB's SQL. `_0` is the first argument."""
+"""The replacement for each function, as a template in DuckDB's SQL. `_0` is the first argument."""
 
 
 def rewritten_call(node: exp.Expr, context: Context) -> exp.Expr:
-    """The replacement for a call of one of our functions. Other nodes are returned as they are."""
+    """Return the replacement for a call of a session or catalog function. Other nodes are returned unchanged."""
     is_bare_name = isinstance(node, exp.Column) and not node.table and not node.this.args.get("quoted")
     name = "current_user" if is_bare_name and node.name in ("user", "current_role") else function_name(node)
     if name not in _TEMPLATES and name not in _FUNCTIONS:
@@ -69,7 +69,10 @@ def _text(value: str | None) -> exp.Expr:
 
 
 def _constant(node: exp.Expr, function: str) -> str | None:
-    """None for a null, which is also what a parameter is until it is bound."""
+    """Return the value of an argument that must be a constant string.
+
+    The result is None for a null, which is also what a parameter is until it is bound.
+    """
     while isinstance(node, exp.Cast | exp.Paren):
         node = node.this
     if isinstance(node, exp.Null):
@@ -93,7 +96,10 @@ def _current_setting(context: Context, arguments: Sequence[exp.Expr]) -> exp.Exp
 
 
 def _set_config(context: Context, arguments: Sequence[exp.Expr]) -> exp.Expr:
-    """A query changes nothing. Drivers call this to turn off what is off already."""
+    """Translate `set_config`, accepting only calls that leave the setting as it is.
+
+    A query must not change anything, but drivers call this function to turn off what is already off.
+    """
     name, value = _constant(arguments[0], "set_config"), _constant(arguments[1], "set_config")
     if name is not None and value not in (None, context.variables().get(name.lower())):
         raise PgError(SqlState.FEATURE_NOT_SUPPORTED, f"set_config cannot change {name}: use SET")
@@ -112,7 +118,10 @@ def _table_is_visible(context: Context, arguments: Sequence[exp.Expr]) -> exp.Ex
 
 
 def _has_privilege(context: Context, arguments: Sequence[exp.Expr]) -> exp.Expr:
-    """The catalog lists only what the user may read, and nobody may write."""
+    """Translate the `has_..._privilege` functions, which are true for SELECT, USAGE and CONNECT.
+
+    The catalog lists only what the user may read, and nobody may write.
+    """
     return filled("regexp_matches(lower(_0), 'select|usage|connect')", arguments[-1])
 
 

@@ -8,7 +8,7 @@ INFORMATION_SCHEMA = "information_schema"
 PG_CATALOG_OID = 11
 OWNER_OID = 10
 FIRST_USER_OID = 16_384
-"""Tools take smaller oids for objects of the system."""
+"""The lowest oid for user schemas and tables. Tools assume that smaller oids belong to system objects."""
 _LAST_OID = 2**31 - 1
 
 PLAIN_NAME = "[a-z_][a-z0-9_]*"
@@ -26,20 +26,21 @@ KEYWORDS = (
     *("timestamp", "to", "trailing", "true", "union", "unique", "user", "using", "values", "variadic", "verbose"),
     *("when", "where", "window", "with"),
 )
-"""Names that need quotes."""
+"""The SQL keywords that need quotes when they are used as names."""
 
 
 def quoted_name(name: str) -> str:
-    """The name as SQL needs it: in double quotes, unless it is plain."""
+    """Return a name as SQL needs it: in double quotes, unless it is a plain lower-case identifier and not a keyword."""
     if re.fullmatch(PLAIN_NAME, name) and name not in KEYWORDS:
         return name
     return '"' + name.replace('"', '""') + '"'
 
 
 def oid_of(*names: str) -> int:
-    """The oid of a schema, or of a table in a schema.
+    """Return the oid of a schema, or of a table in a schema.
 
-    It is a hash, because tools ask for it in one connection and use it in another, perhaps at another node.
+    The oid is a hash of the names, because tools fetch it in one connection and use it in another, perhaps at another
+    node.
     """
     if names == (PG_CATALOG,):
         return PG_CATALOG_OID

@@ -19,21 +19,22 @@ from iotdb_cluster.apps.standard_sql.catalog.relation import INTEGER, INTEGERS, 
 from iotdb_cluster.apps.standard_sql.pg_types import TYPES, PgType, pg_type_of
 
 RELATION_NAMES = "pg_relation_names"
-"""Our own table for casts to `regclass`: each way to name a table, with its oid and its shortest name.
+"""The name of our own lookup table for casts to `regclass`.
 
-A lookup in it contains an expression of the user. The prefix of its columns keeps them from hiding the user's.
+The table has a row for each way to name a table, with the oid and the shortest name. A lookup in it contains an
+expression of the user, so its columns have a prefix that keeps them from hiding the user's columns.
 """
 KEYWORD_TABLE = "pg_keywords"
-"""Our own table for the function `pg_get_keywords`."""
+"""The name of our own table that stands in for the function `pg_get_keywords`."""
 FUNCTION_COLUMNS = ("typreceive", "typsend")
-"""These columns of `pg_type` are shown as the name of a function, and compared as its oid."""
+"""The columns of `pg_type` that are displayed as the name of a function, but compared as its oid."""
 
 _HEAP_OID = 2
 _UTF8 = 6
 _DEFAULT_TABLESPACE_OID = 1663
 _UNKNOWN_TYPE_OID = 705
 _UNDERSCORED_TYPES = ("date", "time", "timestamp", "timestamptz", "interval", "numeric", "json")
-"""The names of their functions have an underscore, as in `date_recv` beside `int4recv`."""
+"""The types whose I/O functions have an underscore in their names: `date_recv`, as opposed to `int4recv`."""
 
 
 def _namespaces(context: Context) -> Iterator[Row]:
@@ -102,13 +103,16 @@ def _functions(context: Context) -> Iterator[Row]:
 
 
 def _databases(context: Context) -> Iterator[Row]:
-    """A client can connect with the name of each schema."""
+    """Yield the rows of `pg_database`. Each schema is listed too, because a client can connect with its name."""
     for name in dict.fromkeys((context.database, *context.engine.schemas())):
         yield {"oid": oid_of(name), "datname": name}
 
 
 def _roles(context: Context) -> list[Row]:
-    """Users see only themselves here, as the owner of everything. `LIST USER` of IoTDB's SQL has the accounts."""
+    """Return the only row of `pg_roles` and `pg_user`: the current user, who appears as the owner of everything.
+
+    `LIST USER` in IoTDB's SQL shows the real accounts.
+    """
     return [{"rolname": context.user, "usename": context.user}]
 
 

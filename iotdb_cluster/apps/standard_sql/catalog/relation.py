@@ -16,9 +16,10 @@ _TYPES_OF_DEFAULTS: dict[type, pa.DataType] = {bool: BOOLEAN, int: INTEGER, floa
 
 
 class Relation:
-    """Each of the `columns` has the value for rows that give none, or an Arrow type if that value is null.
+    """The definition of a catalog table: its columns, and a function that produces its rows.
 
-    Without `rows`, the table is always empty.
+    Each keyword in `columns` gives the default value for rows that omit the column, or an Arrow type if the default is
+    null. Without `rows`, the table is always empty.
     """
 
     def __init__(self, rows: Rows | None = None, /, **columns: object) -> None:
@@ -41,5 +42,5 @@ class Relation:
 
 
 def one_row(context: Context) -> list[Row]:
-    """For a table whose only row has all the defaults."""
+    """Return a single empty row, for a table whose only row consists of the defaults."""
     return [{}]
