@@ -6,10 +6,11 @@ import pytest
 
 from iotdb_cluster.apps.disputes.replicas import Replicas
 from iotdb_cluster.apps.disputes.resolution import Resolution
+from iotdb_cluster.cluster.controllers.repairs import whole_periods
 from iotdb_cluster.cluster.datagroup.flushing import Flusher
-from iotdb_cluster.errors import CommandRefused
+from iotdb_cluster.errors import Busy, CommandRefused
 from tests.sim.cluster.disputes import plant_wrong_value, shown_differences, take_side
-from tests.sim.cluster.history_scene import DEVICES
+from tests.sim.cluster.history_scene import DATABASE, DEVICES
 from tests.sim.test_dispute_scenes import DEVICE, SERIES, WRONG, DisputeScene, PatientCalls
 
 pytestmark = pytest.mark.slow
@@ -95,6 +96,23 @@ def test_a_choice_does_not_copy_a_period_that_a_flush_has_joined_after_the_last_
     with pytest.raises(CommandRefused, match="'iotdb-cluster resolve' again"):
         take_side(scene.calls, scene.ids[second], timeout_s=40)
     assert [[EARLY], [LATE + 5]] == wrong_times(scene)
+
+
+def test_a_comparison_that_fails_releases_the_files_of_the_other_replica(monkeypatch):
+    scene = plant(nodes=2)
+    own, peer = scene.nodes
+    offers, errors = [], []
+
+    async def fail(*arguments):
+        offers.append(len(peer.node.offered_files))
+        raise Busy("planted")
+
+    monkeypatch.setattr(whole_periods, "_compare_offers", fail)
+    comparing = whole_periods.compare_whole_periods(peer.node.context.me, scene.replica_at(own), DATABASE, [])
+    own.run(comparing, lambda value, error: errors.append(error.message))
+    scene.until(lambda: errors)
+    assert (["planted"], True) == (errors, offers[0] > 0)
+    assert 0 == len(peer.node.offered_files)
 
 
 @pytest.mark.parametrize("is_one_off", [False, pytest.param(True, marks=pytest.mark.long)], ids=["all up", "one off"])

@@ -33,7 +33,6 @@ from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.types.buckets import Buckets
 from iotdb_cluster.types.identity import Node
 from iotdb_cluster.types.membership import Membership
-from iotdb_cluster.types.precision import GREATEST_TIME
 
 T = TypeVar("T")
 Work = Callable[[OfferedPart], None]
@@ -265,12 +264,7 @@ class RunningCluster:
         """
         history = RemoteHistory.of(snapshot, self._ask)
         if history.number and history.manifest.databases:
-            # An earlier release lists the periods instead, so the request names a database that it has.
-            path = history.manifest.databases[0].path
-            request = PeriodsRequest(
-                history.number, path, GREATEST_TIME, GREATEST_TIME, Detail.KNOWN_CHECKSUMS, withdraws=True
-            )
-            self._withdrawals.append((node, request))
+            self._withdrawals.append((node, history.withdrawal(history.manifest.databases[0].path)))
         return history
 
     async def _ask(self, node: Node, request: bytes) -> bytes:

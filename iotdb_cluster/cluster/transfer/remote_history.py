@@ -161,13 +161,13 @@ class RemoteHistory:
             raise MalformedInput(f"the files of {database} in an offer are not those of its periods")
         return periods
 
-    async def withdraw(self, database: str) -> None:
-        """End the offer, so that its node releases the files.
+    def withdrawal(self, database: str) -> PeriodsRequest:
+        """Return the request that ends the offer, so that its node releases the files.
 
         A release before 0.9.1 lists periods instead, so the request must name a database of the offer.
         """
         detail = Detail.KNOWN_CHECKSUMS
-        await self.get_page(PeriodsRequest(self.number, database, GREATEST_TIME, GREATEST_TIME, detail, withdraws=True))
+        return PeriodsRequest(self.number, database, GREATEST_TIME, GREATEST_TIME, detail, withdraws=True)
 
     async def _pages(self, request: PeriodsRequest) -> list[PeriodsPage]:
         pages: list[PeriodsPage] = []

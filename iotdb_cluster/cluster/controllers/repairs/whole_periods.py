@@ -8,17 +8,21 @@ afterwards, although late rows keep arriving. It reads two offers, whose files d
 from collections.abc import Sequence
 from contextlib import ExitStack
 
+import structlog
+
 from iotdb_cluster.cluster.controllers.repairs.aligned_offers import has_flushed_both, offers_at_one_entry
 from iotdb_cluster.cluster.controllers.repairs.range_offers import RangeOffers
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.cluster.transfer.remote_history import RemoteHistory
-from iotdb_cluster.errors import Busy
+from iotdb_cluster.errors import Busy, RequestError
 from iotdb_cluster.protocol.payloads.periods import Detail
 from iotdb_cluster.types.disputes import Comparison, Difference, excess_of
 from iotdb_cluster.types.identity import LogIndex, Node
 from iotdb_cluster.types.periods import Checksum, sum_of
 from iotdb_cluster.types.spans import MarkedSpan, SpanLike, overlapping, pair_up, subtracted
 from iotdb_cluster.types.unknown_ranges import UnknownCause, UnknownRange
+
+log = structlog.get_logger()
 
 
 async def compare_whole_periods(
@@ -33,17 +37,29 @@ async def compare_whole_periods(
         received.append(RemoteHistory.of(data, peers.list_periods))
         return received[-1]
 
-    if not await has_flushed_both(member, ask):
-        raise Busy(f"this replica or that of {peer} lags, or cannot flush")
-    with ExitStack() as pins:
-        own, other = await offers_at_one_entry(member, ask, lambda manifest: (), pins)
-        if own.manifest.covered != other.manifest.covered or own.database(database) is None:
-            raise Busy(f"this replica and that of {peer} have not flushed {database} at the same entry")
-        damaged = history.damaged_ranges(own.manifest.files)
-        comparison = await _compare_offers(own, other, database, spans, [*damaged, *other.unknown])
-    for offer in received:
-        await offer.withdraw(database)
+    try:
+        if not await has_flushed_both(member, ask):
+            raise Busy(f"this replica or that of {peer} lags, or cannot flush")
+        with ExitStack() as pins:
+            own, other = await offers_at_one_entry(member, ask, lambda manifest: (), pins)
+            if own.manifest.covered != other.manifest.covered or own.database(database) is None:
+                raise Busy(f"this replica and that of {peer} have not flushed {database} at the same entry")
+            damaged = history.damaged_ranges(own.manifest.files)
+            comparison = await _compare_offers(own, other, database, spans, [*damaged, *other.unknown])
+    except RequestError:
+        await _withdraw(received, database)
+        raise
+    await _withdraw(received, database)
     return comparison
+
+
+async def _withdraw(offers: Sequence[RemoteHistory], database: str) -> None:
+    """End a peer's offers, so that it can delete and order their files. An offer that is not ended expires."""
+    for offer in offers:
+        try:
+            await offer.get_page(offer.withdrawal(database))
+        except RequestError as error:
+            log.debug("offer_not_withdrawn", peer=str(offer.node), reason=error.message)
 
 
 async def check_choice(
