@@ -22,6 +22,7 @@ from rich.console import Console
 
 from iotdb_cluster.cli.shell.prompt import ask_to_confirm, ask_to_continue, run_prompt
 from iotdb_cluster.cli.shell.statements import Statements
+from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.server.query.cursors import OpenQuery
@@ -52,7 +53,7 @@ def typed(node: RunningNode, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) ->
         with (
             create_pipe_input() as keyboard,
             create_app_session(input=keyboard, output=DummyOutput()),
-            Session([node.client_address]) as session,
+            InternalSession([node.client_address]) as session,
         ):
             keyboard.send_text("".join(keys))
             statements = Statements(session, console, go_on=ask_to_continue, confirm=ask_to_confirm)

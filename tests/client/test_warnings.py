@@ -169,6 +169,7 @@ def test_the_environment_chooses_the_dialect_unless_an_argument_does(node, monke
         Session(nodes)
 
 
+@pytest.mark.filterwarnings("ignore:.*matches no series")
 def test_the_question_counts_the_points_that_a_delete_removes(chosen, db):
     questions = {
         "DELETE FROM DB.**.t, DB.line.oven.*, DB.none": "This deletes all 4 points of 2 series.",

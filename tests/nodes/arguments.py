@@ -5,15 +5,16 @@ from iotdb_cluster.protocol.wire.idl import Kind
 NO_MATTER = 7
 
 
-def anything(type):
-    """A value of a type of the IDL, with every field set."""
+def anything(type, idl=None):
+    """Return a value of a type of the IDL, with every field set. A thriftpy2 client needs the classes of its `idl`."""
     match type.kind:
         case Kind.STRUCT:
-            return type.struct.make(*[anything(field.type) for field in type.struct.fields])
+            make = type.struct.make if idl is None else getattr(idl, type.struct.name)
+            return make(*[anything(field.type, idl) for field in type.struct.fields])
         case Kind.STRING:
             return b"root.x" if type.is_binary else "root.x"
         case Kind.LIST | Kind.SET:
-            return [anything(type.inner[0])]
+            return [anything(type.inner[0], idl)]
         case Kind.MAP:
             return {}
         case Kind.BOOL:

@@ -161,6 +161,7 @@ MICROSECONDS = 1_618_283_005_586_000
 
 
 @pytest.mark.parametrize("block_bytes", [16, 1_000])
+@pytest.mark.filterwarnings("ignore:.*would be overwritten")
 def test_groups_of_columns_keep_their_order_also_in_several_calls(session, database, monkeypatch, block_bytes):
     monkeypatch.setattr(mixed_rows, "BLOCK_BYTES", block_bytes)
     devices, times = [f"root.{database}.m.{name}" for name in "bab"], np.array([1, 1, 2])

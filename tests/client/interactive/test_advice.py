@@ -31,6 +31,7 @@ def sessions(node):
         ("SET TTL TO root.works 1d", 3, 3),
     ],
 )
+@pytest.mark.filterwarnings("ignore:.*matches no series")
 def test_the_series_that_a_statement_would_delete_are_counted(sessions, statement, in_current, in_2020):
     for dialect, series in (("current", in_current), ("2020", in_2020)):
         found = confirmation_for(sessions[dialect], statement)

@@ -107,7 +107,7 @@ def test_who_goes_on_after_a_refused_login_is_refused_everything(node, configura
         assert wrong_login == code(open_session(client, configuration, password="guessed"))
         for name, method in methods.items():
             if service.methods[name].access.value == "session":
-                answer = getattr(client, name)(*[anything(field.type) for field in method.args.fields])
+                answer = getattr(client, name)(*[anything(field.type, IDL) for field in method.args.fields])
                 assert not_logged_in == code(answer), name
                 assert getattr(answer, "status", answer).message, name
 

@@ -46,6 +46,7 @@ def session(request, node, monkeypatch):
     assert request.param == (True in are_sparse)
 
 
+@pytest.mark.filterwarnings("ignore:.*would be overwritten")
 def test_rows_of_one_time_add_up_and_the_last_value_of_each_series_counts(session, new_name):
     device = f"{new_name()}.d"
     write(session, (device, 2, {"a": 1.5, "b": 2}), (device, 2, {"b": 3, "c": "on"}), (device, 1, {"d": True}))
