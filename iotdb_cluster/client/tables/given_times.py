@@ -31,7 +31,8 @@ def read_single_times(
     """Convert Python numbers and datetimes, which may be mixed. Raises `ValueRefused` for anything else.
 
     As in a table, the order of the rows tells the two hours of an autumn night apart. If any datetime has `fold=1`,
-    the caller has told them apart already.
+    the caller has told them apart already. Such rows are often sent as they arrive, so a step back that may be a late
+    row does not begin the second hour.
     """
     values = np.array([time_of(time, zone, precision) for time in given], np.int64)
     moments = {row: time for row, time in enumerate(given) if isinstance(time, datetime)}
@@ -44,7 +45,7 @@ def read_single_times(
     changes = ClockChanges(skipped)
     if len(moments) == len(given) and not any(moment.tzinfo or moment.fold for moment in moments.values()):
         local = np.array([time_of(time, UTC, precision) for time in given], np.int64)
-        values, changes = place_local_times(local, zone, precision, devices)
+        values, changes = place_local_times(local, zone, precision, devices, expects_late_rows=True)
     return GivenTimes(values, np.delete(values, list(moments)), rests_ns, changes)
 
 

@@ -22,6 +22,11 @@ _ADVISED_END_S = 200 * 365 * _DAY_S
 _ZONES_WITH_SUMMER_TIME = ("Europe/Berlin", "Europe/London", "Europe/Athens", "America/New_York", "Australia/Sydney")
 """One zone for each common rule of setting the clocks back."""
 
+_CLEAR_STEP_SHARE = 25 / 60
+"""The share of the repeated hour by which a step back shows the change of the clocks. Half-hourly rows reach it."""
+_CLEAR_DIRECTION_FACTOR = 3
+"""Rows that fit both directions clearly have the one in which they take at most a third of the time."""
+
 NO_ROWS = np.zeros(0, np.int64)
 
 DeviceNumbers = Callable[[], NDArray[Any] | None]
@@ -61,6 +66,16 @@ class _RepeatedRows:
     devices: NDArray[np.int64]
     nights: NDArray[np.int64]
     """Equal for the rows of one change of the clocks."""
+    hour: int
+    """How far the clocks go back, in the unit of the times."""
+
+
+class _Judgement(NamedTuple):
+    """The rows in the second hour as a mask, with the two flags that `RepeatedHours.settle` sets."""
+
+    is_second: NDArray[np.bool_]
+    is_guessed: bool
+    is_unclear: bool
 
 
 @dataclass(slots=True)
@@ -74,8 +89,16 @@ class RepeatedHours:
     is_descending: bool = False
     splits_equal_times: bool = True
     """Two rows with the same time belong to different hours. Otherwise, only a step back begins the second hour."""
+    expects_late_rows: bool = False
+    """A step back that may be just a late or repeated row does not begin the second hour."""
+    knows_direction: bool = False
+    """Rows outside the repeated hour support `is_descending`. Otherwise, the repeated rows may overrule it."""
+    span: tuple[int, int] | None = None
+    """The least and the greatest local time of the table so far."""
     is_guessed: bool = False
     """Set by `settle`: the rows of some night are not in the order in which they happened."""
+    is_unclear: bool = False
+    """Set by `settle`: the order of the rows in some night has another plausible explanation, such as a late row."""
     first_skipped: int | None = None
     """The time that was returned for the first local time which does not exist, because the clocks skip it."""
     _pieces: list[_RepeatedRows] = field(default_factory=list)
@@ -96,13 +119,18 @@ class RepeatedHours:
         if self.first_skipped is None and len(skipped := times[later < times]):
             self.first_skipped = int(skipped[0])
         rows = np.flatnonzero(later > times)
+        self.knows_direction |= len(rows) < len(local)
+        if len(local):
+            ends = (int(local.min()), int(local.max()), *(self.span or ()))
+            self.span = min(ends), max(ends)
         if not len(rows):
             return times
         if self._settled is None:
             # A night is counted from noon to noon, because some zones change their clocks at midnight.
             nights = (local[rows] + precision.per_day // 2) // precision.per_day
-            piece = _RepeatedRows(local[rows], _device_numbers(devices, rows), nights)
-            is_second, _ = self._judged(piece)
+            hour = int(later[rows[0]] - times[rows[0]])
+            piece = _RepeatedRows(local[rows], _device_numbers(devices, rows), nights, hour)
+            is_second = self._judged(piece).is_second
             self._pieces.append(piece)
             self._answers.append(is_second)
         else:
@@ -124,24 +152,65 @@ class RepeatedHours:
             np.concatenate([each.local for each in self._pieces]),
             np.concatenate([each.devices for each in self._pieces]),
             np.concatenate([each.nights for each in self._pieces]),
+            self._pieces[0].hour,
         )
-        self._settled, self.is_guessed = self._judged(whole)
+        self._settled, self.is_guessed, self.is_unclear = self._judged(whole)
         has_changed = not np.array_equal(self._settled, np.concatenate(self._answers))
         self.rewind()
         return has_changed
 
-    def _judged(self, rows: _RepeatedRows) -> tuple[NDArray[np.bool_], bool]:
-        """Return a mask of the rows in the second hour, and whether the rows of some night are out of order."""
+    def _judged(self, rows: _RepeatedRows) -> _Judgement:
+        """Find the rows in the second hour, for each device and night."""
         is_second, is_guessed = np.zeros(len(rows.local), np.bool_), False
         order = np.lexsort((rows.nights, rows.devices))
         is_next = (np.diff(rows.nights[order]) != 0) | (np.diff(rows.devices[order]) != 0)
-        for night in np.split(order, np.flatnonzero(is_next) + 1):
-            oldest_first = night[::-1] if self.is_descending else night
+        nights = np.split(order, np.flatnonzero(is_next) + 1)
+        is_descending, is_unclear = self.is_descending, False
+        if not self.knows_direction:
+            steps = [np.diff(rows.local[night]) for night in nights]
+            is_descending, is_unclear = _direction_within_hour(steps, rows.hour, is_descending=is_descending)
+        for night in nights:
+            oldest_first = night[::-1] if is_descending else night
             local = rows.local[oldest_first]
             found = _in_second_hour(local) if self.splits_equal_times else _after_step_back(local)
-            is_second[oldest_first] = found
             is_guessed |= bool((np.diff(local + found * np.ptp(local)) < 0).any())
-        return is_second, is_guessed
+            may_be_late = bool(found.any()) and self._may_be_late_row(local, rows.hour)
+            is_unclear |= may_be_late
+            if not (may_be_late and self.expects_late_rows):
+                is_second[oldest_first] = found
+        return _Judgement(is_second, is_guessed, is_unclear)
+
+    def _may_be_late_row(self, local: NDArray[np.int64], hour: int) -> bool:
+        """Tell whether a late or repeated row could explain the longest step back of one device and night.
+
+        That is so if the step is short, or if dense rows jump forward again to where they were. But two single rows in
+        a table that covers the whole night are hourly data.
+        """
+        if len(local) == 2 and self.span and self.span[0] <= local.min() - hour / 2 <= self.span[1] - hour:
+            return False
+        steps, long_step = np.diff(local), _CLEAR_STEP_SHARE * hour
+        back = int(steps.argmin())
+        if -steps[back] < long_step:
+            return True
+        is_jump = (steps >= long_step) & (steps > 2 * steps.min(initial=hour, where=steps > 0))
+        return bool((is_jump & (local[1:] >= local[back]))[back:].any())
+
+
+def _direction_within_hour(steps: list[NDArray[np.int64]], hour: int, *, is_descending: bool) -> tuple[bool, bool]:
+    """Tell whether rows that all lie in the repeated hour descend, and whether that is unclear.
+
+    `steps` has those of each device and night. In the right direction, only the change of the clocks is a step against
+    it. If that leaves both directions, the one that takes much less time wins, or else `is_descending`.
+    """
+    backward, forward = (max(np.count_nonzero(each * sign < 0) for each in steps) for sign in (1, -1))
+    if not backward or min(backward, forward) > 1:
+        return is_descending, False
+    if max(backward, forward) > 1:
+        return bool(backward > forward), False
+    if_ascending, if_descending = (int((np.concatenate(steps) * sign % hour).sum()) for sign in (1, -1))
+    if _CLEAR_DIRECTION_FACTOR * min(if_ascending, if_descending) <= max(if_ascending, if_descending):
+        return if_descending < if_ascending, False
+    return is_descending, True
 
 
 def _device_numbers(devices: pa.Array | None, rows: NDArray[np.intp]) -> NDArray[np.int64]:
@@ -173,7 +242,9 @@ def _in_second_hour(local: NDArray[np.int64]) -> NDArray[np.bool_]:
 
 
 def _after_step_back(local: NDArray[np.int64]) -> NDArray[np.bool_]:
-    found: NDArray[np.bool_] = np.logical_or.accumulate(np.diff(local, prepend=local[0]) < 0)
+    """Mark the rows from the longest step back onwards, or none if there is no step back."""
+    steps = np.diff(local, prepend=local[0])
+    found: NDArray[np.bool_] = (np.arange(len(local)) >= steps.argmin()) & (steps.min() < 0)
     return found
 
 
@@ -222,7 +293,7 @@ class ClockChanges(NamedTuple):
     repeated: NDArray[np.int64] = NO_ROWS
     """The rows whose local times exist twice."""
     is_guessed: bool = False
-    """True if the order of the repeated rows does not tell which hour each one is in."""
+    """True if the order of the repeated rows does not clearly tell which hour each one is in."""
 
 
 def is_skipped(moment: datetime, zone: tzinfo) -> bool:
@@ -233,11 +304,17 @@ def is_skipped(moment: datetime, zone: tzinfo) -> bool:
 
 
 def place_local_times(
-    local: NDArray[np.int64], zone: tzinfo, precision: Precision, devices: DeviceNumbers = lambda: None
+    local: NDArray[np.int64],
+    zone: tzinfo,
+    precision: Precision,
+    devices: DeviceNumbers = lambda: None,
+    *,
+    expects_late_rows: bool = False,
 ) -> tuple[NDArray[np.int64], ClockChanges]:
     """Convert the local times of a whole table to times since 1970 UTC.
 
-    If the rows of each device ascend or descend, their order tells the two hours of an autumn night apart.
+    If the rows of each device ascend or descend, their order tells the two hours of an autumn night apart. With
+    `expects_late_rows`, the rows stay in the first hour if their step back may be just a late or repeated row.
     """
     if zone is UTC:
         return local, ClockChanges()
@@ -248,9 +325,29 @@ def place_local_times(
         return times, ClockChanges(skipped)
     # Equal neighbours are two hours only in hourly data. Otherwise they are rather two rows of one moment.
     are_hourly = len(np.unique(local[repeated] % (precision.per_day // 24))) <= 1
-    hours = RepeatedHours(is_descending=mostly_go_back(np.diff(local)), splits_equal_times=are_hourly)
     numbers = devices()
+    inside, outside = _steps_of_devices(local, later > times, numbers)
+    hours = RepeatedHours(
+        is_descending=mostly_go_back(outside if outside.any() else inside),
+        splits_equal_times=are_hourly,
+        expects_late_rows=expects_late_rows,
+        knows_direction=bool(outside.any()),
+        span=(int(local.min()), int(local.max())),
+    )
     of_repeated = None if numbers is None else pa.array(numbers[repeated])
     times[repeated] = hours.utc_times(local[repeated], zone, precision, of_repeated)
     hours.settle()
-    return times, ClockChanges(skipped, repeated, hours.is_guessed)
+    return times, ClockChanges(skipped, repeated, hours.is_guessed or hours.is_unclear)
+
+
+def _steps_of_devices(
+    local: NDArray[np.int64], is_repeated: NDArray[np.bool_], devices: NDArray[Any] | None
+) -> tuple[NDArray[np.int64], NDArray[np.int64]]:
+    """Return the steps from each row to the next one of its device: those within a repeated hour, and the others."""
+    is_same_device = np.True_
+    if devices is not None:
+        order = np.argsort(devices, kind="stable")
+        local, is_repeated, devices = local[order], is_repeated[order], devices[order]
+        is_same_device = devices[1:] == devices[:-1]
+    steps, is_inside = np.diff(local), is_repeated[1:] & is_repeated[:-1]
+    return steps[is_same_device & is_inside], steps[is_same_device & ~is_inside]

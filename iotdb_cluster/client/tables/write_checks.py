@@ -215,8 +215,9 @@ class _Wording:
         day = self._text(int(self.times.values[changes.repeated[0]]))[:10]
         return (
             f"the local times of {self._count(len(changes.repeated))} exist twice, because the clocks go back on "
-            f"{day}. The rows are not in the order of time, so some may be stored in the wrong hour. Pass them in the "
-            "order in which they were measured, or with their offsets from UTC"
+            f"{day}. The rows are not in the order of time, or too few to show when the clocks changed, so some may be "
+            "stored in the wrong hour. Pass them in the order in which they were measured, or with their offsets "
+            "from UTC"
         )
 
     def collisions(self, count: int, series: str, rivals: Rows) -> str:

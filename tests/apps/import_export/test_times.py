@@ -277,6 +277,18 @@ def test_the_repeated_hour_is_right_in_any_order_of_rows(read, monkeypatch, piec
     store = read_in_berlin(read, times)
     assert {at: at for at in times} == store.points["x"]
     assert has_note == ("not in the order of time" in store.notes)
+    assert "may be late" not in store.notes
+
+
+@pytest.mark.parametrize("piece_bytes", [70, 10_000])
+@pytest.mark.parametrize(
+    ("minutes", "has_note"), [((58, 59, 60), False), ((60, 59, 58), False), ((10, 11, 69, 72), True), ((30, 90), True)]
+)
+def test_a_step_back_that_may_be_a_late_row_gets_a_note(read, monkeypatch, piece_bytes, minutes, has_note):
+    monkeypatch.setattr(csv_table, "PIECE_BYTES", piece_bytes)
+    times = [AUTUMN[4] + minute * 60_000 for minute in minutes]
+    store = read_in_berlin(read, times)
+    assert ({at: at for at in times}, has_note) == (store.points["x"], "may be late" in store.notes)
 
 
 @pytest.mark.parametrize("seed", range(5))

@@ -12,6 +12,7 @@ from hypothesis import strategies as st
 
 from iotdb_cluster.client.dbapi import connect
 from iotdb_cluster.client.session import Session
+from iotdb_cluster.client.tables.given_times import read_single_times
 from iotdb_cluster.client.tables.local_times import place_local_times, utc_times
 from iotdb_cluster.sql.times import timestamp_of
 from iotdb_cluster.types.precision import Precision
@@ -80,6 +81,50 @@ def test_rows_with_equal_times_are_not_taken_for_two_hours():
     local = np.array([f"2024-10-27T{text}" for text in texts], "datetime64[ms]").astype(np.int64)
     hours = place_local_times(local, BERLIN, Precision.MS)[0] - local
     assert [-2] * 5 + [-1] == (hours // 3_600_000).tolist()
+
+
+def autumn(clocks: str):
+    return np.array([f"2024-10-27T{clock}" for clock in clocks.split()], "datetime64[ms]")
+
+
+def hours_of(times, local) -> str:
+    """A digit for each row: 1 for summer time, and 2 for winter time."""
+    return "".join(map(str, (times - local.astype(np.int64)) // 3_600_000 + 3))
+
+
+@pytest.mark.parametrize(
+    ("clocks", "in_table", "in_list", "warns"),
+    [
+        ("02:10 02:11 02:09 02:12 02:13", "11222", "11111", True),
+        ("02:13 02:12 02:09 02:11 02:10", "22211", "11111", True),
+        ("02:10 02:09 02:59 02:00 02:01 02:02", "111222", "111222", True),
+        ("02:49 02:50 02:10 02:51", "1122", "1111", True),
+        ("02:30 02:30", "12", "11", True),
+        ("01:59 02:00 02:00", "112", "111", True),
+        ("02:30 02:00", "11", "11", True),
+        ("02:58 02:59 02:00", "112", "112", False),
+        ("02:00 02:59 02:58", "211", "211", False),
+        ("02:59 02:00", "12", "12", False),
+        ("02:10 02:50", "11", "11", False),
+        ("02:11 02:10", "11", "11", False),
+        ("02:00 02:30 02:00 02:30", "1122", "1122", False),
+        ("02:01 02:30 02:02 02:31", "1122", "1122", False),
+        ("01:10 02:10 02:09 03:10", "1122", "1122", False),
+        ("03:30 02:30 02:30 01:30", "2211", "2211", False),
+    ],
+)
+def test_the_repeated_hour_is_right_or_gets_a_warning(clocks, in_table, in_list, warns):
+    local = autumn(clocks)
+    times, changes = place_local_times(local.astype(np.int64), BERLIN, Precision.MS)
+    assert (in_table, warns) == (hours_of(times, local), changes.is_guessed)
+    listed = read_single_times(local.tolist(), BERLIN, Precision.MS)
+    assert (in_list, warns) == (hours_of(listed.values, local), listed.clock_changes.is_guessed)
+
+
+def test_only_the_steps_within_a_device_tell_the_direction_of_a_table():
+    local, devices = autumn("02:59 02:00 02:59 02:00 01:59"), np.array([0, 0, 1, 1, 2])
+    times, changes = place_local_times(local.astype(np.int64), BERLIN, Precision.MS, lambda: devices)
+    assert ("12121", False) == (hours_of(times, local), changes.is_guessed)
 
 
 def test_a_statement_changes_the_zone_also_after_a_change_of_nodes(node: RunningNode):

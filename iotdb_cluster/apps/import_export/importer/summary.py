@@ -68,6 +68,11 @@ def summarise(survey: ImportProfile) -> Layout:
             "the rows of the hour that the clocks repeat are not in the order of time. Of two equal times, the "
             f"{earlier} is taken as summer time, and so is a single one"
         )
+    elif reader.times.hours.is_unclear:
+        layout.notes.append(
+            "the order of the rows does not clearly show when the clocks went back: a row may be late or repeated. "
+            "Some rows of the repeated hour may then be stored an hour off. To be sure, give the times with offsets"
+        )
     if survey.rows:
         layout.first, layout.last = reader.format_time(survey.first), reader.format_time(survey.last)
         devices = {reader.keys[key].device for key in survey.used_keys} - {""}
