@@ -15,26 +15,34 @@ from iotdb_cluster.sql.rules import RULES
 from iotdb_cluster.types.dates.time_zones import normalised, zone_of
 
 
+class _FineDatetime(datetime):
+    """A datetime that also has nanoseconds, as the timestamps of pandas do."""
+
+    nanosecond = 0
+
+
 def bind_parameters(session: Session, operation: str, sets: Iterable[Sequence[object]]) -> tuple[list[str], list[str]]:
     """Return a statement for each set of parameters, and the warnings about the rows that they would insert."""
     rules, zone = RULES[session.dialect], zone_of(normalised(session.time_zone))
-    given = list(sets)
-    statements = [with_parameters(operation, _plain(parameters, zone), rules) for parameters in given]
-    if not given or not len(given[0]) or first_words(operation)[0] != "INSERT":
+    # Each set is copied as it comes, because a generator may yield the same list again with other values.
+    cells = [_plain(parameters, zone) for parameters in sets]
+    statements = [with_parameters(operation, parameters, rules) for parameters in cells]
+    if not cells or not cells[0] or first_words(operation)[0] != "INSERT":
         return statements, []
     from iotdb_cluster.client.statement_trees import inserted_rows
 
     # A row is the number of its statement, and the positions of its parameters.
-    layouts = inserted_rows(operation, session.dialect, len(given[0]))
-    cells = [list(parameters) for parameters in given]
-    rows = [(number, row) for number in range(len(cells)) for row in layouts if _is_time(cells[number][row.time])]
+    layouts = inserted_rows(operation, session.dialect, len(cells[0]))
+    all_rows = [(number, row) for number in range(len(cells)) for row in layouts]
+    all_times = [_as_time(cells[number][row.time]) for number, row in all_rows]
+    rows = [row for row, time in zip(all_rows, all_times, strict=True) if time is not None]
 
     def cells_of(position: int) -> Iterator[tuple[str, str]]:
         number, row = rows[position]
         values = {name: cells[number][place] for name, place in row.values.items()}
-        return ((name, repr(value)) for name, value in values.items() if not is_missing(value))
+        return ((name, repr(value)) for name, value in values.items() if value is not None)
 
-    times = [cells[number][row.time] for number, row in rows]
+    times = [time for time in all_times if time is not None]
     try:
         checked = check_single_rows([row.device for _, row in rows], times, cells_of, zone, session.precision)
     except ValueRefused:
@@ -44,17 +52,24 @@ def bind_parameters(session: Session, operation: str, sets: Iterable[Sequence[ob
         # The node would take the first of the two hours for each of these rows.
         number, row = rows[position]
         cells[number][row.time] = int(checked.times.values[position])
-        statements[number] = with_parameters(operation, _plain(cells[number], zone), rules)
+        statements[number] = with_parameters(operation, cells[number], rules)
     return statements, warnings_about(checked, zone, session.precision, refuses_late_times=session.todays_sql)
 
 
-def _is_time(value: object) -> bool:
-    is_number = isinstance(value, int | np.integer) and not isinstance(value, bool)
-    return is_number or (isinstance(value, datetime) and not is_missing(value))
+def _as_time(value: object) -> object:
+    """Return a parameter as a number or a datetime for the checks, or None if only the node can read it as a time."""
+    if isinstance(value, np.datetime64):
+        whole = value.astype("datetime64[us]")
+        if not isinstance(moment := whole.item(), datetime):
+            return None  # Python has no such year.
+        fine = _FineDatetime.combine(moment.date(), moment.time())
+        fine.nanosecond = int((value - whole) // np.timedelta64(1, "ns"))
+        return fine
+    return value if isinstance(value, int | np.integer | datetime) and not isinstance(value, bool) else None
 
 
 def _plain(parameters: Any, zone: tzinfo) -> Any:
-    """Replace each mark of a gap by None, and give a zone to datetimes with `fold=1`, which no literal can state."""
+    """Copy parameters, with None for each gap, and a zone for datetimes with `fold=1`, which no literal can state."""
     if isinstance(parameters, Mapping | str | bytes):
         return parameters  # `with_parameters` refuses these.
     plain = [None if is_missing(value) else value for value in parameters]

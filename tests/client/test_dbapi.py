@@ -67,6 +67,35 @@ def test_rows_that_were_written_are_counted(connection: iotdb_cluster.Connection
     connection.commit()
 
 
+@pytest.mark.parametrize("row", [[0, 0], np.zeros(2, np.int64)], ids=["list", "array"])
+def test_a_generator_may_reuse_its_row(connection: iotdb_cluster.Connection, row) -> None:
+    def rows():
+        for number in range(3):
+            row[:] = number, number * 10
+            yield row
+
+    device = f"root.pep.reused_{type(row).__name__}"
+    cursor = connection.cursor().executemany(f"INSERT INTO {device}(timestamp, s) VALUES(?, ?)", rows())
+    assert [(0, 0), (1, 10), (2, 20)] == cursor.execute(f"SELECT s FROM {device}").fetchall()
+
+
+@pytest.mark.filterwarnings("error::iotdb_cluster.DataWarning")
+def test_the_times_of_numpy_are_checked_and_placed_as_datetimes_are(node: RunningNode) -> None:
+    def insert(*times: str) -> None:
+        rows = [(np.datetime64(time), number) for number, time in enumerate(times)]
+        cursor.executemany("INSERT INTO root.pep.numpy(timestamp, s) VALUES(?, ?)", rows)
+
+    with iotdb_cluster.connect([node.client_address], time_zone="Europe/Berlin") as berlin:
+        cursor = berlin.cursor()
+        with pytest.raises(iotdb_cluster.DataWarning, match="do not exist"):
+            insert("2024-03-31T02:30")
+        with pytest.raises(iotdb_cluster.DataWarning, match="overwritten.*timestamp_precision: ns"):
+            insert("2024-01-01T00:00:00.000000001", "2024-01-01T00:00:00.000000002")
+        insert("2024-10-27T02:58", "2024-10-27T02:59", "2024-10-27T02:00")
+        times = [time for time, _ in cursor.execute("SELECT s FROM root.pep.numpy")]
+    assert [60_000, 60_000] == np.diff(times).tolist()
+
+
 def test_a_failed_statement_does_not_stop_later_batches(connection: iotdb_cluster.Connection, monkeypatch) -> None:
     monkeypatch.setattr("iotdb_cluster.client.dbapi.BATCH_STATEMENTS", 2)
     cursor = connection.cursor()
