@@ -189,11 +189,10 @@ class Result:
         """
         with self._turn:
             self._check_unbroken()
-            if self._was_cut_off and self._warn is not None:
-                self._warn("this result was closed before its end, so rows are missing. Read it before you close it")
+            self._warn_if_cut_off()
             rows_before = self._rows_fetched
             try:
-                pages = self._read_untouched() if self._pages is None else list(self.pages())
+                pages = self._read_untouched() if self._pages is None else list(iter(self._take_page, None))
             except BaseException as error:
                 self._failure = error
                 raise
@@ -225,7 +224,18 @@ class Result:
                 self._rows_fetched = sum(map(len, pages))
                 return pages
 
+    def _warn_if_cut_off(self) -> None:
+        if self._was_cut_off and self._warn is not None:
+            self._warn("this result was closed before its end, so rows are missing. Read it before you close it")
+
     def _next_page(self) -> Page | None:
+        """Return the page that `_take_page` does. Issues a `DataWarning` at an end that `close` has caused."""
+        page = self._take_page()
+        if page is None:
+            self._warn_if_cut_off()
+        return page
+
+    def _take_page(self) -> Page | None:
         """Return the rest of the page that iteration has begun, or else the next page. None at the end."""
         with self._turn:
             self._check_unbroken()

@@ -72,11 +72,13 @@ def test_converting_a_result_again_warns_that_it_was_read_before(session):
     assert session.query(f"{ALL} WHERE time < 0").to_pandas().empty
 
 
-def test_converting_a_result_that_was_closed_early_warns(session):
+@pytest.mark.parametrize("reader", READERS)
+def test_each_reader_of_a_result_that_was_closed_early_warns_once(session, reader):
     with session.query(ALL, fetch_size=10) as result:
         next(iter(result))
-    with pytest.warns(DataWarning, match="closed before its end"):
-        assert 9 == len(result.to_arrow())
+    with pytest.warns(DataWarning, match="closed before its end") as caught:
+        assert 9 == len(READERS[reader](result))
+    assert 1 == len(caught)
 
 
 def test_a_read_that_was_interrupted_is_not_continued_with_a_hole(session, monkeypatch):
