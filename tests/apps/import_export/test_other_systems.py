@@ -108,6 +108,14 @@ def test_names_that_take_turns_in_a_wide_table_are_judged_by_their_heading(read)
     assert "pass --device-column 'wing'" in read(lines("time,wing,a,b,c,d", *rows)).notes
 
 
+@pytest.mark.parametrize("length", [1, 2, 8])
+@pytest.mark.parametrize("heading", ["tool_id", "Cycle ID", "PartId"])
+def test_an_id_of_something_else_beside_several_values_loads_with_a_note(read, heading, length):
+    store = read(lines(f"time,{heading},speed,load", *((T + n, n // length % 6, n / 2, n / 4) for n in range(96))))
+    assert {heading, "speed", "load"} == store.values.keys()
+    assert f"pass --device-column '{heading}'" in store.notes
+
+
 @pytest.mark.parametrize(("heading", "length"), [("shift", 1), ("state", 1), ("crew", 8), ("station", 8)])
 def test_a_wide_table_with_a_shift_or_a_state_loads(read, heading, length):
     store = read(lines(f"time,{heading},a,b,c,d", *((T + n, "ABC"[n // length % 3], 1, 2, 3, 4) for n in range(72))))

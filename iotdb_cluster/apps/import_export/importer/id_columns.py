@@ -39,8 +39,13 @@ _IDS_MAX = 100_000
 
 
 def is_sensor_heading(heading: str) -> bool:
-    """True for a heading such as `sensor_id`, `Sensor No.` or `PumpId`, which says that its column names sensors."""
-    return bool(_SENSOR_WORD.fullmatch(_PUNCTUATION.sub("", heading)) or _ID_ENDING.search(heading))
+    """True for a heading such as `sensor_id`, `Sensor No.` or `location`, which says that it names sensors."""
+    return bool(_SENSOR_WORD.fullmatch(_PUNCTUATION.sub("", heading)))
+
+
+def is_id_heading(heading: str) -> bool:
+    """True for a heading such as `PumpId` or `Cycle ID`. Its column has ids, but not necessarily those of sensors."""
+    return bool(_ID_ENDING.search(heading))
 
 
 def is_plain_value_heading(heading: str) -> bool:
@@ -63,11 +68,11 @@ def possible_ids(layout: Layout, sample: Sequence[pa.Array], declared: Mapping[i
         if texts is None:
             continue
         is_named = is_sensor_heading(heading) or (layout.is_of_influxdb and declared.get(place) == "TEXT")
-        are_ids = _ID_ENDING.search(heading) or (is_named and all(map(str.isdecimal, texts)))
+        are_ids = is_id_heading(heading) or (is_named and all(map(str.isdecimal, texts)))
         may_be_measured = not are_ids and _are_quantities(texts)
         if not may_be_measured or is_named or is_narrow:
             found[place] = may_be_measured
-    places = sorted(found, key=lambda place: (found[place], not is_sensor_heading(free[place])))
+    places = sorted(found, key=lambda at: (found[at], not is_sensor_heading(free[at]), not is_id_heading(free[at])))
     return {place: found[place] for place in places[:_COLUMNS_MAX]}
 
 
@@ -77,7 +82,7 @@ def _first_texts(heading: str, cells: pa.Array) -> list[str] | None:
     if not is_plain or is_series_heading(heading) or is_value_heading(heading) or _STATE_WORD.search(heading):
         return None
     texts = [str(cell).strip() for cell in cells.drop_null()[:10].to_pylist()]
-    if _ID_ENDING.search(heading):
+    if is_id_heading(heading):
         return texts
     texts = [text for text in texts if text.lower() not in NO_VALUE]
     return texts if texts and not any(map(_STATE.fullmatch, texts)) else None

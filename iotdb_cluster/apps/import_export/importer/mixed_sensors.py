@@ -6,6 +6,7 @@ from itertools import pairwise
 from iotdb_cluster.apps.import_export.importer.id_columns import (
     NARROW_COLUMNS_MAX,
     IdColumn,
+    is_id_heading,
     is_plain_value_heading,
     is_sensor_heading,
 )
@@ -96,8 +97,13 @@ def _check_ids(survey: ImportProfile, column: IdColumn, layout: Layout) -> None:
         is_possible = is_regular or (take_turns and len(column.ids) <= _NUMBERED_SENSORS_MAX)
         is_likely = is_regular and (is_named or len(others) == 1)
     else:
-        is_possible = take_turns or begin_again or (is_named and come_back and len(others) <= NARROW_COLUMNS_MAX)
-        is_likely = is_named or (len(others) == 1 and (is_regular or is_plain_value_heading(others[0].heading)))
+        has_ids = is_named or is_id_heading(layout.headings[column.place])
+        alternate = take_turns or begin_again
+        is_possible = alternate or (has_ids and come_back and len(others) <= NARROW_COLUMNS_MAX)
+        # Beside several columns of values, an id is just as often that of a tool or a cycle.
+        is_likely = is_named or (
+            len(others) == 1 and alternate and (has_ids or is_regular or is_plain_value_heading(others[0].heading))
+        )
     if not others or not is_possible:
         return
     name = layout.name_of(column.place)
