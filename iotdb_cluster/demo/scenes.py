@@ -11,14 +11,16 @@ from rich.console import Console
 from iotdb_cluster.cli.local.cluster import LocalCluster
 from iotdb_cluster.cli.local.running_clusters import note_cluster
 from iotdb_cluster.demo.disaster import disaster
-from iotdb_cluster.demo.grow_and_shrink import grow_and_shrink
+from iotdb_cluster.demo.grow_and_shrink import DATABASE, grow_and_shrink
 from iotdb_cluster.demo.load_and_lose import NODE_COUNT, load_and_lose
 from iotdb_cluster.demo.slow_machine import measure_slowness, stretched_timeouts
-from iotdb_cluster.demo.two_sites import two_sites
+from iotdb_cluster.demo.two_sites import SOURCE, two_sites
 from iotdb_cluster.errors import ClusterError
 from iotdb_cluster.examples import EXAMPLES
 
 SCENES = {"load-and-lose": load_and_lose, "grow-shrink": grow_and_shrink, "disaster": disaster, "two-sites": two_sites}
+_PARENTS_OF_SITES = {"grow-shrink": DATABASE, "two-sites": SOURCE}
+"""The scenes whose sites are not directly below `root`."""
 
 
 def run_scene(scene: str, parent: Path, data: Path = EXAMPLES, *, keep: bool = False) -> int:
@@ -48,7 +50,7 @@ def run_scene(scene: str, parent: Path, data: Path = EXAMPLES, *, keep: bool = F
     finally:
         console.print(f"{(datetime.now().astimezone() - begun).total_seconds():.0f} s in all")
         if keep and any(node.is_running for node in cluster.nodes):
-            _tell_how_to_reach(cluster, console)
+            _tell_how_to_reach(cluster, suggested_series(scene), console)
         else:
             cluster.stop()
             # After a failure the logs of the nodes are needed.
@@ -62,13 +64,18 @@ def run_scene(scene: str, parent: Path, data: Path = EXAMPLES, *, keep: bool = F
     return 0 if good else 1
 
 
-def _tell_how_to_reach(cluster: LocalCluster, console: Console) -> None:
+def suggested_series(scene: str) -> str:
+    """Return a series that the cluster has after a scene."""
+    return f"{_PARENTS_OF_SITES.get(scene, 'root')}.site00.greensboro.temperature"
+
+
+def _tell_how_to_reach(cluster: LocalCluster, series: str, console: Console) -> None:
     note_cluster(cluster.directory)
     pids = " ".join(str(each.pid) for each in cluster.nodes if each.is_running)
     console.print("\nthe cluster keeps running:")
     command = shlex.quote(str(Path(sys.executable).with_name("iotdb-cluster")))
     console.print(f"  {command} status", soft_wrap=True)
-    console.print(f"  {command} read root.site00.greensboro.temperature", soft_wrap=True)
+    console.print(f"  {command} read {series}", soft_wrap=True)
     console.print(f"  to stop it: kill {pids}; its directory: {cluster.directory}", soft_wrap=True)
     running = next(node for node in cluster.nodes if node.is_running)
     console.print(f"\nopen {running.console}")

@@ -113,6 +113,18 @@ def test_the_exit_status_is_0_only_when_all_was_right(monkeypatch, tmp_path, sce
     assert status == len(list(tmp_path.glob("*/cluster")))
 
 
+@pytest.mark.parametrize("scene", main_job.SCENES)
+def test_the_series_that_is_suggested_for_a_kept_cluster_is_one_that_the_scene_loads(monkeypatch, tmp_path, scene):
+    def stop_at_first_site(*arguments):
+        raise CommandRefused(load_sites(*arguments)[0].device)
+
+    play = main_job.SCENES[scene]
+    monkeypatch.setattr(sys.modules[play.__module__], "load_sites", stop_at_first_site)
+    with pytest.raises(CommandRefused) as caught:
+        play(None, EXAMPLES, tmp_path, None)
+    assert f"{caught.value}.temperature" == main_job.suggested_series(scene)
+
+
 # ---- what is found
 
 
