@@ -60,9 +60,12 @@ class Assumptions:
 
     def __init__(self) -> None:
         self.times: dict[Assumption, dict[str, tuple[int, int]]] = {}
-        """The times of the first and the last point that an assumption concerns, by series."""
+        """The times of the first and the last point that an assumption concerns, by assumption and series path."""
         self.base_times: dict[tuple[str, Expression], int] = {}
-        """The time of the earliest reading that `increase` has found before some windows, by series and argument."""
+        """The time of the earliest counter reading that `increase` has used from before the windows it computed.
+
+        The keys are the path of the series and the argument of the call.
+        """
 
     def add(self, assumption: Assumption, path: str, first: int, last: int) -> None:
         by_series = self.times.setdefault(assumption, {})

@@ -46,7 +46,7 @@ class QueryKilled(QueryEnded):
 
 
 class QueryTooLong(RequestError):
-    """The error for a call for rows that took longer than `query_timeout_ms`."""
+    """The error for a request for rows that took longer than `query_timeout_ms`."""
 
     code = StatusCode.TIME_OUT
     kind = ErrorKind.QUERY_TIMED_OUT
@@ -59,7 +59,7 @@ class QueryTooLarge(RequestError):
 class BatchTooLarge(Exception):
     """A signal that the strings in a batch of results are too long.
 
-    The code that began the batch then computes it in parts.
+    The code that began the batch then divides it, and computes the smaller batches one after the other.
     """
 
 
@@ -86,7 +86,10 @@ class Guard(Protocol):
         """Return a context manager that counts the bytes of the result strings that are computed inside it."""
 
     def count_strings(self, size_bytes: int) -> None:
-        """Add to the string bytes of the innermost `batch`, if there is one. Raises if the strings get too long."""
+        """Add to the size of the result strings in the innermost `batch` context, if there is one.
+
+        Raises if the strings get too long.
+        """
 
 
 class QueryContext:
@@ -138,7 +141,10 @@ class QueryContext:
         None means the time at which the query is planned.
         """
         self.rise_gap: int | None = None
-        """The longest gap that `increase` bridges if it has no 'max_gap'. Only continuous queries have such a bound."""
+        """The longest time between two readings across which `increase` counts a rise, if the call has no 'max_gap'.
+
+        Only continuous queries have such a bound.
+        """
         self.assumptions = Assumptions()
         self.deadline = Deadline(0)
         self.begin_call()
@@ -150,7 +156,7 @@ class QueryContext:
 
     @property
     def left_ms(self) -> int:
-        """Return the time that is left for the current call."""
+        """Return the milliseconds until the deadline of the current request for rows."""
         return self.deadline.left_ms(self.clock.now_ms())
 
     @property
@@ -163,7 +169,7 @@ class QueryContext:
         self.deadline = Deadline.after(self.clock, self._timeout_ms)
 
     def take_turns(self, admission: Admission, user: str | None, *, is_heavy: bool = False) -> None:
-        """Put the query under admission control: each call waits for a permit as soon as it turns out to be heavy.
+        """Put the query under admission control: each request for rows waits for a permit once it proves expensive.
 
         `user` is None if the caller is another node.
         """
@@ -240,7 +246,7 @@ class QueryContext:
             self._batches.pop()
 
     def count_strings(self, size_bytes: int) -> None:
-        """Add to the string bytes of the innermost `batch`, if there is one.
+        """Add to the size of the result strings in the innermost `batch` context, if there is one.
 
         Raises `BatchTooLarge` if the batch must be divided. A batch that cannot be divided may grow up to the query's
         memory limit, and then `QueryTooLarge` is raised.

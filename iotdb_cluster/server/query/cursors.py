@@ -164,7 +164,7 @@ class OpenQueries:
         query.end(why)
 
     def end_statement(self, session_id: int, statement_id: int) -> None:
-        """End the queries of a statement."""
+        """End and remove the open queries that belong to a statement handle, when its client closes the statement."""
         self._end_where(
             lambda query: (query.session_id, query.statement_id) == (session_id, statement_id),
             "the statement was closed",

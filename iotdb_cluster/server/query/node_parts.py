@@ -1,4 +1,4 @@
-"""The parts of this node that queries and requests use."""
+"""The components of this node that queries and requests use."""
 
 from collections.abc import Awaitable, Callable, Iterator
 from dataclasses import dataclass, field, replace
@@ -36,7 +36,7 @@ class NodeParts:
     calls: FragmentCalls
     """The client with which this node requests series and rows from other nodes."""
     agreed_time_ns: Callable[[], int]
-    """Estimates the time on which most nodes agree, while there are jobs or continuous queries."""
+    """A function that estimates the time on which most nodes agree, while there are jobs or continuous queries."""
     refusals: RefusalLog
     caches: QueryCaches = field(default_factory=QueryCaches)
     remote_query_ids: Iterator[int] = field(default_factory=lambda: count(1))

@@ -180,7 +180,10 @@ def _filters(condition: Predicate) -> dict[int | None, Filter]:
 
 
 def _balanced(join: type[filters.And] | type[filters.Or], parts: Sequence[Filter]) -> Filter:
-    """Join parts in a balanced binary tree. Functions that process filters are recursive, so depth matters."""
+    """Join filters with AND or OR in a balanced binary tree.
+
+    Functions that process filters are recursive, so depth matters.
+    """
     if len(parts) == 1:
         return parts[0]
     middle = len(parts) // 2

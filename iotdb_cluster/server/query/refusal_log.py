@@ -8,7 +8,7 @@ from iotdb_cluster.types.status.refused_writes import CAUSE_MAX_CHARACTERS, Refu
 
 ENTRIES_MAX_COUNT = 500
 ENTRIES_OF_CLIENT_MAX_COUNT = 20
-"""The limit of entries per client, so that one broken collector cannot push out the entries of all others."""
+"""The limit of entries per client, so that one broken client cannot push out the entries of all others."""
 FAILED_LOGINS_MAX_COUNT = 100
 """The limit of entries for failed logins.
 

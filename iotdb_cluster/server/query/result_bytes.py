@@ -32,7 +32,7 @@ class PackedRows:
 
 
 def packed_rows(rows: Rows, data_types: DataTypes) -> PackedRows:
-    """Pack rows: big-endian times, and for each column its values without nulls and a bitmap of the rows with one."""
+    """Pack rows: big-endian times, and for each column its values without nulls and a bitmap of the non-null rows."""
     count = len(rows)
     every = every_bit(count)
     if _is_matrix(rows, data_types):

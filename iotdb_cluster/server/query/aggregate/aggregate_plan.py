@@ -13,7 +13,10 @@ from iotdb_cluster.types.paths import split_series
 
 
 class StoredCall(NamedTuple):
-    """An aggregate call on stored series: the function, and the positions of the series whose points it combines."""
+    """An aggregate function applied to stored series, such as `avg(s)`.
+
+    `positions` are the indexes, in the plan's list of series, of the series whose points the call combines.
+    """
 
     function: Function
     positions: tuple[int, ...]
@@ -56,7 +59,7 @@ class AggregatePlan:
         return cls(series, [StoredCall(function, (position,)) for position in range(len(series))])
 
     def scans_of(self, group: GroupId) -> Sequence[PlannedScan]:
-        """Return the scans for the wanted series of a data group."""
+        """Return the device scans that compute the aggregates of the plan's series in one data group."""
         if group not in self._scans:
             self._scans[group] = planned_scans(self.wanted_at(self.groups[group]))
         return self._scans[group]

@@ -1,4 +1,7 @@
-"""Builds the aggregators that a `SourceChoice` asks for."""
+"""Builds the aggregators that compute a plan: from readers of single series, device scans, or streams of rows.
+
+A `SourceChoice` decides which of the three is used for each data group.
+"""
 
 from collections.abc import Mapping, Sequence
 from contextlib import closing
@@ -39,13 +42,19 @@ Point = tuple[int, Any]
 async def aggregate_once(
     sources: Sources, plan: AggregatePlan, condition: Predicate | None, grid: Grid
 ) -> Mapping[int, SeriesAggregates]:
-    """Compute the partial aggregates of a plan in a single step. The windows must fit in memory."""
+    """Compute the partial aggregates of a plan for all windows at once, and return them by series position.
+
+    The results for all windows must fit in memory.
+    """
     with closing(aggregator_of(sources, plan, condition, grid.windows)) as aggregator:
         return await aggregator.aggregate(grid)
 
 
 async def last_points(sources: Sources, plan: AggregatePlan, condition: Predicate | None) -> list[Point | None]:
-    """Return the last point of each series, or None if it has none. The plan must have `last_value` of each series."""
+    """Return the last point of each series of a plan, or None for a series without a point that meets the condition.
+
+    The plan must compute `last_value` of each series.
+    """
     found = await aggregate_once(sources, plan, condition, Grid(1))
     cells = [(found[at].together, found[at].number) for at in range(len(plan.series))]
     return [(int(each.max_time[at]), each.partials["last"][at]) if each.count[at] else None for each, at in cells]
@@ -54,8 +63,9 @@ async def last_points(sources: Sources, plan: AggregatePlan, condition: Predicat
 def class_aggregator(
     finder: RouteFinder, members: Members, plan: AggregatePlan, condition: Predicate | None
 ) -> Aggregator:
-    """Build an aggregator for classes of similar devices, from a plan that names one sample device per class.
+    """Build an aggregator for many devices, from a plan that names only a few sample devices.
 
+    Each sample stands for a class of devices that the statement treats alike, and `members` lists these devices.
     `can_scan_aggregates` must be true for the plan.
     """
     scans = planned_scans(plan.wanted_at(plan.wanted), members)
@@ -72,8 +82,8 @@ def aggregator_of(
 ) -> Aggregator:
     """Build an aggregator for the points at which a condition is true.
 
-    The aggregator has a part for each data group, and these parts run concurrently. Only scans can compute windows that
-    overlap.
+    It consists of one aggregator for each data group, and these run concurrently. Only device scans can compute windows
+    that overlap.
     """
     context = sources.context
     grid = Grid.of(windows)

@@ -28,7 +28,7 @@ LAST_FUNCTIONS = frozenset({Function.LAST_VALUE, Function.MAX_TIME})
 
 
 class Aggregator(Protocol):
-    """Computes partial aggregates of some series of a selection."""
+    """An object that computes partial aggregates, such as counts and sums, of some series for each time window."""
 
     async def aggregate(self, grid: Grid) -> Mapping[int, SeriesAggregates]:
         """Return the partial aggregates by series position.
@@ -42,11 +42,11 @@ class Aggregator(Protocol):
 
 @dataclass(eq=False)
 class SeriesAggregator:
-    """Aggregates a single series.
+    """An aggregator that reads a single series in order of time.
 
     `begin` opens the series when it is first needed, either as a reader in a store of this node or as a stream of rows.
-    If a whole part of a file lies in one window, the statistics of that part usually give the result. Otherwise its
-    hourly statistics may do so.
+    If a whole part of a file (the rows of one device in one row group) lies in one window, the stored statistics of
+    that part usually give the result. Otherwise its hourly statistics may do so.
     """
 
     _begin: Callable[[], SeriesReader | RowStream]
@@ -58,7 +58,7 @@ class SeriesAggregator:
     _ready: Points | WholePart | None = None
 
     async def aggregate(self, grid: Grid) -> Mapping[int, SeriesAggregates]:
-        """Aggregate up to the end of the windows. Points after it are kept for the next call."""
+        """Aggregate the points up to the end of the last window. Later points are kept for the next call."""
         aggregates = PartialAggregates(self._data_type, grid, self._functions, count_strings=self._guard.count_strings)
         while (piece := self._ready or await self._next_piece()) is not None:
             self._guard.check()
@@ -91,9 +91,10 @@ class SeriesAggregator:
             self._reader.close()
 
     def _give_back(self, points: Points) -> None:
-        """Keep points for the next block of windows.
+        """Keep points that lie after the current windows for the next call of `aggregate`.
 
-        A `SeriesReader` drops the points and decodes them again later, because all other series are processed first.
+        A `SeriesReader` drops the points and decodes them again later, because they would otherwise stay in memory
+        while all other series are processed.
         """
         if isinstance(self._reader, SeriesReader):
             self._reader.release(resume=int(points.times[0]))
@@ -101,7 +102,10 @@ class SeriesAggregator:
             self._ready = points
 
     def _add_hours(self, piece: WholePart, grid: Grid, aggregates: PartialAggregates) -> bool:
-        """Add the hourly statistics of a part. Return False if they cannot stand in for its points in the windows."""
+        """Add the hourly statistics of a part (the rows of one device in one row group) to `aggregates`.
+
+        Returns False if these statistics cannot replace the part's points for the windows of `grid`.
+        """
         names = list(aggregates.partials)
         if not (hours_fit(piece.reader, grid) and hours_have(self._data_type, names)):
             return False

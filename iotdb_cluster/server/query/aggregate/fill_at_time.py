@@ -1,6 +1,6 @@
-"""Computes FILL with types: one row at a given time (docs/internals/wire/client-2020.md, "SELECT").
+"""Computes the FILL of IoTDB 0.10, which has a rule per data type (docs/internals/wire/client-2020.md, "SELECT").
 
-A missing value is computed from the points around that time.
+Its result is one row at a given time. A missing value is computed from the points around that time.
 """
 
 from collections.abc import Sequence

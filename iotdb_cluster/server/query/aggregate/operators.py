@@ -1,6 +1,7 @@
 """The two operators for aggregates: one combines partial results, the other one aggregates rows.
 
-Both give a row for each group. The columns are the results of the calls, then the last time of the group (`__endTime`).
+Both give a row for each group of GROUP BY, such as a time window. The columns are the results of the aggregate calls,
+then the last time of the group (`__endTime`).
 """
 
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
@@ -35,7 +36,10 @@ AggregatorFor = Callable[[AggregatePlan, Predicate | None], Aggregator]
 
 
 def window_steps(guard: Guard, grid: Grid, columns: int, rows_of: Callable[[Grid], Awaitable[Rows]]) -> Iterator[Step]:
-    """Yield steps that compute all windows, a batch at a time. The batch size depends on the number of `columns`."""
+    """Yield async functions (steps) that each compute the result rows of the next batch of windows with `rows_of`.
+
+    The batch size depends on the number of `columns`.
+    """
 
     async def of_part(block: Grid, numbers: range) -> Rows:
         return await rows_of(block.part(numbers))
@@ -56,7 +60,7 @@ def combine_aggregates(
 ) -> RowStream:
     """Aggregate points where they are stored, and combine the partial results.
 
-    With `shows_last`, the time of a row is the last one of its window.
+    With `shows_last`, a row shows the last timestamp of its window instead of the first.
     """
     aggregator = aggregator_for(plan, condition)
 
@@ -88,7 +92,7 @@ async def results_of(
     rules: Rules,
     found: Mapping[int, SeriesAggregates],
 ) -> list[Column]:
-    """Return a result column for each call, computed from the partial aggregates in `found`."""
+    """Return a result column for each aggregate call of a plan, computed from the partial aggregates in `found`."""
 
     async def of_numbers(call: StoredCall) -> Column:
         """Compute a call again, leaving out NaN values.
@@ -132,7 +136,10 @@ class Input(NamedTuple):
 async def aggregate_rows(
     inputs: Sequence[Input], calls: Sequence[Call], rules: Rules, guard: Guard, groups: Groups, times: Times
 ) -> Rows:
-    """Aggregate rows batch by batch. `times` has the timestamp that the result shows for each group."""
+    """Compute aggregate calls from the rows of all `inputs`, batch by batch, and return a row for each group.
+
+    `times` has the timestamp that the result shows for each group.
+    """
     guard.check()
     types = [[stored_type(each, inputs[0].layout.kinds) for each in arguments_of(call)] for call in calls]
     found = [accumulator(*each, groups, rules, None, guard.count_strings) for each in zip(calls, types, strict=True)]

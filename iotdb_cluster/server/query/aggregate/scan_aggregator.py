@@ -1,4 +1,4 @@
-"""Aggregates many series by scans of devices, on this node or another one."""
+"""Aggregates many series with device scans, which are requests that aggregate many devices where they are stored."""
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
@@ -36,8 +36,9 @@ class ScanAggregator:
     async def aggregate(self, grid: Grid) -> Mapping[int, SeriesAggregates]:
         """Run the scans, and return the partial aggregates by series position.
 
-        If the members of a device class are kept apart, the result of a series has all windows of the first member,
-        then those of the second one, and so on.
+        A series of a sample device may stand for the same measurement in several devices (see `Members`). If their
+        results are kept apart, the result of that series has all windows of the first device, then those of the second
+        one, and so on.
         """
         aggregates: dict[int, SeriesAggregates] = {}
         for planned in self._planned:
@@ -75,7 +76,10 @@ class ScanAggregator:
 
 
 def pane_width(grid: Grid) -> int:
-    """Return the length of the windows (panes) that a scan computes for a grid. 0 means a single window."""
+    """Return the length of the *panes*, the adjacent windows that a scan computes for a grid.
+
+    Each window of the grid consists of whole panes. 0 means a single window.
+    """
     windows = grid.windows
     return 0 if windows is None or grid.count == 1 else gcd(windows.unit, windows.step)
 
@@ -87,15 +91,18 @@ def _table_of(column: ScanColumn, grid: Grid, count_strings: Callable[[int], Non
 
 
 class _Panes:
-    """The rows of a scan's page, mapped to the windows of the query.
+    """The rows of one response (page) of a device scan, mapped to the windows of the query.
 
-    Each row has the partial aggregates of one group in one *pane*, which is a window of the scan. Panes follow each
-    other without gaps. If the windows of the query overlap or leave gaps, each of them consists of several panes.
-    Otherwise a pane is a whole window.
+    Each row has the partial aggregates of one group of devices in one *pane*, which is a window of the scan. Panes
+    follow each other without gaps. If the windows of the query overlap or leave gaps, each of them consists of several
+    panes. Otherwise a pane is a whole window.
     """
 
     def __init__(self, page: DevicePage, groups: Positions, grid: Grid) -> None:
-        """Map the rows of a page to windows. `groups` has the group of each device of the page."""
+        """Map the rows of a page to windows.
+
+        `groups` has, for each device of the page, the number of its result group.
+        """
         self._page = page
         self._window_count = grid.count
         self._group_of_row = groups.repeat(page.counts)
@@ -134,7 +141,7 @@ class _Panes:
 
 
 def _combined(function: PartialFunction, values: Values, begins: Positions, ends: Positions) -> Values:
-    """Combine the values of each run of panes into one partial aggregate."""
+    """Combine the partial aggregates in each slice `values[begin:end]`, the panes of one window, into one value."""
     if not len(begins) or function is PartialFunction.MIN_TIME:
         return values[begins]
     if function is PartialFunction.MAX_TIME:

@@ -1,6 +1,10 @@
 """Plans the device scans for an aggregation.
 
 Series are arranged by device for the request, and by column for collecting the results.
+
+A scan aggregates many devices in one request. The devices of a scan are divided into *result groups*, and the points of
+each group are aggregated together. A group is usually a single device. A *sample* device stands for several devices
+that the statement treats alike.
 """
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -30,18 +34,25 @@ _NEEDED = {
 }
 
 _MOST_COLUMNS = SCAN_MAX_PARTIALS // 16
-"""The maximum number of columns in one scan. No column needs 16 partial aggregates, even with its probes."""
+"""The maximum number of columns in one scan.
+
+No column needs 16 partial aggregates, even with those that detect a widened type (`ScanColumn.probes`).
+"""
 
 _CELLS_PER_SERIES = 4
 _SPARE_CELLS = 1_024
 """The cells that a scan may have beyond `_CELLS_PER_SERIES` for each wanted series.
 
-A page has every column for every device, so devices share a scan only while few of these cells are unwanted.
+A cell is a pair of a device and a column. A response has every column for every device, so devices share a scan only
+while few of these cells are unwanted.
 """
 
 
 class WantedSeries(NamedTuple):
-    """A series at a position of a selection, and the functions to compute."""
+    """A series to aggregate, with its position in the plan's list of series and the functions to compute.
+
+    `key` is its measurement and data type.
+    """
 
     position: int
     device: str
@@ -50,22 +61,31 @@ class WantedSeries(NamedTuple):
 
 
 class Members(NamedTuple):
-    """The devices that each sample device stands for. Their results are merged, unless `keeps_apart` is set."""
+    """The devices that each sample device of a plan stands for, because the statement treats them alike.
+
+    The results of these devices are merged, unless `keeps_apart` is set.
+    """
 
     of_sample: Mapping[str, Sequence[str]]
     keeps_apart: bool = False
 
 
 class ScanColumn:
-    """One measurement in some groups of a scan. Its table of results has a place for each of these groups."""
+    """One measurement and data type that a scan aggregates, and the result groups of devices for which it is wanted.
+
+    The column's table of partial aggregates has a place for each of these groups.
+    """
 
     def __init__(self, series: Sequence[WantedSeries], first_groups: Sequence[int], size: int, count: int) -> None:
-        """Create the column. Each series has `size` groups from its first group on, and the scan has `count` groups."""
+        """Create the column for some series with the same measurement and type.
+
+        The scan has `count` result groups. Each series takes `size` of them, beginning at its item in `first_groups`.
+        """
         self.key = key = series[0].key
         self.positions = [one.position for one in series]
         self.groups_per_series = size
         self.place_of: Positions = np.full(count, -1, np.int64)
-        """For each group of the scan, its place in the table, or -1."""
+        """For each result group of the scan, its index in this column's partial aggregates, or -1 if it is unwanted."""
         self.place_of[ranges(np.array(first_groups), np.full(len(series), size))] = np.arange(len(series) * size)
         self.functions = frozenset[Function]().union(*{one.functions for one in series})
         needed = sorted(partial_functions(self.functions))
@@ -88,7 +108,7 @@ class PlannedScan:
         is_merged = members is not None and not members.keeps_apart
         sizes = [1] * len(read) if is_merged else list(map(len, read))
         self.group_of: Positions = np.arange(sum(sizes))
-        """The result group of each device."""
+        """The number of each device's result group. The points of the devices in one group are aggregated together."""
         if is_merged:
             self.group_of = self.group_of.repeat(list(map(len, read)))
         alike: dict[tuple[ColumnKey, int], list[tuple[WantedSeries, int]]] = {}
@@ -128,7 +148,8 @@ def _packed(
 ) -> Iterator[list[Sequence[WantedSeries]]]:
     """Pack devices into scans with limited numbers of columns and unwanted cells, and yield the devices of each scan.
 
-    No scan gets a device twice: of two parts of a device, at least one fills `_MOST_COLUMNS` by itself.
+    A device with very many series is split into several lists of series. No scan gets two lists of one device, because
+    at least one of them fills `_MOST_COLUMNS` by itself.
     """
     devices: list[Sequence[WantedSeries]] = []
     keys: frozenset[ColumnKey] = frozenset()

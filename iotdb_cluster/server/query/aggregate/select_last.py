@@ -71,7 +71,10 @@ class LastSeries:
 
     @classmethod
     def of(cls, runs: Sequence[SeriesRun], rules: Rules, aliases: frozenset[str]) -> "LastSeries":
-        """Build the table from runs of distinct series. Measurements are processed once for all similar devices."""
+        """Build the list from `SeriesRun`s, each of which has some devices with the same measurements.
+
+        No series may occur twice. A list of measurements is processed once for all devices that share it.
+        """
         keys: dict[ColumnKey, int] = {}
         cells = _Cells([], [], [])
         starts: dict[int, int] = {}
@@ -145,7 +148,10 @@ def _device_names(devices: Sequence[str], rules: Rules) -> list[bytes]:
 def steps_of_few(
     sources: Sources, plan: AggregatePlan, condition: Predicate | None, rules: Rules, aliases: frozenset[str]
 ) -> Iterator[Step]:
-    """Yield steps that give a row for each series of a plan that has a point."""
+    """Yield async functions that compute the rows of SELECT LAST one series at a time, which suits few series.
+
+    Each series of the plan that has a point gets a row.
+    """
 
     async def rows_of(numbers: range) -> Rows:
         series = plan.series[numbers.start : numbers.stop]
@@ -176,7 +182,10 @@ async def _rows_of_few(
 
 
 def steps_of_many(sources: Sources, series: LastSeries, condition: Predicate | None) -> Iterator[Step]:
-    """Yield steps that give a row for each series that has a point. The condition may only concern the time."""
+    """Yield async functions that compute the rows of SELECT LAST a column at a time, which suits many series.
+
+    Each series that has a point gets a row. The condition may only concern the time.
+    """
 
     async def rows_of(numbers: range) -> Rows:
         return await _rows_of_many(sources, series.part(numbers), condition)

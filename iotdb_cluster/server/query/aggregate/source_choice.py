@@ -47,7 +47,7 @@ def has_many_series(count: int) -> bool:
 
 
 def can_scan(node: NodeParts) -> bool:
-    """Tell whether scans support conditions and aggregates.
+    """Tell whether the cluster's format allows device scans with conditions and aggregates.
 
     They do not during an upgrade from a release without them.
     """
@@ -55,7 +55,11 @@ def can_scan(node: NodeParts) -> bool:
 
 
 def can_scan_aggregates(plan: AggregatePlan, condition: Predicate | None, *, spare_tests: int = 1) -> bool:
-    """Tell whether scans can test the whole condition. `results_of` needs the spare test to leave out NaN."""
+    """Tell whether device scans can compute a plan, which requires that they can test the whole condition.
+
+    A scan has a limited number of tests. `spare_tests` of them must stay free, because `results_of` adds one to leave
+    out NaN.
+    """
     tested = tested_positions(condition)
     if tested and len({split_series(plan.series[at].path)[0] for at in tested.union(plan.wanted)}) > 1:
         return False
@@ -75,7 +79,11 @@ def uses_partial_aggregates(node: NodeParts, plan: AggregatePlan, condition: Pre
 
 
 class SourceChoice:
-    """The read path and the sources of a plan in each data group, for the points at which a condition is true."""
+    """The choice, for each data group, of how the aggregates of a plan are computed and from which data.
+
+    The `ReadPath` says how, and the `AggregateSource` says from what, such as summaries or points. Only points at which
+    `condition` is true count.
+    """
 
     def __init__(self, sources: Sources, plan: AggregatePlan, condition: Predicate | None, grid: Grid) -> None:
         self._sources = sources
@@ -95,7 +103,7 @@ class SourceChoice:
         return ReadPath.READERS if has_readers else ReadPath.ROWS
 
     def sources_of(self, group: GroupId, path: ReadPath) -> Iterator[tuple[Function, AggregateSource]]:
-        """Yield the function and the source for each call and series of a data group."""
+        """Yield each function with the kind of data it is computed from, for each of the plan's series in a group."""
         source = self._source_of_scan(group) if path is ReadPath.SCAN else AggregateSource.POINTS
         for function, positions, _ in self._plan.calls:
             for position in positions:
@@ -111,8 +119,8 @@ class SourceChoice:
     def _gains_from_scan(self, group: GroupId) -> bool:
         """Tell whether a scan is better than a reader for each series of a local group.
 
-        Only scans use summaries, and search from both ends. A reader finds a last point faster, and can skip data by
-        its values.
+        Only scans use summaries (precomputed aggregates), and search from both ends of the time range for first and
+        last values. A reader finds a last point faster, and can skip data by its values.
         """
         positions = self._plan.groups[group]
         if has_many_series(len(positions)):
@@ -138,7 +146,10 @@ class SourceChoice:
         return cheapest_source(functions, width, self._grid.first, self._summary_hour(group), tests_values=tests_values)
 
     def _summary_hour(self, group: GroupId) -> int | None:
-        """Return `Sources.summary_hour` for the first series of a data group that has one, or None."""
+        """Return the length of an hour in timestamp units if summaries may cover a series of the group, or else None.
+
+        This is `Sources.summary_hour` of the first series for which it is not None.
+        """
         hours = (
             self._sources.summary_hour(self._plan.series[position], *time_bounds(self.filters.of(position)))
             for position in self._plan.groups[group]

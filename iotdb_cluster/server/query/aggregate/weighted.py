@@ -3,6 +3,9 @@
 They need the points of each series in order of time, which partial aggregates of files cannot give: a late point
 changes the steps around it. So the points come from scans of devices, which merge all sources, on any node. Local
 devices that need no merge are read without the copy that a scan makes.
+
+A *cell* is the interval between two neighbouring borders of windows (`functions/cells.py`). A *table* holds the state
+of all calls that differ only in their series, with a row for each series. The *range* is the time that the cells cover.
 """
 
 from collections.abc import Iterator, Sequence
@@ -43,7 +46,10 @@ from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.schema import DataType
 
 BATCH_CELLS = 65_536
-"""The maximum of series times cells in one batch. Each takes about 200 bytes while the results are computed."""
+"""The maximum number of series times cells (intervals between window borders) in one batch.
+
+Each pair of series and cell takes about 200 bytes while the results are computed.
+"""
 
 _SCAN_COLUMNS = 15
 """The maximum number of columns in one scan.
@@ -52,9 +58,10 @@ A page with more columns has fewer rows than a row group, which would then be de
 """
 
 _SEARCH_GROWTH = 8
-"""The factor by which each range of a backward search is longer than the previous one.
+"""The factor by which the time range grows in each step of the backward search for a series' previous point.
 
-The first range, before a skipped point, is one minute long.
+The search is needed if the function skips the last point before the query's range. Its first step covers the minute
+before that point.
 """
 
 
@@ -91,18 +98,24 @@ class WeightedAggregator:
 
 
 class _Table(NamedTuple):
-    """The calls that share one formula. `calls` has the position in the batch for each row of `values`."""
+    """The running state of all time-weighted calls that have the same formula, and so differ only in their series.
+
+    `calls` has, for each row of `values`, the position of its call in the batch.
+    """
 
     values: HeldValues
     calls: Positions
 
 
 _Feed = tuple[ColumnKey, int]
-"""A column of a device, and the number of the table that takes its points."""
+"""A measurement with its data type, and the index of the `_Table` that takes its points."""
 
 
 class _Batch:
-    """A batch of distinct calls that is small enough for all their cells to fit into memory."""
+    """A batch of distinct time-weighted calls that are computed together.
+
+    It is small enough that the state of all calls, for all intervals between window borders, fits into memory.
+    """
 
     def __init__(self, sources: Sources, calls: Sequence[WeightedCall], cells: Cells) -> None:
         self._sources = sources
@@ -160,7 +173,7 @@ class _Batch:
     # ---- the points next to the range
 
     async def _find_previous(self, table: _Table) -> None:
-        """Find the last point before the range for each series of a table.
+        """Find the last point before the query's time range for each series in `table`.
 
         Most series are searched only as far back as a value is held. A counter with a reading in the range needs its
         previous reading at any age, if only to report the gap between them.
@@ -171,7 +184,7 @@ class _Batch:
         await self._search_back(table, np.flatnonzero(~has_rise), held_from)
 
     async def _search_back(self, table: _Table, rows: Positions, first: int) -> None:
-        """Find the last point before the range, and not before `first`, for the given rows of a table.
+        """Find the last point before the query's time range, but not before `first`, for the series at some `rows`.
 
         Points that the function skips do not count.
         """
@@ -246,7 +259,8 @@ class _Batch:
     def _similar_devices(self) -> dict[tuple[_Feed, ...], dict[str, list[int]]]:
         """Group the devices by their feeds, so that one scan can read each group.
 
-        Each device maps to its row in the table of each feed.
+        A feed is a measurement and the `_Table` that takes its points. Within a group, each device maps to its row
+        number in the table of each feed.
         """
         of_device: dict[str, list[tuple[_Feed, int]]] = {}
         for number, table in enumerate(self._tables):
@@ -287,7 +301,10 @@ class _Batch:
         return left
 
     async def _scan(self, feeds: Sequence[_Feed], devices: Sequence[str], rows: Positions) -> None:
-        """Add all points of some devices. `rows` has a row for each device, and a column for each feed."""
+        """Read the points of some devices with a scan, and add them to the `_Table` of each feed.
+
+        `rows[device, feed]` is the row of that device's series in the table of that feed.
+        """
         names = frozenset(name for (name, _), _ in feeds)
         scan = DeviceScan(devices, names, self._first, self._last, RowChoice.WITH_VALUES)
         cursor = DeviceCursor(self._sources.finder, scan)

@@ -1,7 +1,7 @@
-"""Reads series for the calls that mirror the cluster interface of IoTDB 0.10.
+"""Reads series for the *mirrored* calls, which are the node-to-node calls of IoTDB 0.10's cluster interface.
 
-Their callers look for a database in the group that its name belongs to, even if the database is spread over several
-groups.
+Their callers look for a database in the data group that its name hashes to, even if the database is spread (sharded)
+over several groups.
 """
 
 from collections.abc import Sequence
@@ -46,7 +46,7 @@ class OpenPoints(OpenRows):
 
 
 class MirroredReads:
-    """Finds and reads series for the mirrored calls, in the same way as a query does."""
+    """Finds and reads series for the node-to-node calls of IoTDB 0.10, in the same way as a query does."""
 
     def __init__(self, node: NodeParts) -> None:
         self._node = node
@@ -54,9 +54,11 @@ class MirroredReads:
     async def series_of(self, group: GroupId, path: str) -> Sequence[TimeseriesSchema]:
         """Return the series that match `path`, sorted by path.
 
-        The search covers the databases whose names belong to `group`, or the spread database that contains the path.
+        The search covers the databases whose names hash to `group`, or the spread (sharded) database that contains the
+        path.
 
-        Raises `WrongGroup` if the path lies in a database of another group, and that may be due to a move.
+        Raises `WrongGroup` if the path lies in a database of another group, and a move of data between groups may be
+        the reason.
         """
         cluster, context, pattern = self._node.cluster, self._context(), Pattern.parse(path)
 
@@ -80,7 +82,10 @@ class MirroredReads:
         return _open_points(asked, rows, context)
 
     async def spread_points(self, asked: OpenSeries, condition: Filter | None) -> OpenPoints:
-        """Open a series of a spread database. A series that does not exist has no points."""
+        """Open the points of a series whose database is sharded over several data groups.
+
+        A series that does not exist has no points.
+        """
         context, types = self._context(), (asked.data_type,)
 
         def matching(rows: Rows) -> Rows:

@@ -57,13 +57,16 @@ MAX_SERIES = 100_000
 
 
 class Fragments:
-    """Handles the calls in `query/remote/calls.py`."""
+    """The handler of other nodes' requests for series, rows and aggregates, which `query/remote/calls.py` defines."""
 
     def __init__(self, node: NodeParts) -> None:
         self._node = node
 
     async def find_series(self, request: calls.SeriesRequest) -> calls.SeriesAnswer:
-        """Return the matching series, or the rows of a listing. Raises `SlotMoving` if a slot cannot be read here."""
+        """Return the series that match the request's patterns, or the rows of its schema listing.
+
+        Raises `SlotMoving` if one of the request's hash slots cannot be read here.
+        """
         for pattern in request.patterns:
             paths.check_pattern(pattern)
         context = self._context(request)
@@ -83,7 +86,10 @@ class Fragments:
         return calls.SeriesAnswer(found, version)
 
     async def scan_devices(self, request: calls.ScanRequest) -> DevicePage:
-        """Return the first page of a scan. Raises `SlotMoving` if a slot cannot be read here."""
+        """Return the first page of rows or aggregates of a scan of many devices.
+
+        Raises `SlotMoving` if one of the request's hash slots cannot be read here.
+        """
         check_scan(request.scan)
         paths.check_database(request.database)
         if not all(paths.is_prefix(request.database, device) for device in request.scan.devices):
@@ -93,7 +99,7 @@ class Fragments:
         return read_page(self._node, member, request, context)
 
     async def changed_times(self, request: calls.ChangesRequest) -> DatabaseChanges | None:
-        """Return the changed time ranges and the losses of a database, or None if the group has nothing of it.
+        """Return the time ranges of a database that have changed or have lost files, or None if the group lacks it.
 
         Raises `SlotMoving` if a slot cannot be read here.
         """
@@ -107,7 +113,7 @@ class Fragments:
         return DatabaseChanges(backlog, losses) if has_database else None
 
     async def last_points(self, request: calls.LastPointsRequest) -> bytes:
-        """Return the encoded last points of as many of the first series as fit in one response.
+        """Return the encoded last points of the requested series, or of as many leading ones as fit in one response.
 
         Raises `SlotMoving` if a slot cannot be read here.
         """
@@ -156,7 +162,7 @@ class Fragments:
         return found
 
     async def extent(self, request: calls.ExtentRequest) -> calls.ExtentAnswer:
-        """Return how much data the given series have, for EXPLAIN."""
+        """Return how many files and rows the requested series have in their time ranges, for EXPLAIN."""
         for path, _, _ in request.reads:
             paths.check_series(path)
         member = await self._level(request, self._deadline(request.timeout_ms))
@@ -282,7 +288,7 @@ def _check_functions(series: calls.WindowsOfSeries) -> None:
 
 
 def _check_rows(request: calls.RowsRequest) -> None:
-    """Raise for an invalid request."""
+    """Raise if an `openRows` request has an invalid number of series, an invalid limit or an invalid path."""
     if not 0 < request.wanted <= len(request.series) <= MAX_SERIES:
         raise MalformedInput(f"openRows: {request.wanted} wanted of {len(request.series)} series, at most {MAX_SERIES}")
     if request.limit is not None and request.limit < 1:
@@ -294,7 +300,10 @@ def _check_rows(request: calls.RowsRequest) -> None:
 
 
 def _open_series(store: GroupStore, path: str, data_type: DataType, condition: Filter | None) -> SeriesReader:
-    """Open a series. Raises if it was deleted and created again with another type after the caller found it."""
+    """Open a reader for a series.
+
+    Raises if the series was widened, or deleted and created again with another type, after the caller looked it up.
+    """
     reader = store.reads.open_series(path, condition)
     if reader.data_type not in (None, data_type):
         reader.close()

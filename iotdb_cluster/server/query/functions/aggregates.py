@@ -53,14 +53,20 @@ _NEEDS_ORDER = (
 
 
 def arguments_of(call: Call) -> Sequence[Expression]:
-    """Return the arguments of a call that are columns. The second argument of `count_if` is not: it is a rule."""
+    """Return the arguments of an aggregate call that are evaluated for each row.
+
+    The second argument of `count_if` is left out, because it is a rule such as `keep >= 3`.
+    """
     if call.name == "count_time":
         return (Time(),)
     return call.arguments[:1] if call.name == "count_if" else call.arguments
 
 
 def kind_of_aggregate(call: Call, known: Mapping[Expression, SqlType], rules: Rules) -> SqlType:
-    """Return the type of an aggregate's result. Raises 401 for arguments that the function does not accept."""
+    """Return the type of an aggregate's result.
+
+    Raises an SQL error (401) for arguments that the function does not accept.
+    """
     name = call.name
     wanted = 2 if name in _BY_ANOTHER or name == "count_if" else 1
     if len(call.arguments) != wanted:
@@ -91,7 +97,7 @@ def kind_of_aggregate(call: Call, known: Mapping[Expression, SqlType], rules: Ru
 
 
 def _check_merged_types(call: Call, known: Mapping[Expression, SqlType]) -> None:
-    """Refuse a call that merges series of incompatible types.
+    """Refuse a call, such as `max_value` with GROUP BY LEVEL, that merges series of incompatible types.
 
     The result of the call is a value of any of its series, so one type must hold the values of all.
     """
@@ -111,7 +117,7 @@ def prefers_nan(name: str, data_type: DataType) -> bool:
 
 
 def must_be_exact(function: Function, data_type: DataType, rules: Rules) -> bool:
-    """Tell whether `check_exact` must check the result of a function."""
+    """Tell whether a sum or mean of integers must be refused if DOUBLE may have rounded it (see `check_exact`)."""
     is_whole = data_type in (DataType.INT32, DataType.INT64)
     may_not_round = function is Function.SUM or (function is Function.AVG and not rules.rounds_means)
     return is_whole and may_not_round and not rules.rounds_integers
@@ -140,7 +146,7 @@ def prefer_numbers(column: Column, of_numbers: Column) -> Column:
 
 
 class Accumulator(Protocol):
-    """Computes one aggregate for each group.
+    """An object that computes one aggregate for each group of rows, such as a time window, from batches of rows.
 
     The batches of one series arrive in order of time, but several series may follow each other.
     """
@@ -166,7 +172,8 @@ def accumulator(
     """Create the accumulator for a call whose arguments have the given types.
 
     If `times` is given, the groups and the added rows use row positions in place of timestamps, and `times` has the
-    real timestamps. `count_strings` is told of the growth of strings that `size_bytes` leaves out.
+    real timestamps. `count_strings` is told by how many bytes the strings of the results grow, because the
+    accumulator's `size_bytes` does not include them.
     """
     if call.name in _MOMENTS:
         return _Moments(call, groups)
@@ -276,7 +283,10 @@ class _PickedBy:
         self._types = (*types, DataType.INT64)
         self._groups = groups
         self._best: list[Rows] = []
-        """The best row of each group in each batch. The last column is the number of the group."""
+        """For each batch, the row of each group that has the greatest or smallest second argument.
+
+        The last column is the number of the group.
+        """
         self.size_bytes = 0
 
     def add(self, rows: Rows, source: Hashable) -> None:
@@ -338,7 +348,11 @@ class _Collected:
             yield numbers[some], rows.columns[0].values[places], lengths
 
     def _run_counts(self, truths: Values, lengths: Positions) -> Positions:
-        """Count, for each group, the runs of rows in which the condition is true and whose length meets `keep`."""
+        """Compute `count_if`: count, for each group, the stretches of consecutive rows in which the condition is true.
+
+        A stretch counts only if its length meets the call's rule, such as `keep >= 3`. `truths` has the groups one
+        after the other, and `lengths` has their sizes.
+        """
         keep = self._call.arguments[1]
         ends = lengths.cumsum()
         is_first = np.append(True, truths[1:] != truths[:-1])
@@ -350,7 +364,10 @@ class _Collected:
 
 
 def _most_frequent(values: Values, lengths: Positions) -> Positions:
-    """Return the first position of a most frequent value in each group of consecutive values."""
+    """Return the first position of a most frequent value in each group.
+
+    `values` has the groups one after the other, and `lengths` has their sizes.
+    """
     if values.dtype.kind == "f":
         # Arrow compares the bits, but both zeros are one value, and so are all NaN.
         values = np.where(np.isnan(values), np.nan, values + 0.0)

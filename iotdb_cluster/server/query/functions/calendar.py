@@ -16,7 +16,10 @@ from iotdb_cluster.sql.tree import TimeGroups
 from iotdb_cluster.types.precision import Precision
 
 RUN_MAX_WINDOWS = 4_096
-"""The maximum number of calendar windows in one grid. It limits time and memory, because each window is computed."""
+"""The maximum number of calendar windows in one `Grid`.
+
+It limits time and memory, because the borders of each window are computed separately.
+"""
 
 
 class Calendar:

@@ -18,7 +18,7 @@ _LEAST_PLAIN, _LEAST_WITH_EXPONENT = 1e-3, 1e7
 
 
 def cast_kind(name: str) -> DataType | LogicalType:
-    """Return the type that CAST names. Raises 401 for an unknown type."""
+    """Return the type that CAST names. Raises an SQL error (401) for an unknown type."""
     if name in DataType.__members__:
         return DataType[name]
     if name in LogicalType.__members__:
@@ -27,7 +27,10 @@ def cast_kind(name: str) -> DataType | LogicalType:
 
 
 def cast(array: Any, from_type: DataType, to_type: DataType) -> Any:
-    """Convert values. Raises 401 if one cannot be converted."""
+    """Convert an Arrow array or scalar to another data type.
+
+    Raises an SQL error (401) if a value cannot be converted.
+    """
     if from_type is to_type:
         return pc.cast(array, pa.float64(), safe=False) if to_type is DataType.DOUBLE else array
     if to_type is DataType.FLOAT and from_type in (DataType.DOUBLE, DataType.TEXT):

@@ -29,7 +29,7 @@ class QueryRange(NamedTuple):
     start: int
     end: int
     has_end: bool = True
-    """False if the statement names no end, so that only the present limits the range."""
+    """False if the statement names no end, so that only the current time limits the range."""
 
     @property
     def is_empty(self) -> bool:
@@ -42,10 +42,11 @@ class QueryRange(NamedTuple):
 
 
 class Cells:
-    """The cells of some windows within a non-empty time range. At least one window must begin by the range's end.
+    """The intervals (cells) between the borders of some windows, within a non-empty time range.
 
-    Cell k lasts from `edges[k]` to `edges[k + 1]`. It has the points from `firsts[k]` on and before `firsts[k + 1]`.
-    So a point on an edge lies in one of the two cells there, as the query says.
+    At least one window must begin by the range's end. Cell k lasts from `edges[k]` to `edges[k + 1]`. It has the points
+    from `firsts[k]` on and before `firsts[k + 1]`. So a point on an edge lies in one of the two cells there, depending
+    on whether the query's windows include their start or their end.
     """
 
     def __init__(self, windows: Groups, within: QueryRange, *, is_left_open: bool) -> None:
@@ -65,7 +66,7 @@ class Cells:
         return found
 
     def by_window(self, amounts: Amounts) -> Amounts:
-        """Sum a table with a row per series and a column per cell into one with a column per window.
+        """Sum a matrix with a row per series and a column per cell (interval between window borders) by window.
 
         Windows after the range get 0.
         """
@@ -77,9 +78,10 @@ class Cells:
 
 
 class CellRuns:
-    """The timestamps of several series, divided into one run for each series and cell that has points.
+    """The timestamps of several series, divided into *runs*: the points of one series within one cell.
 
-    The series follow each other, and each ends at its position in `ends`. All timestamps lie in the cells.
+    A cell is the interval between two neighbouring borders of windows. No run is empty. The series follow each other,
+    and each ends at its position in `ends`. All timestamps lie in the cells.
     """
 
     def __init__(self, cells: Cells, times: Times, ends: Positions) -> None:
@@ -101,7 +103,9 @@ class CellRuns:
         return self.begins.searchsorted(points, "right") - 1
 
     def steps(self, max_gap: int) -> tuple["Steps", Amounts]:
-        """Return the step from each point to the next one, and the total time for which values are held in each run.
+        """Return the `Steps` from each point to the next one, and the total held time of each run.
+
+        A run is the points of one series in one cell. A value is held until the next point, but for at most `max_gap`.
 
         The series of a device mostly share their timestamps, so this is computed once for all of them.
         """
@@ -111,7 +115,10 @@ class CellRuns:
         return self._steps[max_gap]
 
     def sums(self, amounts: Amounts) -> Amounts:
-        """Return the sum of each run, given an amount for each step. Steps that leave a run are zeroed in `amounts`."""
+        """Sum `amounts`, which has a number for each pair of neighbouring points, for each series and cell.
+
+        Pairs that lead from one series or cell to the next do not count, and are set to zero in `amounts`.
+        """
         amounts[self.lasts[:-1]] = 0
         if self.begins[-1] < len(amounts):
             return np.add.reduceat(amounts, self.begins)
@@ -119,7 +126,7 @@ class CellRuns:
 
 
 class Steps(NamedTuple):
-    """The steps between pairs of neighbouring points."""
+    """The time spans between pairs of neighbouring points of a series, as time-weighted aggregates count them."""
 
     held: Amounts
     """How long the value of the earlier point holds."""

@@ -26,7 +26,10 @@ _GREATEST_FLOAT = float(np.finfo(np.float32).max)
 
 
 def with_typed_constants(call: Call, kinds: Mapping[Expression, SqlType], rules: Rules) -> Call:
-    """Return a call of a `COMPARING` function with its constants converted. Raises 401 if one cannot be converted."""
+    """Return a comparison with its constants converted to the type of the value that they are compared with.
+
+    The call's function must be in `COMPARING`. Raises an SQL error (401) if a constant cannot be converted.
+    """
     if call.name in SCALARS:
         kind_of(call, kinds)
         limits = [option(call, name, _number, "a number") for name in SCALARS[call.name].options]

@@ -17,21 +17,25 @@ from iotdb_cluster.storage.columns.runs import Positions
 from iotdb_cluster.storage.columns.values import Values
 
 _JITTER_RATIO = 10
-"""The threshold for jitter: a fall of up to a tenth is a negative step, which the next rise cancels."""
+"""The threshold for jitter: a counter that falls by up to a tenth of its reading has not restarted.
+
+Such a fall counts as a negative step, which the next rise cancels.
+"""
 _LONGEST_CROSSING = 100
 """The largest step across zero that counts as a real change.
 
 The wrap of a signed byte is larger, and so is the step to error codes such as -127 and -9999.
 """
 _NEAR_ZERO_RATIO = 100
-"""The tolerance around zero: a negative reading within a hundredth of the lower reading counts as zero.
+"""The tolerance around zero for a long step between two negative readings of a counter.
 
-It is needed because a meter that runs backwards stays negative when it restarts.
+If the higher reading is closer to zero than a hundredth of the lower one, it counts as zero, so the step counts as one
+across zero. That is needed because a meter that runs backwards stays negative when it restarts.
 """
 _LOPSIDED_RATIO = 5
-"""The ratio beyond which a step across zero lies almost wholly above zero, and counts as a leap.
+"""The ratio of the positive reading to the negative one beyond which a step across zero is not counted.
 
-Such a step leads to an error code such as -1, or is a restart just below zero.
+Such a step lies almost wholly above zero. It leads to an error code such as -1, or is a restart just below zero.
 """
 
 
@@ -61,9 +65,10 @@ def counter_steps(earlier: Values, later: Values, is_bridged: Mask, *, may_resta
 
 
 def _is_leap(low: Amounts, high: Amounts) -> Mask:
-    """Return a mask of the steps that leap across zero, given the lower and the higher reading of each.
+    """Return a mask of the counter steps that cross zero implausibly, as to an error code, and so are not counted.
 
-    The direction must not matter. Otherwise only one of the steps to an error code and back would count.
+    `low` and `high` are the lower and the higher reading of each step. The direction must not matter. Otherwise only
+    one of the steps to an error code and back would count.
     """
     is_long = (high - low > _LONGEST_CROSSING) & (high > low / _NEAR_ZERO_RATIO)
     return (low < 0) & (is_long | (high > -low * _LOPSIDED_RATIO))

@@ -33,14 +33,18 @@ _OPERATORS = {
 _SIGNS = ("negative", "abs")
 
 _SPLITS_MAX = 6
-"""The maximum number of times that rows are split for one expression (docs/sql.md, "Numbers").
+"""The maximum number of times that a batch is split to keep the integer results of one expression exact.
 
-Each split may double the work.
+If an operator overflows in some rows, these rows are computed separately from the others (docs/sql.md, "Numbers"). Each
+split may double the work.
 """
 
 
 def needs_all_rows(*expressions: Expression | None) -> bool:
-    """Tell whether a function needs other rows, such as the previous one. In that case all rows must be in memory."""
+    """Tell whether an expression has a function that needs other rows, such as the previous one.
+
+    In that case all rows must be in memory.
+    """
     return any(
         isinstance(part, Call) and part.name in SCALARS and SCALARS[part.name].is_whole
         for expression in expressions
@@ -67,7 +71,9 @@ def constant_value(expression: Expression) -> Value:
 
 
 class Batch:
-    """A batch of rows in which expressions can be evaluated. A part that occurs several times is computed once.
+    """A batch of rows in which expressions can be evaluated.
+
+    A subexpression that occurs several times is computed once.
 
     If the rows are those of several devices, `ends` says where each one ends. No function looks beyond these borders.
     """
@@ -115,9 +121,10 @@ class Batch:
         return concat_rows(parts, (data_type,)).take(np.concatenate(places).argsort()).columns[0]
 
     def _refuse_large_parts(self, expression: Expression) -> None:
-        """Refuse an expression with large intermediate values once its rows cannot be split any more.
+        """Refuse an expression with very large intermediate values, after `_SPLITS_MAX` splits of the batch.
 
-        All rows are then computed as DOUBLE, which is exact only for small numbers.
+        The rows with integer results can then no longer be separated from the others. So all rows are computed as
+        DOUBLE, which is exact only for small numbers.
         """
         parts = [self._arrays[part] for part in parts_of(expression) if part in self._arrays]
         if any(
@@ -270,7 +277,10 @@ class Batch:
         return _array(scattered(Column(values), places[chosen], len(self.times), kind), kind)
 
     def _of_each_device(self, call: Call, points: Points, places: Positions) -> Results:
-        """Run a function on the points of each device. `places` has the row of each point."""
+        """Run a whole-series function, such as `diff`, on the points of each device separately.
+
+        `places` has the row of each point. Returns the positions of the points that have a result, and the results.
+        """
         ends = [len(points)] if self._ends is None else places.searchsorted(self._ends).tolist()
         chosen, values = [], []
         for begin, end in [(begin, end) for begin, end in pairwise([0, *ends]) if begin < end] or [(0, 0)]:

@@ -20,7 +20,8 @@ _SIGNS = {">=": ge, "<=": le, ">": gt, "<": lt, "=": eq, "!=": ne}
 def kept_rows(grouping: Grouping, control: Column | None) -> Mask | None:
     """Return a mask of the rows that can belong to a group, or None for all rows.
 
-    Rows whose `control` value is null are left out, unless the query says `ignoreNull=false`.
+    `control` has the values of the expression that GROUP BY groups by. Rows in which it is null are left out, unless
+    the query says `ignoreNull=false`.
     """
     if isinstance(grouping, SessionGroups | TimeGroups) or control is None or not grouping.ignore_null:
         return None
@@ -30,7 +31,11 @@ def kept_rows(grouping: Grouping, control: Column | None) -> Mask | None:
 def row_groups(
     grouping: Grouping, times: Times, control: Column | None, kind: SqlType | None, ends: Positions
 ) -> Groups:
-    """Divide rows into groups of consecutive rows, given as positions. `ends` says where each device's rows end."""
+    """Divide rows into groups of consecutive rows, for GROUP BY SESSION, COUNT, CONDITION or VARIATION.
+
+    The groups are given as row positions. `control` has the values to group by, and `kind` is their type. `ends` says
+    where each device's rows end.
+    """
     count = len(times)
     if not count:
         return Groups(times, times)
@@ -70,7 +75,10 @@ def satisfied(keep: str, lengths: Values) -> Mask:
 
 
 def _begins(is_break: Mask, firsts: Positions) -> Positions:
-    """Return the first row of each group. `is_break` says for each row but the last whether a group begins after it."""
+    """Return the first row of each group. `is_break` says for each row but the last whether a group begins after it.
+
+    `firsts` are the first rows of the devices, which always begin a group.
+    """
     is_first = np.append(True, is_break)
     is_first[firsts] = True
     return np.flatnonzero(is_first)

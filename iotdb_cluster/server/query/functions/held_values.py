@@ -39,7 +39,10 @@ BEFORE, AFTER = 0, -1
 
 _ANY_GAP = 2**64 - 1
 _NOTABLE_TAIL = 0.1
-"""The share of the held time after the last point above which a range without an end causes a warning."""
+"""The threshold for the warning about a time range without an end.
+
+The warning is given if the time after a series' last point is more than this share of all the time that counts.
+"""
 
 
 class PointRefused(Exception):
@@ -63,7 +66,10 @@ class _Points(NamedTuple):
     times: Times
     values: Values
     has_value: Mask
-    """False where the argument is null. Such a point only ends the value before it, and has the number 0."""
+    """False where the aggregated expression is null.
+
+    Such a point only ends the time for which the previous value is held, and its item in `values` is 0.
+    """
 
     @classmethod
     def blank(cls, shape: tuple[int, int], dtype: DTypeLike) -> "_Points":
@@ -84,14 +90,17 @@ class _Points(NamedTuple):
 
 
 _RowsOf = Callable[[Positions], Positions]
-"""A function that returns the table rows of some points or steps. Few are ever needed, so no array holds them all."""
+"""A function that maps positions of points, or of steps between points, to the row numbers of their series.
+
+Only few of these row numbers are ever needed, so no array holds them all.
+"""
 
 
 class HeldValues:
-    """The running state of one time-weighted formula for several series, with a table row for each series.
+    """The running state of one time-weighted aggregate for several series, kept in arrays with a row for each series.
 
-    The points of a series must be added in order of time. `rise_gap` is the longest gap that a counter without
-    'max_gap' bridges, or None for no limit.
+    The points of a series must be added in order of time. `rise_gap` is the longest time between two readings across
+    which `increase` without 'max_gap' counts a rise, or None for no limit.
     """
 
     def __init__(self, formula: Formula, series: int, cells: Cells, precision: Precision, rise_gap: int | None) -> None:
@@ -111,24 +120,27 @@ class HeldValues:
         `_amounts` sums value times duration, or the rises of a counter, and `_held` sums the durations.
         """
         self._assumed = {kind: (np.full(series, GREATEST_TIME), np.full(series, LEAST_TIME)) for kind in Assumption}
-        """The first and the last timestamp that each assumption affects, for each row."""
+        """The first and the last timestamp that each `Assumption` affects, for each series."""
 
     @property
     def has_points(self) -> Mask:
-        """Return a mask of the rows that have a point in the cells."""
+        """Return a mask of the series that have a point within the time range that is aggregated."""
         has_any: Mask = np.logical_or.reduce(self._first.exists[:, 1:-1], axis=1)
         return has_any
 
     @property
     def previous_times(self) -> tuple[Mask, Times]:
-        """Return for each row whether it has a point before the range, and the timestamp of that point."""
+        """Return for each series whether it has a point before the aggregated range, and that point's timestamp."""
         return self._last.exists[:, BEFORE], self._last.times[:, BEFORE]
 
     def without_previous(self, rows: Positions) -> Positions:
         return rows.compress(~self._last.exists[rows, BEFORE])
 
     def add(self, rows: Positions, runs: CellRuns, values: Values) -> None:
-        """Add points. `rows` has the row of each series of the runs."""
+        """Add the points of several series, whose timestamps are in `runs`.
+
+        `rows` has, for each series of `runs`, the number of that series in this object.
+        """
         rows = rows[runs.series]
         points = self._points(runs.times, values, lambda places: rows[runs.run_of(places)])
         if not self.is_counter or points.has_value.all():
@@ -169,7 +181,7 @@ class HeldValues:
         return list(map(Column, amounts, [None] * len(amounts) if valid.all() else valid))
 
     def assumptions(self) -> Iterator[tuple[Assumption, int, int, int]]:
-        """Yield the assumptions behind the `results`, each with its row, its first timestamp and its last timestamp."""
+        """Yield each `Assumption` behind the `results`, with the series' row and the first and last affected time."""
         for assumption, (firsts, lasts) in self._assumed.items():
             for row in np.flatnonzero(firsts <= lasts).tolist():
                 yield assumption, row, int(firsts[row]), int(lasts[row])
@@ -177,7 +189,10 @@ class HeldValues:
     # ---- values
 
     def _points(self, times: Times, values: Values, rows_of: _RowsOf) -> _Points:
-        """Convert stored points to the numbers that are aggregated, by applying the formula's argument and state."""
+        """Convert stored points to the numbers that are aggregated, by evaluating the aggregate's argument.
+
+        For `time_in_state`, the number is 1 where the argument has the wanted value, and otherwise 0.
+        """
         formula = self.formula
         exists = has_value = np.ones(len(times), np.bool_)
         if formula.argument != SERIES:
@@ -217,7 +232,7 @@ class HeldValues:
     def _note_long_tails(self, held: Amounts) -> None:
         """Record `OPEN_END` for each series whose last point lies long before the end of the range.
 
-        A sensor that still reports has a short tail, and needs no warning.
+        A sensor that still reports has its last point close to the end, and needs no warning.
         """
         (rows,) = self._last.has_value[:, -2].nonzero()
         times = self._last.times[rows, -2]
@@ -244,7 +259,7 @@ class HeldValues:
         self._last.put(at, points.take(runs.lasts))
 
     def _of_steps(self, earlier: _Points, later: _Points, steps: Steps, rows_of: _RowsOf) -> Amounts:
-        """Return the amount of each whole step from one point to the next."""
+        """Return what each step from one point to the next adds: value times duration, or the rise of a counter."""
         if self.is_counter:
             return self._rises(earlier, later, rows_of)
         values = earlier.values
@@ -266,9 +281,10 @@ class HeldValues:
         return steps.rises
 
     def _begin_runs(self, at: tuple[Positions, Positions], points: _Points) -> None:
-        """Record the first points of new runs.
+        """Record `points` as the first points of their series in some cells (intervals between window borders).
 
-        If a cell already has points, add the step from its last point instead.
+        `at` has the row and the cell of each point. If a cell already has points of the series, add the step from the
+        last of them to the new point instead.
         """
         is_known = self._first.exists[at]
         known, new = (at[0][is_known], at[1][is_known]), (at[0][~is_known], at[1][~is_known])
@@ -282,7 +298,11 @@ class HeldValues:
     # ---- steps across edges
 
     def _of_cells(self) -> tuple[Amounts, Amounts]:
-        """Return each cell's amount and held time, including the time before its first and after its last point."""
+        """Return two sums for each series and cell (interval between window borders): the amount and the held time.
+
+        The amount is value times duration, or the rise of a counter. Both sums include the time before the cell's first
+        point and after its last point.
+        """
         exists, edges, cells = self._first.exists, self._cells.edges, slice(1, -1)
         places = np.arange(exists.shape[1])
         first, last = self._first.columns(cells), self._last.columns(cells)
@@ -298,7 +318,10 @@ class HeldValues:
         return head + self._amounts[:, cells] + tail, head_time + self._held[:, cells] + tail_time
 
     def _of_parts(self, point: _Points, following: _Points, start: Times, end: Times) -> tuple[Amounts, Amounts]:
-        """Return the amount and the held time of the step after each `point`, clipped to `start` and `end`."""
+        """Return value times duration, and the duration, of the time from each `point` to the `following` one.
+
+        Only the time between `start` and `end` counts, and no more than `max_gap` after the point.
+        """
         limit = np.uint64(self.max_gap)
         since, until = (np.minimum(time_between(point.times, time), limit) for time in (start, end))
         held = np.where(point.has_value, until - since, 0).astype(np.float64)

@@ -12,7 +12,10 @@ def is_nan(values: Values) -> NDArray[np.bool_]:
 
 
 def differ(some: Values, others: Values) -> NDArray[np.bool_]:
-    """Return a mask of the positions at which two arrays differ. All NaN count as equal, as runs and groups require."""
+    """Return a mask of the positions at which two arrays differ.
+
+    All NaN count as equal, so that consecutive NaN values do not count as changes.
+    """
     found: NDArray[np.bool_] = (some != others) & ~(is_nan(some) & is_nan(others))
     return found
 

@@ -1,7 +1,7 @@
 """Partial aggregates: count, sum, minimum and so on of some points of a series, for each window.
 
-Partial aggregates of different points can be combined. So points are aggregated where they are stored, part by part.
-Functions such as AVG follow from the combined result. NumPy does all work on points.
+Partial aggregates of different points can be combined. So points are aggregated where they are stored, a portion at a
+time. Functions such as AVG follow from the combined result. NumPy does all work on points.
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -42,7 +42,7 @@ class Function(StrEnum):
 def result_type(function: Function, data_type: DataType) -> DataType:
     """Return the type of a function's result.
 
-    Raises 401 if the function needs numbers and the series has other values.
+    Raises an SQL error (401) if the function needs numbers and the series has other values.
     """
     match function:
         case Function.COUNT | Function.MIN_TIME | Function.MAX_TIME:
@@ -121,11 +121,17 @@ class PartialAggregates:
             self.merge(at, ends - begins, times[begins], times[ends - 1], found)
 
     def add_part(self, at: int, part: WholePart) -> None:
-        """Aggregate a part of a file that lies in one window. It reads only what the functions need."""
+        """Add a part of a file (the rows of one device in one row group) that lies wholly in window `at`.
+
+        Only what the functions need is read.
+        """
         self.merge(np.array([at]), *part.statistics(list(self.partials))[1:])
 
     def merge(self, at: Positions, counts: Positions, first: Times, last: Times, found: Mapping[str, Values]) -> None:
-        """Combine with the partial aggregates of other points. `at` are the positions in the arrays of this object."""
+        """Merge in the partial aggregates of other points: their counts, first and last times, and values by name.
+
+        `at` has the position of each in the arrays of this object.
+        """
         if self._count_strings is None:
             self._merge(at, counts, first, last, found)
             return
@@ -180,7 +186,8 @@ class PartialAggregates:
     def may_round(self, function: Function, number: int) -> bool:
         """Tell whether SUM or AVG of a series of integers may have lost digits. Call this after the last merge.
 
-        Values beyond 2^53 show in the partials `least` and `greatest`, which INT32 does not need.
+        Values beyond 2^53 are detected by the partial aggregates `least` and `greatest`. An INT32 series has no such
+        values, so it may lack these two.
         """
         if function not in self._rounded:
             least, greatest = (self.partials.get(name, np.zeros(1)) for name in ("least", "greatest"))

@@ -14,7 +14,7 @@ _GATHERED_VALUES = 1 << 20
 
 
 def gathered(begins: Positions, ends: Positions) -> Iterator[tuple[Positions, Positions, Runs, Positions]]:
-    """Yield runs in batches of limited size.
+    """Yield index ranges (runs), given by `begins` and `ends`, in batches with a limited total length.
 
     Each batch has the numbers of its runs, the positions of their values, the runs within these positions, and their
     lengths.
@@ -32,7 +32,7 @@ def gathered(begins: Positions, ends: Positions) -> Iterator[tuple[Positions, Po
 
 
 def best_places(partial: str, values: Values, begins: Positions, ends: Positions) -> Positions:
-    """Return the first position of the least or greatest value in each run, as `partial` says."""
+    """Return the first position of the least or greatest value (see `partial`) in each slice `values[begin:end]`."""
     found = np.empty(len(begins), np.int64)
     for some, places, runs, counts in gathered(begins, ends):
         own = values[places]

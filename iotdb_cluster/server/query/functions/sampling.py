@@ -42,7 +42,10 @@ def m4(call: Call, points: Series) -> Results:
 
 
 def bucket_m4(call: Call, points: Series) -> Results:
-    """Select the first and the last point of each bucket, and the least and the greatest point between them."""
+    """Select the first and the last point of each bucket, and the least and the greatest point between them.
+
+    A bucket is a fixed number of consecutive points.
+    """
     begins, ends = _buckets(call, points, 4)
     has_inner = ends - begins > 2
     inner = points.values, begins[has_inner] + 1, ends[has_inner] - 1
@@ -129,7 +132,7 @@ def _deviations(values: Values, begins: Positions, ends: Positions) -> Values:
 
 
 def _buckets(call: Call, points: Series, sampled: int) -> tuple[Positions, Positions]:
-    """Return where buckets begin and end.
+    """Divide the points into buckets of equally many points, and return where each bucket begins and ends.
 
     Their size is chosen so that `sampled` points of each bucket make up the wanted proportion of all points.
     """

@@ -83,9 +83,9 @@ def top_or_bottom(call: Call, points: Series) -> Results:
 
 
 def _first_ranks(values: Values, count: int, *, is_top: bool) -> Values:
-    """Return the ascending positions of the `count` greatest or smallest values, without a sort.
+    """Return the ascending positions of the `count` greatest or smallest values, without sorting the values.
 
-    NaN is the greatest.
+    NaN counts as the greatest value.
     """
     if len(values) <= count:
         return np.arange(len(values))

@@ -11,7 +11,7 @@ from iotdb_cluster.types.helpers.frozen import value
 from iotdb_cluster.types.schema import STRING_TYPES, DataType, LogicalType
 
 SqlType = DataType | LogicalType
-"""The type of an expression as current clients know it: a stored type or a logical one."""
+"""The type of an expression as current clients know it: a stored type, or a logical one such as DATE."""
 
 NUMBERS: frozenset[SqlType] = frozenset({DataType.INT32, DataType.INT64, DataType.FLOAT, DataType.DOUBLE})
 BOOLEANS: frozenset[SqlType] = frozenset({DataType.BOOLEAN})
@@ -34,7 +34,7 @@ class TypedConstant(Constant):
 
 
 def stored_as(kind: SqlType) -> DataType:
-    """Return the type in which values of this kind are stored."""
+    """Return the data type in which values of an SQL type are stored, such as INT32 for DATE."""
     return kind.stored_as if isinstance(kind, LogicalType) else kind
 
 

@@ -55,7 +55,10 @@ class Holding(NamedTuple):
     """Whether a counter may restart from zero. If False, all its steps count as they are."""
 
     def max_gap(self, precision: Precision) -> int:
-        """Return the maximum gap in timestamp units. Raises 401 if it is not a whole number of these units."""
+        """Return the maximum gap in timestamp units.
+
+        Raises an SQL error (401) if it is not a whole number of these units.
+        """
         gap, rest = divmod(self.max_gap_ns or DEFAULT_GAP_NS, UNITS_NS[precision])
         if rest:
             raise ExpressionRefused(
@@ -90,14 +93,17 @@ def weighted_calls(*expressions: Expression | None) -> list[Call]:
 
 
 def holding_of(call: Call) -> Holding:
-    """Parse the options of a call that say how values are held. Raises 401 for invalid options."""
+    """Parse the options of a call that say how values are held. Raises an SQL error (401) for invalid options."""
     check_options(call, _OPTIONS[Weighted(call.name)])
     is_linear = choice(call, "method", ("previous", "linear"), "previous") == "linear"
     return Holding(_duration_ns(call, "max_gap", 0) or None, is_linear, flag(call, "restarts", default=True))
 
 
 def formula_of(call: Call, kinds: Mapping[Expression, SqlType], rules: Rules) -> Formula:
-    """Build the `Formula` of a call. Raises 401 for an argument or an option that the function does not accept."""
+    """Build the `Formula` of a call.
+
+    Raises an SQL error (401) for an argument or an option that the function does not accept.
+    """
     (argument,) = call.arguments
     paths = [argument.path] if isinstance(argument, Path) else paths_in(argument)
     if len(paths) != 1:

@@ -37,9 +37,9 @@ class Windows:
 
 @value
 class Grid:
-    """Consecutive windows of equal length. Without GROUP BY there is one window for all points.
+    """A sequence of time windows of equal length and distance. Without GROUP BY there is one window for all points.
 
-    The methods that divide times need windows that do not overlap.
+    The methods that assign timestamps to windows need windows that do not overlap.
     """
 
     count: int
@@ -55,7 +55,7 @@ class Grid:
         return cls((windows.end - windows.start) // windows.step + 1, windows)
 
     def blocks(self, columns: int) -> Iterator["Grid"]:
-        """Divide the windows into blocks that fit in memory with this number of columns."""
+        """Divide the windows into consecutive grids whose results, with this number of columns, fit in memory."""
         most = max(1, min(BLOCK_WINDOWS, BLOCK_CELLS // columns))
         if self.count <= most:
             yield self
@@ -144,12 +144,10 @@ class Grid:
         return (numbers, begins, ends) if filled.all() else (numbers[filled], begins[filled], ends[filled])
 
     def runs_of_parts(self, times: Times, begins: Positions, ends: Positions) -> tuple[Positions, ...]:
-        """Divide several parts of `times`, such as devices, into runs as `runs` does.
+        """Divide several slices of `times` (parts), such as the rows of devices, into a run for each window.
 
-        An additional first array has the part of each run.
-
-        The parts follow each other. The times of each part ascend, and each part has at least one. All must lie between
-        `first` and `last`.
+        Returns four arrays: the part of each run, and the three arrays of `runs`. The parts follow each other. The
+        times of each part ascend, and each part has at least one. All times must lie between `first` and `last`.
         """
         windows = self.windows
         every = np.arange(len(begins))
@@ -178,7 +176,7 @@ class Grid:
 
 
 def _runs_point_by_point(windows: Windows, times: Times, starts: Positions) -> tuple[Positions, Positions, Positions]:
-    """Divide timestamps into runs like `Grid.runs`, by computing the window of each one.
+    """Divide timestamps into a run for each window, like `Grid.runs`, by computing the window of each timestamp.
 
     The timestamps ascend from each of `starts` on, and a run never goes beyond the next start.
     """
@@ -200,7 +198,7 @@ def _runs_point_by_point(windows: Windows, times: Times, starts: Positions) -> t
 
 @value
 class Groups:
-    """Groups of any length, each given by its first and last timestamp, both inclusive.
+    """The groups of a GROUP BY as time ranges of any length, each given by its first and last timestamp, inclusive.
 
     Both arrays ascend, and groups may overlap. Timestamps do not ascend through the rows of several devices, so row
     positions take their place there.
@@ -221,10 +219,11 @@ class Groups:
         return cls(np.concatenate([part.starts for part in parts]), np.concatenate([part.lasts for part in parts]))
 
     def in_parts(self, times: Times, ends: Positions) -> "Groups":
-        """Return these groups for each part of some rows in turn, with row positions in place of timestamps.
+        """Locate these groups in each of several consecutive slices (parts) of `times`, such as the rows of devices.
 
-        The parts end at `ends`, and the timestamps of each part ascend. The last row of an empty group precedes its
-        first.
+        The result has all groups of the first part, then those of the second one, and so on, with row positions in
+        place of timestamps. The parts end at `ends`, and the timestamps of each part ascend. The last row of an empty
+        group precedes its first.
         """
         borders = np.append([0], ends)
         if self.count == 1 and (not len(times) or self.first <= times.min() <= times.max() <= self.last):
@@ -250,7 +249,7 @@ class Groups:
         return int(self.lasts[-1])
 
     def runs(self, times: Times) -> tuple[Positions, Positions, Positions]:
-        """Return the numbers of the groups that contain any of `times`, and where each run begins and ends.
+        """Return the numbers of the groups that contain any of `times`, and the begin and end of each in `times`.
 
         This is the counterpart of `Grid.runs`.
         """
@@ -263,6 +262,6 @@ class Groups:
 
 
 FEW_PARTS = 16
-"""The number of parts up to which a loop over them is faster than one vectorized step for all."""
+"""The number of slices of rows up to which `Grid.runs_of_parts` is faster with a loop than with one NumPy step."""
 
 _ONE = np.zeros(1, np.int64)

@@ -28,7 +28,10 @@ _FILLED_BY: dict[type, frozenset[DataType]] = {
 """The column types that each kind of constant can fill."""
 
 _ROWS_AT_ONCE = 65_536
-"""The maximum rows in a batch for interpolation. It needs several copies of a column, so larger ones are divided."""
+"""The maximum number of rows in a batch for interpolation.
+
+Interpolation needs several copies of a column, so larger batches are divided.
+"""
 
 
 def fill_gaps(stream: RowStream, fill: GapFill, columns: Mapping[int, OutputColumn], guard: Guard) -> RowStream:
@@ -200,7 +203,10 @@ def _fill_linear(column: Column, times: Times, before: Points | None, after: Poi
 
 
 def _exact_line(first: Values, last: Values, part: Values, length: Values) -> Values:
-    """Return the integers at `part / length` of the way from `first` to `last`, rounded towards 0."""
+    """Interpolate integers exactly: return the values at `part / length` of the way from `first` to `last`.
+
+    The results are rounded towards 0.
+    """
     first, last, part, length = (numbers.astype(object) for numbers in (first, last, part, length))
     scaled = first * length + (last - first) * part
     rounded: Values = np.where(scaled < 0, -(-scaled // length), scaled // length)

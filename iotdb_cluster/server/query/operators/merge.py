@@ -15,13 +15,15 @@ from iotdb_cluster.types.precision import GREATEST_TIME
 _LOW_DIVISOR = 4
 """The threshold for reading a source again, which happens when a quarter of its batch is left.
 
-Each step visits all sources. If they ran out one after the other, thousands of steps would each give a row or two.
+Each step of the merge visits all sources. If the sources ran out one after the other, thousands of steps would each
+give a row or two.
 """
 
 _LEAST_BATCH_ROWS = 512
-"""The minimum length that a batch is assumed to have, if memory allows that.
+"""The minimum number of rows that a source's batch is assumed to have, when deciding whether to read more.
 
-A shorter batch is usually the last of its source, but only the next read can confirm that.
+It applies only if memory allows. A shorter batch is usually the last of its source, but only the next read can confirm
+that.
 """
 
 _READ_TOGETHER = 256

@@ -11,7 +11,7 @@ The rest is for the row group that is being decoded, for joined rows and for a p
 _LEAST_SERIES_BYTES = 256
 """The minimum memory of a series, which is enough for a few points even if nothing is free.
 
-With this minimum, a query at its limit fails instead of crawling.
+With this minimum, a query at its memory limit fails, instead of going on very slowly with tiny reads.
 """
 
 
@@ -24,7 +24,7 @@ class ReaderMemory:
     def __init__(self, guard: Guard, series_count: int, most_bytes: int | None = None) -> None:
         """Create the budget. `series_count` includes the series of other streams that are open at the same time.
 
-        `most_bytes` is the share that another node has allotted, if the rows are read for its query.
+        `most_bytes` is the memory that another node has allotted, if the rows are read for its query.
         """
         self.guard = guard
         self._series_count = max(1, series_count)

@@ -51,7 +51,7 @@ class Mapped:
 
 
 class Computed:
-    """A stream that computes each batch on demand, by running the next of its `steps`.
+    """A stream that computes each batch on demand, by awaiting the next of the async functions in `steps`.
 
     `free` releases what the steps share.
     """

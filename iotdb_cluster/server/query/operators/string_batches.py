@@ -12,9 +12,10 @@ PARTS_OF_A_BATCH = 4
 
 
 def fitting_steps(guard: Guard, count: int, rows_of: Callable[[range], Awaitable[Rows]]) -> Iterator[Step]:
-    """Yield steps that compute `count` windows or series in order. Run each step before you take the next one.
+    """Yield async functions (steps) that together compute the rows of `count` windows or series, in order.
 
-    The first step tries all at once. A step whose strings grow too long gives no rows, and its parts follow.
+    Run each step before you take the next one. The first step tries all windows or series at once. A step whose strings
+    grow too long gives no rows, and is followed by steps that each compute a share of its range.
     """
     waiting = [range(count)]
 

@@ -51,7 +51,10 @@ _NULL_IF_NULL = ARITHMETIC | {"negative", "abs", "cast"}
 """The functions whose result is null if any argument is null."""
 
 _CELLS_TOGETHER = 131_072
-"""The maximum of windows times columns for scopes that are aggregated at once. All their results wait in memory."""
+"""The maximum number of windows times columns when several scopes, such as devices, are aggregated at once.
+
+All their results wait in memory.
+"""
 
 _SERIES_TOGETHER = 16
 """The approximate number of series that are open at once when rows are aggregated. Each holds a batch in memory."""
@@ -60,7 +63,10 @@ _Feed = tuple[int, Sequence[Expression]]
 
 
 def filtered_rows(scope: Scope, times: Predicate | None, sources: Sources, limit: int | None = None) -> RowStream:
-    """Return a stream of the rows of a scope that meet its condition. The caller needs at most `limit` of them."""
+    """Return a stream of the rows of a scope (an independent part of the query) that meet WHERE and `times`.
+
+    The caller needs at most `limit` of them.
+    """
     pushed, residual = scope.pushed
     condition = all_of(times, pushed)
     if not scope.aggregates and scope.scanned is not None:
@@ -81,9 +87,10 @@ class AggregatePlanner:
         self._context = context = sources.context
         self._sources = sources
         self._merged = None if bound.classes is None or bound.query.by_device else bound.classes
-        """The device classes whose members are merged, if any.
+        """The classes of similar devices, if GROUP BY LEVEL or TAGS was bound to only one sample device of each class.
 
-        A device that is computed alone has a scope of its own.
+        The results of all devices of a class are then merged. This is None with ALIGN BY DEVICE, where a device that is
+        computed alone has a scope of its own.
         """
         self.calendar = (
             Calendar(grouping, context.zone, context.precision) if isinstance(grouping, TimeGroups) else None
@@ -96,7 +103,7 @@ class AggregatePlanner:
             self._weighted = WeightedAggregator(sources, within, is_left_open=self._shows_last)
 
     def streams(self, scopes: Sequence[Scope], offset: int, limit: int | None) -> Iterator[tuple[Scope, RowStream]]:
-        """Yield each scope with a stream of its aggregated groups.
+        """Yield each scope (independent part of the query) with a stream that has a row for each of its groups.
 
         With time windows, `offset` and `limit` select among the windows of all scopes.
         """
@@ -123,7 +130,10 @@ class AggregatePlanner:
                     at += len(scope.aggregates)
 
     def _together(self, scopes: Sequence[Scope], numbers: range) -> Iterator[tuple[Scope, ...]]:
-        """Divide scopes into runs that are aggregated at once. A run takes about as long as a single scope."""
+        """Divide scopes into tuples of consecutive scopes that are aggregated at once, in the windows with `numbers`.
+
+        Such a tuple takes about as long as a single scope.
+        """
         has_windows = self._grouping is None or self.calendar is not None
         most = min(BOUND_MATCHES, _CELLS_TOGETHER // (numbers.stop - numbers.start)) if has_windows else 0
         run: list[Scope] = []
@@ -141,7 +151,7 @@ class AggregatePlanner:
         yield tuple(run)
 
     def of_scope(self, scope: Scope) -> RowStream:
-        """Return a stream of all aggregated groups of one scope."""
+        """Return a stream with a row of aggregates for each group, such as a window, of one scope."""
         return self._groups(scope, range(1 if self.calendar is None else self.calendar.count))
 
     def _groups(self, scope: Scope, numbers: range) -> RowStream:
@@ -213,7 +223,8 @@ class AggregatePlanner:
     def _inputs(self, scope: Scope) -> list[Input]:
         """Return the sources of the rows to aggregate.
 
-        If calls do not depend on other series, only a few series are open at a time.
+        If each aggregate call needs only the rows of its own series, the series are divided among several sources, so
+        that only a few series are open at a time.
         """
         if scope.devices:
             return [each for device in scope.devices for each in self._inputs(device)]
@@ -256,7 +267,10 @@ def _types_of(scope: Scope) -> DataTypes:
 
 
 def _feeds(scope: Scope) -> list[_Feed]:
-    """Return the index and the arguments of each call. A call on merged series appears once for each of them."""
+    """Return the index and the arguments of each aggregate call of a scope.
+
+    A call on series that GROUP BY LEVEL or TAGS merges appears once for each of these series.
+    """
     feeds: list[_Feed] = []
     for number, call in enumerate(scope.aggregates):
         merged = merged_in(call) if call.name != "count_time" else []
@@ -267,7 +281,7 @@ def _feeds(scope: Scope) -> list[_Feed]:
 
 
 def _divided_feeds(scope: Scope, feeds: Sequence[_Feed]) -> Iterator[tuple[list[str], list[_Feed]]]:
-    """Divide feeds into parts that are read together. Each part comes with the paths of its series."""
+    """Divide aggregate calls (`feeds`) into lists whose series are read together, and yield each with their paths."""
     of_paths: dict[tuple[str, ...], list[_Feed]] = {}
     of_devices: dict[frozenset[str], list[_Feed]] = {}
     for number, arguments in feeds:

@@ -73,16 +73,16 @@ _TAGS_WITH_ROW_GROUPS = (
 _ANY_WINDOWS = TimeGroups(0, 1, CalendarDuration(0, 1), CalendarDuration(0, 1))
 
 MAX_READS_APART = 20_000
-"""The maximum number of series to open at once with DISABLE ALIGN.
+"""The maximum number of series that a query with DISABLE ALIGN may open at once for its condition.
 
-There, each column opens all series of the condition.
+Each column of such a query opens all series of the condition for itself.
 """
 MAX_CELLS_OF_PARTS = 40 * MAX_MATCHES
 """The maximum of devices times columns. Each device has a place for each column, even if it lacks the series."""
 _MOST_LISTED_PATTERNS = 16
-"""The maximum number of patterns for which SELECT LAST lists runs of series.
+"""The maximum number of patterns for which SELECT LAST lists its matches by device (`SeriesRun`).
 
-Each pattern needs a listing of its own, whereas single series are found for all patterns at once.
+Each pattern needs a schema listing of its own, whereas single series are found for all patterns at once.
 """
 _MOST_UNMATCHED = 10
 
@@ -93,9 +93,12 @@ Outputs = list[tuple[str, Expression]]
 
 
 class Binder:
-    """Binds one query. Raises 401 if it is invalid.
+    """Binds one query: replaces its path patterns with series, and checks its types.
 
-    Clients repeat statements with other times. So the times are set aside, and the rest is cached.
+    Raises an SQL error (401) if it is invalid.
+
+    Clients repeat statements with other time ranges. So the conditions on time are set aside, and the binding of the
+    rest is cached.
     """
 
     def __init__(self, query: Query, rules: Rules, cache: "StatementCache") -> None:
@@ -108,20 +111,21 @@ class Binder:
         self._known = cache.get(self._key)
         self._shape = _shape_of(self._key[0]) if self._known is None else self._known.shape
         self.patterns = [*self._shape.patterns]
-        """The patterns whose series the catalog must have."""
+        """The path patterns whose matching series the caller must look up and pass to `bind`."""
 
     @property
     def may_read_runs(self) -> bool:
-        """Tell whether the query is a SELECT LAST of a few patterns, whose series may be listed in runs.
+        """Tell whether the query is a SELECT LAST of a few patterns, whose matches may be listed by device.
 
-        Such a query treats all series alike, so a sample is enough to bind it.
+        Such a list (of `SeriesRun`s) needs no object for each series. The query treats all series alike, so one series
+        of each pattern is enough to bind it.
         """
         query = self._query
         has_all_series = query.series_limit is None and not query.series_offset
         return query.last and has_all_series and len(self.patterns) <= _MOST_LISTED_PATTERNS
 
     def device_patterns(self, catalog: Catalog) -> Sequence[str]:
-        """Return additional patterns that the catalog must have, once it has the matches of `patterns`.
+        """Return more patterns that the caller must look up before `bind`, given the matches of `patterns`.
 
         If a path also matches the series below it, the devices of a query are known only from those first matches.
         """
@@ -384,7 +388,10 @@ class _QueryBinder(ScopeBinder):
             items.append(Item(replace(call, written=call.written.lower()), item.alias))
 
         def name_of(series: KnownSeries, path: Path) -> str:
-            """Return the name under which a series is merged. Series of different measurements are never merged."""
+            """Return the name under which GROUP BY TAGS merges a series.
+
+            Series of different measurements are never merged.
+            """
             name = split_series(self.shown(series, path.path))[1]
             return self.rules.path_text(path.path if nodes_of(path.path)[-1] == name else name)
 
@@ -429,7 +436,7 @@ class _QueryBinder(ScopeBinder):
         return [Path(series.path) for series in self.matches(path.path)] or self.series(path)
 
     def _with_devices(self, group: Scope, tested: ConditionSeries) -> Scope:
-        """Return the scope of a tag group with a nested scope for each device.
+        """Return the scope of a group of GROUP BY TAGS, extended by a nested scope for each of its devices.
 
         Only the nested scopes have the condition.
         """
@@ -463,9 +470,10 @@ class _QueryBinder(ScopeBinder):
         names: Choices,
         *taken: str,
     ) -> tuple[Outputs, dict[Part, list[Expression | None]]]:
-        """Return the columns that all parts share, and the expressions of each part that has any of these columns.
+        """Return the result columns, and the expression for each column in each part that has any of the columns.
 
-        `of_parts` returns the series of a path in each part, and `names` returns their names in the columns.
+        A part is a device of ALIGN BY DEVICE, or a group of GROUP BY TAGS. `of_parts` returns the series of a path in
+        each part, and `names` returns their names in the columns.
         """
         outputs = [each for item in items for each in self._labelled(item, names)]
         if not outputs and self.rules.needs_match:
@@ -517,7 +525,10 @@ class _QueryBinder(ScopeBinder):
         return outputs[offset : None if limit is None else offset + limit]
 
     def _column(self, label: str, place: int, scopes: Sequence[Scope]) -> OutputColumn:
-        """Return one column of the result. Its type must be the same in all scopes, unless all types are numeric."""
+        """Describe the result column for the output at `place`.
+
+        Its type must be the same in all scopes (devices or tag groups), unless all types are numeric.
+        """
         found: dict[SqlType, Scope] = {}
         for scope in scopes:
             output = scope.outputs[place]

@@ -28,11 +28,11 @@ from iotdb_cluster.storage.columns.values import TIME
 from iotdb_cluster.types.devices import RowChoice, RowLimit
 
 _FEWER = 8
-"""The factor by which a batch of devices shrinks when it is repeated after a refusal or too long strings."""
+"""The factor by which a batch of devices shrinks for a retry, after an expression failed or strings were too long."""
 
 
 class DeviceBatches:
-    """Computes the rows of all devices in batches.
+    """Computes the result rows of ALIGN BY DEVICE, for many devices at a time.
 
     `types` has the types of the device column, the outputs and the keys of ORDER BY.
     """
@@ -75,7 +75,7 @@ class DeviceBatches:
             yield from (alone(self._scopes.scope_of(position)) for position in range(begin, self._done))
 
     async def edge_time(self, limit: RowLimit) -> int | None:
-        """Return the timestamp at which the newest or oldest `limit.count` stored rows of all devices end.
+        """Return the timestamp of the `limit.count`-th newest or oldest stored row among all devices.
 
         Returns None if there are fewer rows.
         """
@@ -114,7 +114,10 @@ class DeviceBatches:
         return self._joined(parts, offered.start)
 
     def _answer(self, scope: Scope, rows: RowsByDevice) -> RowsByDevice:
-        """Turn the rows of a device class into rows of the result, except for their device label."""
+        """Turn the rows of devices that share one scope into rows of the result, except for the column `Device`.
+
+        This applies HAVING, computes the outputs, and sorts and fills the rows of each device.
+        """
         self._finder.context.check()
         if scope.having is not None and len(rows):
             rows = rows.where(Batch(rows.rows, scope.result_layout, rows.ends).mask(scope.having))
@@ -141,7 +144,7 @@ class DeviceBatches:
         return rows if order.across_scopes else sorted_devices(rows, order.within_scope)
 
     def _joined(self, parts: Sequence[ClassRows], first: int) -> Rows:
-        """Join the rows of all classes in the order of their devices, and add the device labels.
+        """Join the rows of all device classes (sets of similar devices) in device order, and add the column `Device`.
 
         `first` is the position of the batch's first device.
         """

@@ -25,16 +25,19 @@ from iotdb_cluster.types.helpers.bounded_cache import BoundedCache
 from iotdb_cluster.types.paths import nodes_of, series_path
 
 MANY_MATCHES = 64
-"""The number of matching series from which classes are used. Fewer series are quick to bind one by one."""
+"""The number of matching series from which a statement is bound to sample devices only.
+
+Fewer series are quick to bind one by one.
+"""
 
 _MOST_PATTERNS = 64
-"""The maximum number of patterns for which classes are used.
+"""The maximum number of patterns for which a statement is bound to sample devices only.
 
-Each pattern needs a listing of its own, whereas single series are found for all patterns at once.
+Each pattern needs a schema listing of its own, whereas single series are found for all patterns at once.
 """
 
 _MERGEABLE = STANDARD - {Function.FIRST_VALUE, Function.LAST_VALUE}
-"""The functions that a scan can compute for the merged series of a whole class.
+"""The functions that a scan can compute when it merges the series of many similar devices into one result.
 
 `first_value` and `last_value` are excluded: if several series have a point at the same time, the first series must win,
 but a scan would take any.
@@ -50,9 +53,9 @@ class SampleStatements(StatementCache):
 
 
 class FewMatches(BoundedCache[tuple[tuple[str, ...], Rules], bool]):
-    """A cache of whether patterns had few matches the last time.
+    """A cache of whether a statement's patterns matched only a few series the last time.
 
-    If so, their next statement does not look for classes.
+    If so, the next statement with these patterns is bound to all its series, without a search for similar devices.
     """
 
     def __init__(self) -> None:
@@ -60,9 +63,9 @@ class FewMatches(BoundedCache[tuple[tuple[str, ...], Rules], bool]):
 
 
 class SampleCatalogs(BoundedCache[object, Catalog]):
-    """A cache of the series of sample devices, so that a repeated statement gets the same objects.
+    """A cache of the series of sample devices, each of which stands for a class of similar devices.
 
-    Its size is measured in series.
+    A repeated statement gets the same objects from it. Its size is measured in series.
     """
 
     def __init__(self) -> None:
@@ -70,7 +73,7 @@ class SampleCatalogs(BoundedCache[object, Catalog]):
 
 
 class ClassBinder:
-    """Binds a statement to one sample device of each device class."""
+    """Binds a statement to one sample device from each class of devices that the statement treats alike."""
 
     def __init__(self, catalog: CatalogReader, query: Query, rules: Rules, patterns: Sequence[str]) -> None:
         self._catalog = catalog
@@ -86,9 +89,10 @@ class ClassBinder:
         self._caches.of(FewMatches).put((self._patterns, self._rules), is_few, len(self._patterns))
 
     async def bound(self, grants: frozenset[str] | None, seen: Callable[[Catalog], Catalog]) -> BoundQuery | None:
-        """Bind the statement to sample devices, or return None if it needs all its series.
+        """Bind the statement to one sample of each class of similar devices, or return None if it needs all series.
 
-        `seen` converts a catalog to the form that the user's statement sees.
+        `seen` converts the matches of the patterns to what the user's statement sees, for example by removing
+        unreadable series.
         """
         classes = await self._classes(grants)
         if classes is None:
@@ -147,9 +151,11 @@ class ClassBinder:
 
 
 def _can_merge(bound: BoundQuery) -> bool:
-    """Tell whether scans can aggregate whole classes.
+    """Tell whether scans can compute a GROUP BY LEVEL or TAGS that is bound to sample devices only.
 
-    They cannot with a condition on values, because a condition on merged series applies to all devices together.
+    Each sample stands for a class of similar devices, and a scan merges the points of all of them into one result. That
+    is impossible with a condition on values, because a scan tests each device by itself, whereas a condition on the
+    merged series applies to all devices together.
     """
     return all(
         scope.where is None and scope.pushed_calls is not None and can_scan_aggregates(scope.pushed_calls, bound.times)
@@ -162,9 +168,9 @@ def _other_paths(query: Query) -> list[str]:
 
 
 def _has_form(query: Query, rules: Rules) -> bool:
-    """Tell whether the form of a statement allows binding it to samples.
+    """Tell whether the clauses and functions of a statement allow binding it to a few sample devices only.
 
-    If the text alone shows that the statement needs all its series, the search for classes is saved.
+    If the text alone shows that the statement needs all its series, the search for classes of similar devices is saved.
     """
     if query.last or query.fill_at or not query.aligned:
         return False

@@ -1,4 +1,7 @@
-"""The devices of ALIGN BY DEVICE, with one scope for each class (docs/internals/reads.md, "Batches of devices")."""
+"""The devices of ALIGN BY DEVICE, arranged for batches (docs/internals/reads.md, "Batches of devices").
+
+Devices whose series and expressions differ only in the device's path form a *class*, and share one scope.
+"""
 
 from collections.abc import Callable, Hashable, Mapping, Sequence
 from dataclasses import dataclass
@@ -28,7 +31,7 @@ class DeviceScopes:
     """The names of the devices as they appear in the column `Device`."""
     class_of: Positions
     samples: Mapping[int, Scope]
-    """The scope of each class.
+    """The scope (series and expressions) of each class of similar devices, by the number of the class.
 
     It names the series of one device, and stands for the same measurements of all others.
     """
@@ -37,9 +40,9 @@ class DeviceScopes:
 
 
 def can_batch(finder: RouteFinder, bound: BoundQuery) -> bool:
-    """Tell whether devices can be computed in batches.
+    """Tell whether the devices of an ALIGN BY DEVICE query can be computed many at a time.
 
-    Each scope must need only the rows of its own device, and its groups must fit into memory.
+    The results of each device must need only the rows of that device, and its time windows must fit into memory.
     """
     if not bound.query.by_device or bound.query.fill_at or not can_scan(finder.node):
         return False

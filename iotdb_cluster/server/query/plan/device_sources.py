@@ -31,7 +31,10 @@ from iotdb_cluster.types.devices import DeviceScan, RowChoice
 
 
 class ClassRows(NamedTuple):
-    """Rows of some devices of one class, with the columns of `Scope.result_layout`."""
+    """The rows of some devices that share one scope, because the query treats them alike.
+
+    The rows have the columns of `Scope.result_layout`.
+    """
 
     scope: Scope
     places: Positions
@@ -41,7 +44,7 @@ class ClassRows(NamedTuple):
 
 class DeviceBatch(NamedTuple):
     device_count: int
-    """How many of the offered devices were read. 0 if the first one has too much data for a batch."""
+    """How many of the requested devices were read. 0 if the first one has too much data for a batch."""
     parts: Sequence[ClassRows]
     share: float = 0.0
     """How full the batch was, as a fraction."""
@@ -69,9 +72,12 @@ class DeviceSource:
             for number, scope in scopes.samples.items()
         )
         self._untested: dict[int, Predicate | None] = {}
-        """The condition that remains to be tested for each class, or None if its scan tests all of it."""
+        """The condition that remains to be tested for each class of similar devices.
+
+        It is None if the scan of the class tests the whole condition.
+        """
         self.scans: list[DeviceScan] = []
-        """The scans that read rows. Classes with the same condition share a scan."""
+        """The scans that read rows. Classes of devices with the same condition share a scan."""
         self._scan_of_class = np.zeros(max(scopes.samples) + 1, np.int64)
         if not self._has_partials:
             self._plan_scans()
@@ -81,7 +87,7 @@ class DeviceSource:
         return self._windows.count
 
     async def read(self, offered: slice) -> DeviceBatch:
-        """Read as many of the `offered` devices as fit into one batch, starting with the first."""
+        """Read as many devices as fit into one batch, from the start of the slice `offered` of the query's devices."""
         devices, class_of = self._scopes.devices[offered], self._scopes.class_of[offered]
         if self._has_partials:
             results_by_class = await self._from_partials(devices, class_of)
@@ -147,7 +153,7 @@ class DeviceSource:
     # ---- from partial aggregates
 
     async def _from_partials(self, devices: Values, class_of: Positions) -> list[ClassRows]:
-        """Compute the results of each class from partial aggregates.
+        """Compute the results of `devices` from partial aggregates, for each class of similar devices in `class_of`.
 
         Without a condition on values, one scan serves all classes.
         """
@@ -190,9 +196,9 @@ def _condition_of(scope: Scope, times: Predicate | None, calendar: Calendar | No
 
 
 def _passing(scope: Scope, rows: RowsByDevice, untested: Predicate | None) -> RowsByDevice:
-    """Keep only the rows that `filtered_rows` would give for each device.
+    """Keep only the rows that meet WHERE and have a value for the scope, as `filtered_rows` does for one device.
 
-    A shared scan also has rows that only other classes need.
+    A scan that several classes of devices share also returns rows that only the other classes need.
     """
     making_count = len(scope.series) if scope.aggregates or scope.scanned is None else scope.scanned
     is_kept = rows.rows.select(range(making_count)).has_value()
@@ -204,7 +210,10 @@ def _passing(scope: Scope, rows: RowsByDevice, untested: Predicate | None) -> Ro
 
 
 def _by_device(of_grids: Sequence[Column], device_count: int) -> Column:
-    """Join the results of several grids, each of which has the windows of one device after the other."""
+    """Join the result columns of consecutive sets of windows into one column, sorted by device and then by window.
+
+    Each given column has all its windows for the first device, then for the second one, and so on.
+    """
     if len(of_grids) == 1:
         return of_grids[0]
     devices = [np.arange(device_count).repeat(len(column.values) // device_count) for column in of_grids]

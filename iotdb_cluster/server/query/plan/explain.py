@@ -44,9 +44,9 @@ VERBOSE_COLUMNS = (*COLUMNS, ("aggregates from", DataType.TEXT))
 """The columns of a verbose EXPLAIN. A plain EXPLAIN keeps its columns, because programs may unpack its rows."""
 
 _MOST_GRIDS = 16
-"""The maximum number of grids that EXPLAIN examines.
+"""The maximum number of grids (sequences of equally long windows) that EXPLAIN examines.
 
-Months, and days in a time zone, are computed in runs of equal windows, and later runs repeat the first ones.
+Windows of months, or of days in a time zone, need many grids, and the later grids repeat the pattern of the first.
 """
 
 _Origin = tuple[GroupId, str, AggregateSource]

@@ -1,4 +1,7 @@
-"""Finds the last rows of scopes, where ORDER BY TIME DESC begins to read backwards."""
+"""Finds the last rows of scopes, where ORDER BY TIME DESC begins to read backwards.
+
+A scope is an independently computed part of a query, such as one device of ALIGN BY DEVICE.
+"""
 
 from collections.abc import Sequence
 from itertools import islice, pairwise
@@ -51,10 +54,10 @@ class LastRows:
         self._newest: dict[Scope, list[_LastPoint]] = {}
 
     async def last_until(self, scope: Scope, scopes: Sequence[Scope], time: int) -> LastRow | None:
-        """Return the last row of `scope` up to `time`, or None if there is none.
+        """Return the timestamp of the last row of `scope` up to `time` and the usual interval between rows, or None.
 
-        The interval between rows is measured only in the first call, which has no time limit, because a scan needs it
-        only then.
+        The interval is measured only in the first call, in which `time` is `GREATEST_TIME`, because the backward scan
+        needs it only then. That call also finds the last points of the following `scopes`, for later calls.
         """
         if time < GREATEST_TIME:
             points = (await self._last_points([scope], time))[scope]
@@ -81,7 +84,7 @@ class LastRows:
     async def _step_before(self, point: _LastPoint, scope: Scope) -> int:
         """Measure the usual interval between the points of one series.
 
-        Measuring costs far less than reading a range of the wrong length.
+        Measuring costs far less than reading backwards in time ranges that are much too long or too short.
         """
         first, _ = self._bounds(scope)
         times = [point.time]

@@ -76,7 +76,7 @@ class QueryPlanner:
     def catalog(self) -> CatalogReader:
         """Return the catalog reader, for a caller that binds the query by itself.
 
-        `answer` reads from the group members that this reader has caught up.
+        `answer` reads from the local replicas that this reader has already brought up to date with their leaders.
         """
         return self._catalog
 
@@ -131,7 +131,10 @@ class QueryPlanner:
     async def _bound_to_runs(
         self, binder: Binder, finder: RunFinder, may_read: MayRead, require: Require
     ) -> BoundQuery:
-        """Bind SELECT LAST to the first series of each pattern. The others are found while the rows are read."""
+        """Bind a SELECT LAST of very many series to only the first series of each pattern.
+
+        The other series are found while the rows are read.
+        """
         sample: dict[str, Sequence[KnownSeries]] = {}
         sources: list[Iterable[SeriesRun]] = []
         for pattern in binder.patterns:
@@ -186,7 +189,8 @@ def _readable(catalog: Catalog, may_read: MayRead) -> Catalog:
 class _Plan:
     """The operators of one query. No series is opened before its rows are needed.
 
-    Within a scope, rows have its labels, its outputs, and then the expressions of ORDER BY, which only sorts need.
+    A scope is an independently computed part of the query, such as one device. Its rows have its labels (such as the
+    device name), its selected outputs, and then the expressions of ORDER BY, which only sorts need.
     """
 
     def __init__(self, bound: BoundQuery, sources: Sources) -> None:
@@ -274,7 +278,7 @@ class _Plan:
         return DeviceBatches(self._sources.finder, self._bound, devices, self._aggregates.calendar, order, types)
 
     def _needs_only_edge(self, order: RowOrder) -> bool:
-        """Tell whether LIMIT takes the newest or oldest rows of all devices, and no other rows can change them."""
+        """Tell whether LIMIT takes the newest or oldest rows of all devices, and these depend on no other rows."""
         if not self._needed_rows or not order.across_scopes or order.across_scopes[0].place is not None:
             return False
         return not any(
@@ -304,7 +308,10 @@ class _Plan:
     # ---- scopes
 
     def _scope_streams(self, order: RowOrder, types: DataTypes) -> Iterator[RowStream]:
-        """Yield a stream of rows for each scope. Each scope is filled alone, so it never gets a value from another."""
+        """Yield a stream of rows for each scope, such as a device.
+
+        FILL is applied to each scope separately, so a scope never gets a value from another one.
+        """
         query, scopes = self._query, order.scopes
         if not scopes[0].aggregates:
             yield from map(partial(self._raw_rows, order, types), scopes)
@@ -314,7 +321,7 @@ class _Plan:
             yield self._sorted_and_filled(scope, self._results(scope, groups, types), order)
 
     def _alone(self, order: RowOrder, types: DataTypes, scope: Scope) -> RowStream:
-        """Return all rows of a device that no batch can compute."""
+        """Return all result rows of one device that must be computed alone, for example because it is too large."""
         if not scope.aggregates:
             return self._raw_rows(replace(order, scopes=[scope]), types, scope)
         return self._sorted_and_filled(scope, self._results(scope, self._aggregates.of_scope(scope), types), order)
@@ -380,8 +387,8 @@ class _Plan:
     def _can_read_backwards(self, scope: Scope) -> bool:
         """Tell whether the raw rows of a scope should be read backwards instead of being sorted.
 
-        For several devices, that only saves time if a limit leaves the first rows, and if no condition on values makes
-        many calls for each device necessary.
+        For several devices, that saves time only if LIMIT needs just the first rows, and only without a condition on
+        values, which could need many reads for each device.
         """
         if self._query.fill_at or scope.needs_all_rows or needs_all_rows(scope.where):
             return False

@@ -13,7 +13,7 @@ _OLDEST_FIRST = SortColumn(None)
 
 @dataclass(frozen=True, slots=True)
 class RowOrder:
-    """The order of a query's scopes, and the sorts that their rows need.
+    """The order of a query's scopes (independent parts, such as devices), and the sorts that their rows need.
 
     Each scope gives its rows in order of time, and the scopes follow each other. Sorts do the rest.
     """

@@ -66,7 +66,7 @@ class ScopeBinder:
         self._made = 0
         """The number of expressions that wildcards have expanded to.
 
-        Products such as `* + *` make more than they match.
+        Products such as `* + *` expand to more expressions than they match series.
         """
         self.warnings: dict[str, None] = {}
         self.sort_keys = self._sort_keys()
@@ -79,7 +79,7 @@ class ScopeBinder:
     def scope(
         self, labels: tuple[str, ...], outputs: Sequence[Expression | None], choices: Choices, compared: Choices | None
     ) -> Scope:
-        """Build a scope with the given outputs.
+        """Build a scope (an independently computed part of the query) with the given selected expressions.
 
         `compared` returns the series of a path in WHERE, and `choices` returns the series of a path in other clauses.
         Without `compared`, the scope has no condition.
@@ -217,7 +217,10 @@ class ScopeBinder:
             )
 
     def _with_times(self, expression: Expression, choices: Choices) -> Expression:
-        """Bind each `count_time(*)` inside an expression. Its star does not make an expression for each series."""
+        """Bind each `count_time(*)` inside an expression to its series.
+
+        Unlike other wildcards, its `*` does not expand to an expression for each series.
+        """
         if not any(isinstance(part, Call) and part.name == "count_time" for part in parts_of(expression)):
             return expression
         assert isinstance(expression, Call)
@@ -291,7 +294,7 @@ class ScopeBinder:
 
 
 def _common_kind(kinds: Sequence[SqlType]) -> SqlType:
-    """Return the type of merged series.
+    """Return the common type of the series that GROUP BY LEVEL or TAGS merges into one argument.
 
     If they have no common type, return a non-numeric one, so that a function that only takes numbers refuses them.
     """
@@ -314,7 +317,10 @@ def _has_raw_data(expression: Expression) -> bool:
 
 
 def _aggregates(results: Sequence[Expression]) -> tuple[Call, ...]:
-    """Return the distinct aggregate calls in some expressions. Raises 401 for series outside of such calls."""
+    """Return the distinct aggregate calls in some expressions.
+
+    Raises an SQL error (401) for series outside of such calls.
+    """
     if any(map(_has_raw_data, results)):
         what = "result hybrid calculation" if all(map(has_aggregate, results)) else "hybrid query"
         raise ExpressionRefused(f"Raw data and aggregation {what} is not supported.")

@@ -1,7 +1,8 @@
 """Scopes: the parts of a SELECT that are computed independently.
 
 A scope is the whole query, one device of ALIGN BY DEVICE, the series with the same tags of GROUP BY TAGS, or one column
-of DISABLE ALIGN. Clients repeat their statements, so scopes are cached, and with them all that follows from them.
+of DISABLE ALIGN. Clients repeat their statements, so scopes are cached, together with the plans and layouts that are
+derived from them.
 """
 
 from collections.abc import Hashable, Iterable, Mapping, Sequence
@@ -53,11 +54,12 @@ Other nodes refuse conditions beyond `MAX_DEPTH`, and time limits and tests for 
 
 @dataclass(frozen=True, eq=False)
 class Scope:
-    """A part of a query with its series and expressions. An output is None if the device lacks one of its series.
+    """An independently computed part of a query, such as one device, with its series and expressions.
 
-    `labels` are constant cells in front of each row, such as the device. `control` is the expression whose values form
-    groups. `aggregates` are all aggregate calls in the outputs, HAVING and ORDER BY. `keys` are the expressions of
-    ORDER BY. The series of the outputs come first.
+    `outputs` are the selected expressions. An output is None if the device lacks one of its series. `labels` are
+    constant cells in front of each row, such as the device. `control` is the expression whose values form groups.
+    `aggregates` are all aggregate calls in the outputs, HAVING and ORDER BY. `keys` are the expressions of ORDER BY.
+    The series of the outputs come first.
     """
 
     rules: Rules
@@ -88,7 +90,7 @@ class Scope:
 
     @cached_property
     def columns(self) -> list[ColumnKey]:
-        """Return the column key of each series, by which the page of a scan names it."""
+        """Return the measurement and the data type of each series, which identify its column in a scan's result."""
         return [(split_series(series.path)[1], series.data_type) for series in self.series]
 
     @cached_property
@@ -160,7 +162,7 @@ class Scope:
 
     @cached_property
     def scanned(self) -> int | None:
-        """Return n if the rows of the first n series are exactly the rows of the result.
+        """Return n if the result has a row exactly where one of the first n series has a value and WHERE is true.
 
         Returns None if some rows must be left out later.
         """
@@ -240,7 +242,8 @@ class BoundQuery:
     """A query that is bound to its series.
 
     `columns` are the selected columns, which may repeat. Rows have each column of `distinct` once. The first columns
-    hold the labels of the scopes. `times` is the part of WHERE that only limits the time, and the scopes have the rest.
+    hold the labels of the scopes, such as device names or tag values. `times` is the part of WHERE that only limits the
+    time, and the scopes have the rest.
     """
 
     query: Query
@@ -249,9 +252,15 @@ class BoundQuery:
     scopes: tuple[Scope, ...]
     times: Predicate | None = None
     runs: Iterable[Sequence[SeriesRun]] | None = None
-    """All series of a SELECT LAST of very many series, in batches that can be iterated once. The scope has a sample."""
+    """All series of a SELECT LAST of very many series, in batches that can be iterated once.
+
+    If this is set, the scope has only the first series of each pattern.
+    """
     classes: DeviceClasses | None = None
-    """The device classes of a query about many devices. If set, the scopes have only the samples of these classes."""
+    """The classes of similar devices, for a query about many devices.
+
+    If this is set, the scopes have only one sample device of each class.
+    """
     warnings: tuple[str, ...] = ()
     """Warnings about places where the query most likely means something other than its user thinks."""
     unmatched: tuple[tuple[str, str], ...] = ()

@@ -26,7 +26,7 @@ class _DevicePart(NamedTuple):
     matching: _Nodes
     """The nodes up to the last wildcard. A full path has at least `root` here."""
     named: _Nodes
-    """The remaining nodes, which lead from a machine to its device."""
+    """The nodes after the last wildcard. They lead from the matched path (the *machine*) to the device below it."""
 
     @classmethod
     def of(cls, path: str) -> "_DevicePart":
@@ -52,11 +52,12 @@ def needs_devices_apart(query: Query) -> bool:
 
 
 def calls_by_device(calls: Sequence[Call]) -> dict[str, list[Call]]:
-    """Return a copy of all calls for each device, restricted to the series of the device's machine.
+    """Return a copy of all aggregate calls for each device, restricted to the series of the device's machine.
 
-    A call has no series for a device that lacks one of them. A call such as `avg(outlet.t - inlet.t)` belongs to the
-    devices of its first path. In `avg(*.t - hall.t)`, the paths do not match the same machines, so each of these
-    devices gets all series of the second path.
+    A machine is the prefix of a device's path that FROM and wildcards have matched. A call has no series for a device
+    that lacks one of them. A call such as `avg(outlet.t - inlet.t)` belongs to the devices of its first path. In
+    `avg(*.t - hall.t)`, the paths do not match the same machines, so each of these devices gets all series of the
+    second path.
     """
     merged = dict.fromkeys(series for call in calls for series in merged_in(call))
     parts = {series: _DevicePart.of(series.name) for series in merged}
@@ -82,10 +83,11 @@ def calls_by_device(calls: Sequence[Call]) -> dict[str, list[Call]]:
 
 
 class ConditionSeries:
-    """Finds the series that a path of WHERE stands for in each device.
+    """Finds, for each device of GROUP BY TAGS, the series that a path of WHERE stands for.
 
-    These are the series of the nearest machine that the device belongs to. A path with several nodes is shared by all
-    devices if no device belongs to one of the path's machines.
+    These are the series of the nearest machine that the device belongs to, where a machine is the prefix of a path that
+    FROM and wildcards have matched. A path with several nodes is shared by all devices if no device belongs to one of
+    the path's machines.
     """
 
     def __init__(self, series: Callable[[Path], Sequence[Expression]], selected: Mapping[str, set[str]]) -> None:
@@ -108,14 +110,17 @@ class ConditionSeries:
         return [Path(each) for each in nearest]
 
     def _divided(self, path: Path) -> Mapping[_Nodes, Sequence[str]] | None:
-        """Return the series of a path by machine, or None if all devices share the path."""
+        """Return the series of a path by machine (the prefix that FROM and wildcards have matched).
+
+        Returns None if all devices share the path.
+        """
         part = self._part_of(path.path)
         own = part.by_machine(each.path for each in self._series(path) if isinstance(each, Path))
         machines = (machine for device in self._devices for machine in self._machines_of(device, path))
         return own if len(nodes_of(path.path)) == 1 or any(machine in own for machine in machines) else None
 
     def _machines_of(self, device: str, path: Path) -> Iterator[_Nodes]:
-        """Yield the machines that a device may belong to, the nearest first.
+        """Yield the paths that may be the machine of a device: the device itself, then its ancestors, nearest first.
 
         If the path could match the device itself, a parent cannot stand in for the device.
         """

@@ -24,7 +24,7 @@ def calls_of(query: Query) -> list[Call]:
 
 
 def check_clauses(query: Query) -> None:
-    """Raise 401 for a clause that has no clear meaning with the time-weighted aggregates of a query."""
+    """Raise an SQL error (401) for a clause that has no clear meaning with the time-weighted aggregates of a query."""
     calls = calls_of(query)
     if not calls:
         return
@@ -52,7 +52,10 @@ def check_clauses(query: Query) -> None:
 
 
 def range_of(scope: Scope, times: Predicate | None, *, has_windows: bool) -> QueryRange:
-    """Return the time range that WHERE describes. Raises 401 if the condition is not a single time range."""
+    """Return the time range that WHERE describes.
+
+    Raises an SQL error (401) if the condition is not a single time range.
+    """
     pushed, residual = scope.pushed
     if residual is not None:
         raise ExpressionRefused(_NO_RANGE)

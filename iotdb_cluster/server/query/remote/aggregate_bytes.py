@@ -18,7 +18,7 @@ from iotdb_cluster.types.schema import DataType
 MAX_CELLS = 131_072
 """The maximum of windows times series in one call.
 
-It keeps responses much smaller than a frame, except for TEXT values.
+It keeps responses much smaller than the largest network message, except for TEXT values.
 """
 
 

@@ -36,14 +36,20 @@ class ReadRequest:
 
 @dataclass(frozen=True, slots=True)
 class SeriesRequest(ReadRequest):
-    """A request to find the series that match some patterns, in the given slots of the group."""
+    """A request to find the series that match some patterns, in the given hash slots of the data group."""
 
     patterns: Sequence[str]
     slots: Sequence[Slot]
     listing: bytes | None = None
-    """An encoded listing (`query/remote/listing_bytes.py`). If it is set, `patterns` are the databases to run it in."""
+    """An encoded request to list the schema (`query/remote/listing_bytes.py`).
+
+    If it is set, `patterns` are the databases to list.
+    """
     slot_count: int = SLOT_COUNT
-    """The number of slots that the caller knows, which shows which spread databases it knows."""
+    """The number of hash slots that the caller knows.
+
+    Each spread (sharded) database adds slots, so the number shows which of these databases the caller knows.
+    """
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,7 +63,7 @@ class SeriesAnswer:
 
 @dataclass(frozen=True, slots=True)
 class ScanRequest(ReadRequest):
-    """A request for the first page of a device scan. All its devices lie in one region of a database."""
+    """A request for the first page of a device scan. All its devices lie in one database and one data group."""
 
     database: str
     scan: DeviceScan
@@ -71,7 +77,7 @@ class ScanRequest(ReadRequest):
 class ChangesRequest(ReadRequest):
     """A request for the changed time ranges of a database that the group has yet to report.
 
-    `slots` are the slots of the group's region of the database.
+    `slots` are the hash slots of the database that this data group holds.
     """
 
     database: str
@@ -169,19 +175,19 @@ class FragmentCalls(Protocol):
     """The calls to a member on another node. They change no data, so another member may be tried after a failure."""
 
     async def find_series(self, at: Node, request: SeriesRequest) -> SeriesAnswer:
-        """Find the series that match the request's patterns, or run its listing. Raises `SlotMoving`."""
+        """Find the series that match the request's patterns, or list the schema as it asks. Raises `SlotMoving`."""
 
     async def scan_devices(self, at: Node, request: ScanRequest) -> DevicePage:
         """Return the first page of a device scan. Available since format 5. Raises `SlotMoving`."""
 
     async def changed_times(self, at: Node, request: ChangesRequest) -> DatabaseChanges | None:
-        """Return the changes of a database, or None if the group has nothing of it.
+        """Return the changed time ranges of a database, or None if the data group has nothing of it.
 
         Available since format 6. Raises `SlotMoving`.
         """
 
     async def last_points(self, at: Node, request: LastPointsRequest) -> LastPoints:
-        """Return the last points of as many of the first series as fit into a response.
+        """Return the last points of the requested series, or of as many leading ones as fit into a response.
 
         Available since format 5. Raises `SlotMoving`.
         """

@@ -46,9 +46,10 @@ def decode_series(data: bytes) -> SeriesTable:
 
 
 def encode_last_points(points: LastPoints, max_bytes: int) -> bytes:
-    """Encode the last points of as many of the first series as fit into `max_bytes`, but at least one.
+    """Encode the last points of as many leading series as fit into `max_bytes`, but of at least one series.
 
-    They form a page of devices in which each series stands for a device with no row or one. Each type has a column.
+    The encoding is that of a `DevicePage`, in which each series takes the place of a device and has one row or none.
+    Each data type has a column.
     """
     sizes = np.full(len(points.series), _SERIES_BYTES)
     if DataType.TEXT in points.values:

@@ -20,7 +20,8 @@ def encode_listing(listing: Listing) -> bytes:
 
     The numbers are `matches_below`, `kind`, `in_creation_order`, `summed_level` and `limit`, with -1 for None.
 
-    Since format 5, a byte 1 may follow. It asks for runs.
+    Since format 5, a byte 1 may follow. It asks for rows that each have a device with a list of its measurements
+    (`in_runs`).
     """
     numbers = listing.matches_below, listing.kind, listing.in_creation_order, listing.summed_level, listing.limit
     fields = b"".join(i64(_NONE if number is None else min(number, _GREATEST_NUMBER)) for number in numbers)
@@ -48,7 +49,8 @@ def encode_rows(rows: Iterable[Listed]) -> bytes:
 
     The layout is `i32 count`, then for each row `i32 kind | str path | i64 matches`, or `i32 -1 | schema`, or a run.
 
-    A run is `i32 -2 | str device | i32 number`. Numbers count from 0, and the first use of each is followed by the
+    A run, which is a device with a list of its measurements, is `i32 -2 | str device | i32 number`. The number
+    identifies the list of measurements. Numbers count from 0, and the first use of each is followed by the
     measurements, as schemas whose paths are only names.
     """
     numbers: dict[int, int] = {}

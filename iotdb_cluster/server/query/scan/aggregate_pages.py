@@ -64,19 +64,27 @@ from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 READ_PER_PAGE_CELL = 256
 """The limit on the cells that are read for one page, as a multiple of the page's own cell limit.
 
-A page ends with the device at which it reaches this limit, which takes some seconds.
+Reading so many cells (rows times columns) takes some seconds. A page ends with the device at which it reaches this
+limit.
 """
 
 _MOST_WINDOWS = 1 << 48
-"""The maximum number of windows in a page. With more, the number of a bin could overflow."""
+"""The maximum number of windows in a page.
+
+With more, the number of a bin (a group of devices in one window) could overflow.
+"""
 
 _EMPTY_BINS_PER_ROW = 4
-"""The number of bins per row above which it is faster to find the filled bins first."""
+"""The number of bins per stored row above which it is faster to find the non-empty bins first.
+
+A bin is one group of devices in one window.
+"""
 
 _LEAST_SUMMARY_HOURS = 256
 """The minimum number of hours that a page from summaries should cover.
 
-The page takes only so many groups that these hours fit, because it unpacks whole summaries.
+A summary (a file of precomputed aggregates) is always unpacked as a whole. So the page takes only as many groups of
+devices as leave space for the windows of these hours.
 """
 
 _Tables = Mapping[ColumnKey, GroupTable]
@@ -100,7 +108,10 @@ def aggregate_page(scanner: DeviceScanner, aggregation: Aggregation, limits: Pag
 
 
 class _Extent(NamedTuple):
-    """What one page covers: the first devices of the request, in some windows."""
+    """The devices and windows that one response (page) of an aggregate scan covers.
+
+    These are the first `device_count` devices of the request. `resume` is the time at which the next page continues.
+    """
 
     device_count: int
     grid: Grid
@@ -149,7 +160,10 @@ class _PageAggregator:
         return cheapest_source(self._functions, width, origin, hour, tests_values=self._filter is not None)
 
     def _tables(self, functions: ColumnFunctions, bins: Bins, limits: PageLimits) -> dict[ColumnKey, GroupTable]:
-        """Create an empty table for each column. The tables raise `TextsTooLong` once their strings exceed the page."""
+        """Create an empty `GroupTable`, which collects partial aggregates, for each column.
+
+        The tables raise `TextsTooLong` once their strings exceed the limit of the page.
+        """
         strings = PageStrings(limits, len(bins), len(bins) * self._row_cells)
         return {key: GroupTable(key, wanted, bins, count_strings=strings.count) for key, wanted in functions.items()}
 
@@ -162,7 +176,10 @@ class _PageAggregator:
         return parts if self._filter is None else self._filter.candidates(self._reader, parts)
 
     def _page_of_batch(self, limits: PageLimits, most_bins: int) -> DevicePage:
-        """Aggregate the first batch of files in the range. The caller asks for the later batches."""
+        """Compute a page from the first batch of data files in the scan's time range.
+
+        The page says where to resume, and the caller asks for the later batches.
+        """
         for batch in self._reader.walk(self._scan.first, self._scan.last, self._reader.rows_of):
             own, others = self._split_bands(batch)
             parts = self._parts(own)
@@ -207,13 +224,19 @@ class _PageAggregator:
         return sorted(self._pages.columns.used_measurements())
 
     def _split_bands(self, batch: FileBatch) -> tuple[FileBatch, FileBatch]:
-        """Split a batch into the files that the functions need, and those that only show whether a window has a row."""
+        """Split a batch of files into those that the functions need, and those with only other measurements.
+
+        The latter only show whether a window has a row.
+        """
         if self._functions[ROW]:
             return batch, batch._replace(files=())
         return split_bands(batch, self._reader.devices, self._measurements)
 
     def _grid_for_all(self, parts: Positions, others: FileBatch, limits: PageLimits, most_bins: int) -> Grid | None:
-        """Return the windows in which `parts` or the other bands may have rows, or None if they exceed one page."""
+        """Return the windows in which `parts` or the files in `others` may have rows, or None if they exceed one page.
+
+        A part is the rows of one device in one row group. `others` are the files that have only unwanted measurements.
+        """
         most_windows = most_bins // len(self._group_starts)
         cells = int((parts[:, END] - parts[:, BEGIN]).sum()) * self._read_columns
         if not most_windows or cells > READ_PER_PAGE_CELL * limits.cells:
@@ -251,8 +274,8 @@ class _PageAggregator:
     def _search_edge(self, of_end: AbstractSet[PartialFunction], bins: Bins, last: int, limits: PageLimits) -> _Tables:
         """Compute the functions that need only the oldest or the newest end of the range up to `last`.
 
-        The search reads from that end until each group has a row, and a point in each wanted column that its devices
-        have.
+        The search reads from that end until each group of devices has a row, and a point in each wanted column that its
+        devices have.
         """
         functions = {key: wanted & of_end for key, wanted in self._functions.items() if wanted & of_end or key == ROW}
         tables = self._tables(functions, bins, limits)
@@ -280,7 +303,7 @@ class _PageAggregator:
     def _series_of(self, lacking: Mapping[ColumnKey, Mask]) -> SeriesTable:
         """Return the series to read for the columns and devices that still lack a result.
 
-        A condition needs whole rows.
+        If the scan has a condition, the whole rows of these devices are read.
         """
         if self._filter is not None:
             return self._reader.rows_of(np.flatnonzero(reduce(or_, lacking.values())))
@@ -290,10 +313,11 @@ class _PageAggregator:
     # ---- from summaries
 
     def _page_of_summaries(self, limits: PageLimits, most_bins: int) -> DevicePage | None:
-        """Compute a page from the start of the range, for as long as summaries cover most of the time.
+        """Compute a page from summaries (precomputed aggregates), from the start of the scan's time range on.
 
-        Returns None if summaries cannot help, if they lack the digits for an exact sum, or if the page would lie within
-        a long gap. A damaged summary is left out.
+        The page goes on for as long as summaries cover most of the time. Returns None if summaries cannot help, if
+        their sums are not precise enough for an exact integer sum, or if the page would lie within a long time without
+        rows. A damaged summary is left out.
         """
         while True:
             with suppress(SummaryUnusable):
@@ -340,7 +364,7 @@ class _PageAggregator:
         return any(file.max_time <= last for file in self._reader.timeline.files.between(first, last))
 
     def _summarized_extent(self, first: int, most_bins: int) -> tuple[int, Grid, int]:
-        """Return the number of groups, the windows, and the last timestamp of a page from summaries."""
+        """Return the number of device groups, the windows, and the last timestamp that a page from summaries covers."""
         width = self._aggregation.width
         if not width:
             return min(len(self._group_starts), most_bins), Grid(1), self._scan.last
@@ -353,10 +377,10 @@ class _PageAggregator:
     # ---- what fits into a page
 
     def _first_extent(self, parts: Positions, most_bins: int, most_read: int) -> tuple[Positions, _Extent]:
-        """Choose what the page covers, and return the parts within that extent along with the extent.
+        """Choose the devices and windows that the page covers. Return the `parts` within them, and the choice.
 
-        The page takes as many whole groups as fit. If not even the first group fits, it takes the first windows of that
-        group.
+        A part is the rows of one device in one row group. The page takes as many whole groups of devices as fit. If not
+        even the first group fits, it takes the first windows of that group.
         """
         devices = self._pages.in_request[parts[:, DEVICE]]
         rows = np.bincount(devices, parts[:, END] - parts[:, BEGIN], len(self._scan.devices))
@@ -380,7 +404,7 @@ class _PageAggregator:
         return between(parts, LEAST_TIME, last), _Extent(device_count, grid, resume)
 
     def _most_bins_of_groups(self, parts: Positions, rows_of_devices: Values) -> Values:
-        """Return an upper bound for the number of filled bins of each group.
+        """Return, for each group of devices, an upper bound for the number of windows in which it has rows.
 
         The bounds are floats, because the number of windows may exceed 64 bits.
         """
@@ -409,7 +433,10 @@ class _PageAggregator:
         return Grid(count, Windows(start, end, width, width)), end
 
     def _first_time(self, parts: Positions) -> int | None:
-        """Return the timestamp of the first stored row in `parts`, so that the next page can skip a gap at once."""
+        """Return the timestamp of the first stored row in `parts`, so that the next page can skip an empty time range.
+
+        A part is the rows of one device in one row group.
+        """
         parts = self._reader.with_exact_rows(parts, self._pages.check)
         is_whole = parts[:, WHOLE] == 1
         times = [parts[is_whole, FIRST]]
@@ -448,9 +475,10 @@ class _PageAggregator:
         return DeviceRows(names, counts.cumsum(dtype=ENDS), page.times[rows], columns)
 
     def _page_of(self, sources: Sequence[_Tables], bins: Bins, extent: _Extent) -> DevicePage:
-        """Build the page from filled tables.
+        """Build the response page from the `GroupTable`s that have collected the partial aggregates.
 
-        The rows of a group are assigned to its first device. Each function has a table in one of the `sources`.
+        The rows of a group of devices are assigned to its first device. Each function has a table in one of the
+        `sources`.
         """
         (places,) = sources[0][ROW].count.nonzero()
         groups, numbers = bins.groups_and_windows(places)

@@ -20,7 +20,8 @@ END_VALUES = frozenset({PartialFunction.FIRST, PartialFunction.LAST})
 _LEAST_UNALIGNED_HOURS = 8
 """The minimum length in hours of windows that use summaries without being aligned to whole hours.
 
-Each border within an hour needs the files of that hour. With shorter windows, that would be most files.
+Summaries have aggregates for whole hours, so a window border within an hour needs the data files of that hour. With
+shorter windows, that would be most files.
 """
 
 ColumnFunctions = Mapping[ColumnKey, AbstractSet[PartialFunction]]
@@ -31,7 +32,7 @@ class AggregateSource(StrEnum):
 
     ENDS = "ends of the range"
     SUMMARIES = "summaries"
-    """Summaries are read, and data files only for the time ranges that no summary covers."""
+    """Summaries (files of precomputed aggregates) are read, and data files only where no summary covers the time."""
     STATISTICS = "statistics and points"
     """Each data file is opened. Its points are decoded where its statistics do not fit into one window."""
     POINTS = "points"
@@ -42,7 +43,8 @@ def cheapest_source(
 ) -> AggregateSource:
     """Choose the cheapest source for the functions of a scan. `width` and `origin` are those of an `Aggregation`.
 
-    `summary_hour` is the length of an hour in the summaries, or None if the range has none to use.
+    `summary_hour` is the length of an hour in timestamp units, or None if the time range has no summaries (precomputed
+    aggregates) to use.
     """
     if not width and all(wanted <= OF_NEWEST | OF_OLDEST for wanted in functions.values()):
         return AggregateSource.ENDS

@@ -63,7 +63,7 @@ class MatchCache:
         return known.series
 
     def exact(self, pattern: str, candidates: Sequence[KnownSeries], rules: Rules) -> Sequence[KnownSeries]:
-        """Return the series that a pattern matches, among the `candidates` that its wider form has matched."""
+        """Return the series that a pattern matches, among the `candidates` that its broader form has matched."""
         known = self._exact.get((pattern, rules))
         if known is None or known.candidates != candidates:
             known = _ExactMatches(candidates, _matched(pattern, candidates, rules))
@@ -89,10 +89,13 @@ class CatalogReader:
         return await self.finder.sync_meta()
 
     async def find(self, patterns: Iterable[str], narrow: frozenset[str] = frozenset()) -> Catalog:
-        """Return the series of each pattern, sorted by database, then by device if it is spread, then by creation.
+        """Return the series of each pattern.
 
-        If a device has no series of a name, its series with this alias is found. Raises 401 for an invalid pattern.
-        A `narrow` pattern needs only the group of the device before its last node, and may lack other devices.
+        They are sorted by database, then by device (in a sharded database), then by creation.
+
+        If a device has no series of a name, its series with this alias is found. Raises an SQL error (401) for an
+        invalid pattern. For a pattern in `narrow`, only the data group of the device before its last node is asked, so
+        matches in other devices may be missing.
         """
         lookup = Lookup(tuple(dict.fromkeys(patterns)), narrow)
         return await self.finder.retry_while_moving(partial(self._find, lookup))
@@ -124,7 +127,7 @@ class CatalogReader:
         return await self.matching(patterns, CURRENT)
 
     async def spread_series(self, paths: Iterable[str]) -> Catalog:
-        """Return the paths that are series of spread databases, each with itself as its only match.
+        """Return those `paths` that are series of spread (sharded) databases, each with itself as its only match.
 
         In a spread database, the path of a series means only that series. Looking for devices below it would need all
         data groups.
@@ -136,9 +139,10 @@ class CatalogReader:
         return {path: (each,) for path, found in catalog.items() for each in found if each.path == path}
 
     async def check_place(self, path: str) -> None:
-        """Raise `PathExists` if a spread database has a series above a new one, or devices below it, in any group.
+        """Raise `PathExists` if a new series in a sharded database would lie below a series, or above a device.
 
-        A database with one slot needs no such check, because its group refuses the series itself.
+        All data groups of the database are checked. A database that is not sharded needs no such check, because its one
+        group refuses the series itself.
         """
         if not self._node.cluster.is_spread(path):
             return
@@ -168,7 +172,7 @@ class CatalogReader:
     async def _ask(self, routes: Routes) -> Found:
         """Ask the data groups for series, and return the patterns that have matches.
 
-        A group's series count only if the group owns their slot.
+        A group's series count only if the partition table assigns them to that group.
         """
         found: Found = {}
 

@@ -19,7 +19,7 @@ from iotdb_cluster.types.helpers.bounded_cache import BoundedCache
 from iotdb_cluster.types.paths import nodes_of, path_above
 
 _CACHED_ENTRIES = 1 << 20
-"""The capacity of the class cache, in devices times patterns.
+"""The capacity of the cache of `DeviceClasses`, in devices times patterns.
 
 Each entry takes only about 20 bytes, because the names belong to the schema.
 """
@@ -28,7 +28,7 @@ _ENTRIES_PER_MEASUREMENT = 10
 
 
 class ClassCriteria(NamedTuple):
-    """The parts of a statement that determine its device classes."""
+    """The properties of a statement that determine which devices it treats alike, and so puts in one class."""
 
     patterns: tuple[str, ...]
     """The patterns of the statement. Those of the selected items come first, in the order of FROM."""
@@ -73,7 +73,7 @@ class DeviceClasses:
         self.matches = matches
         kinds = [] if criteria.ignores_series else _kinds(matches, devices)
         self.class_of = _numbered([*traits, *kinds], len(devices))
-        """For each device, the position of its sample in `samples`."""
+        """The class of each device, as the position of the class's sample device in `samples`."""
         self.samples = [devices[at] for at in np.unique(self.class_of, return_index=True)[1].tolist()]
         are_all_alike = len(self.samples) == 1 and all(len(each.runs) <= 1 for each in matches.values())
         are_samples_first = are_all_alike or all(each.devices == devices for each in matches.values())
@@ -81,10 +81,9 @@ class DeviceClasses:
             self._add_first_matches()
 
     def _add_first_matches(self) -> None:
-        """Add a sample for each device that is the first of its class to match a pattern with a given list of
-        measurements.
+        """Give some devices a class of their own, because they determine the order of the result's columns.
 
-        These devices determine the order of the columns.
+        These are the devices that are the first of their class to match a pattern with a given list of measurements.
         """
         positions = dict(zip(self.devices, range(len(self.devices)), strict=True))
         firsts: set[str] = set()
@@ -109,7 +108,7 @@ class DeviceClasses:
 
     @cached_property
     def members(self) -> Mapping[str, Sequence[str]]:
-        """Return the devices of each class, by the sample of the class."""
+        """Return the devices of each class of similar devices, by the sample device that stands for the class."""
         if len(self.samples) == 1:
             return {self.samples[0]: self.devices}
         members: list[list[str]] = [[] for _ in self.samples]
@@ -119,13 +118,19 @@ class DeviceClasses:
 
 
 def _kinds(matches: Mapping[str, DeviceMatches], devices: Sequence[str]) -> list[Sequence[Hashable]]:
-    """Return the kind of each device, for each pattern whose matches differ between devices."""
+    """Return, for each pattern whose matches differ between devices, a list with a key for each device.
+
+    Two devices have equal keys if the pattern matches the same measurements in both.
+    """
     differing = [each for each in matches.values() if len(each.runs) > 1 or len(each.devices) < len(devices)]
     return [each.run_of if each.devices == devices else list(map(each.kinds().get, devices)) for each in differing]
 
 
 def _traits_of_paths(devices: Sequence[str], criteria: ClassCriteria, tag_keys: TagKeys) -> list[Sequence[Hashable]]:
-    """Return the traits of the device paths that matter to the statement. Each trait has a value for each device."""
+    """Return the properties of the devices' paths that matter to the statement, each as a list of values by device.
+
+    These are the depth of the path, its nodes at the levels of GROUP BY LEVEL, and the tags of GROUP BY TAGS.
+    """
     if not (criteria.levels or criteria.tags):
         # The warning about the dialect looks for series that lie deeper than the pattern.
         return [_depths(devices)] if criteria.rules.warns_of_differences else []
@@ -148,7 +153,10 @@ def _depths(devices: Sequence[str]) -> list[int]:
 
 
 def _numbered(traits: Sequence[Sequence[Hashable]], count: int) -> Positions:
-    """Number `count` devices from 0, so that devices with equal traits share a number. Empty traits are skipped."""
+    """Number `count` devices from 0, so that devices share a number if they are equal in all `traits`.
+
+    Each trait is a list with a value for each device. Empty lists are skipped.
+    """
     differing = [each for each in traits if each and each.count(each[0]) < len(each)]
     if not differing:
         return np.zeros(count, np.int64)
@@ -158,7 +166,7 @@ def _numbered(traits: Sequence[Sequence[Hashable]], count: int) -> Positions:
 
 
 class ClassCache(BoundedCache[ClassCriteria, tuple[object, DeviceClasses]]):
-    """A cache of recently found device classes, each with its `local_schema_stamp`."""
+    """A cache of recently found `DeviceClasses`, each with the `local_schema_stamp` that shows if it is still valid."""
 
     def __init__(self) -> None:
         super().__init__(_CACHED_ENTRIES)

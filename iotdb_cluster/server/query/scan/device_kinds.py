@@ -1,4 +1,7 @@
-"""Lists devices with their kinds, and tells cheaply whether such a list is still current."""
+"""Lists devices with their kinds, and tells cheaply whether such a list is still current.
+
+The *kind* of a device is its set of measurements with their types, together with its tag keys.
+"""
 
 from collections.abc import Iterable, Sequence
 from functools import cache, partial
@@ -26,19 +29,25 @@ _VERSION_BYTES = 7
 
 
 class SchemaVersions(NamedTuple):
-    """Hashes of everything that `list_devices` depends on, except aliases."""
+    """Two hashes of everything that `list_devices` depends on, except aliases. They show whether a list is outdated."""
 
     common: int
-    """The version that is equal on all nodes. It also covers the series of other databases in the same data groups."""
+    """The hash that is equal on all nodes.
+
+    It also changes with the series of other databases in the same data groups.
+    """
     own: int
-    """The version that covers other databases only in the groups of other nodes.
+    """The hash that ignores other databases in the data groups of this node, but not in those of other nodes.
 
     So it changes less often than `common`, and may differ between nodes.
     """
 
 
 async def list_devices(finder: RouteFinder, pattern: str, grants: ReadGrants | None) -> Devices:
-    """List the devices with readable series that match a pattern. The kind of a device includes only these series."""
+    """List the devices with readable series that match a pattern, each with its kind.
+
+    The kind of a device is its measurements, types and tag keys, and includes only these series.
+    """
     tag_keys = (await finder.sync_meta()).tag_keys
     listing = Listing(pattern, matches_below=False, kind=Kind.SERIES, in_runs=True)
     return await ListingReader(finder).listed(listing, partial(_devices_of, tag_keys, grants))
@@ -93,7 +102,7 @@ async def schema_versions(finder: RouteFinder, pattern: str, grants: ReadGrants 
 
 
 async def version_after_page(finder: RouteFinder, device: str, grants: ReadGrants | None) -> int | None:
-    """Return `SchemaVersions.own` for the database of a device that was just read.
+    """Return the hash that shows schema changes (`SchemaVersions.own`) for the database of a device that was just read.
 
     Returns None if that would need a request to another node.
     """

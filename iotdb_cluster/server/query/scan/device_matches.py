@@ -26,7 +26,7 @@ Run = tuple[Measurement, ...]
 
 @dataclass(frozen=True, eq=False)
 class DeviceMatches:
-    """The series that a pattern matches, in order. Each entry is a device with a run of its measurements.
+    """The series that a pattern matches, in order. Each entry is a device with a tuple (run) of its measurements.
 
     A device has several entries if other series come between its own.
     """
@@ -43,7 +43,10 @@ class DeviceMatches:
         return sum(map([len(run) for run in self.runs].__getitem__, self.run_of))
 
     def kinds(self) -> Mapping[str, Hashable]:
-        """Return a kind for each device. Devices of the same kind have the same measurements, in the same order."""
+        """Return a key for each device.
+
+        Devices with equal keys have the same matching measurements, in the same order.
+        """
         kinds = dict(zip(self.devices, self.run_of, strict=True))
         return kinds if len(kinds) == len(self.devices) else self._runs_by_device()
 
@@ -82,7 +85,7 @@ class DeviceMatches:
         return DeviceMatches([device for _, device, _ in entries], [run for _, _, run in entries], list(runs))
 
     def _with_hashed_runs(self) -> "DeviceMatches":
-        """Return the matches with one entry for each device, and its measurements in hash order."""
+        """Return the matches with one entry for each device, and its measurements sorted as by `in_hash_order`."""
         runs: dict[Run, int] = {}
 
         @cache
@@ -118,7 +121,7 @@ async def find_matches(
 ) -> DeviceMatches:
     """Return the matches of a pattern in the order of creation.
 
-    Only the named `tags` are kept, so that more devices are alike.
+    Only the named `tags` are kept, so that more devices have equal measurements and can share them.
     """
     listing = Listing(pattern, matches_below, Kind.SERIES, in_runs=True, joins_devices=True)
     return await ListingReader(finder).listed(listing, partial(_matches_of, {TAG + name for name in tags}))

@@ -29,7 +29,10 @@ _CELL_BYTES = 9
 """The maximum size of a cell on the wire, apart from the content of a string."""
 _CACHED_CHARACTERS = 1 << 21
 _CACHED_REGIONS = 64
-"""The maximum number of cached regions. It is small, because each keeps its state of the meta group alive."""
+"""The maximum number of `_Region`s in the cache.
+
+It is small, because each keeps a whole state of the meta group in memory.
+"""
 
 Readable = frozenset[str] | None
 """The measurements of a device that a user may read. None stands for all."""
@@ -65,7 +68,10 @@ class _Home(NamedTuple):
 
 
 class _Region(NamedTuple):
-    """The devices of a request that have the same `_Home` as the first one, in one state of the meta group."""
+    """The devices of a request that have the same database, data group and readable measurements as the first one.
+
+    `positions` are their positions in the request. The result is valid only for this `state` of the meta group.
+    """
 
     state: MetaState
     home: _Home
@@ -74,9 +80,10 @@ class _Region(NamedTuple):
 
 
 class RegionCache(BoundedCache[tuple[tuple[str, ...], frozenset[str] | None], _Region]):
-    """A cache of regions by the devices of a request and the grants, because dashboards repeat both.
+    """A cache of which devices of a request are read together with the first one (`_Region`).
 
-    Its size is measured in characters.
+    Its keys are the request's devices and the user's grants, because dashboards repeat both. Its size is measured in
+    characters.
     """
 
     def __init__(self) -> None:
@@ -85,9 +92,9 @@ class RegionCache(BoundedCache[tuple[tuple[str, ...], frozenset[str] | None], _R
 
 class ScannedDevices(NamedTuple):
     positions: Sequence[int]
-    """The ascending positions in the request of the devices that were offered to the page. The first is 0."""
+    """The ascending positions, in the request, of the devices that the page was asked for. The first is 0."""
     page: DevicePage
-    """The page, which may end before the last of the offered devices."""
+    """The page, which may end before the last of the devices at `positions`."""
 
     @property
     def is_full(self) -> bool:
@@ -98,7 +105,7 @@ class ScannedDevices(NamedTuple):
 async def scan_devices(
     finder: RouteFinder, scan: DeviceScan, grants: ReadGrants | None, max_cells: int = PAGE_CELLS
 ) -> ScannedDevices:
-    """Read a page with the first device of a scan, and with later devices of the same region.
+    """Read a page with the first device of a scan, and with later devices of the same database and data group.
 
     Without `grants`, everything is readable. Devices whose database this node does not know have no rows, so the caller
     must have synced the meta log.
@@ -109,7 +116,8 @@ async def scan_devices(
 class DeviceCursor:
     """Reads all pages of a scan of any number of devices. It checks no grants.
 
-    The rows of one device come in order of time, and on consecutive pages. The devices come region by region.
+    The rows of one device come in order of time, and on consecutive pages. The devices of one database and data group
+    come together.
     """
 
     def __init__(self, finder: RouteFinder, scan: DeviceScan, max_cells: int = PAGE_CELLS) -> None:
@@ -176,7 +184,10 @@ def _first_region(node: NodeParts, devices: tuple[str, ...], grants: ReadGrants 
 
 
 def _is_home_of_all(state: MetaState, home: _Home, devices: Sequence[str], grants: ReadGrants | None) -> bool:
-    """True in the usual case, which needs no look at each device: one readable database that is not spread."""
+    """Tell whether all devices lie in one unsharded database that the user may read entirely.
+
+    That is the usual case, in which no device needs to be looked up by itself.
+    """
     if home.database is None or state.slot_map.is_spread(home.database):
         return False
     if grants is not None and grants.of_device(home.database) is not None:
@@ -201,7 +212,10 @@ def _homes(state: MetaState, grants: ReadGrants | None) -> Callable[[str], _Home
 
 
 def read_page(node: NodeParts, member: DataGroupMember, request: ScanRequest, context: QueryContext) -> DevicePage:
-    """Read a page from a member that may serve the request's slots. Raises `SlotMoving` if one has left meanwhile."""
+    """Read one page of a scan from a local replica that may serve the request's hash slots.
+
+    Raises `SlotMoving` if one of the slots has left the data group during the read.
+    """
     half_response = node.page_max_bytes // 2
     cells = max(1, min(request.max_cells, PAGE_CELLS, half_response // _CELL_BYTES))
     limits = PageLimits(cells, text_bytes=min(half_response, node.result_page_bytes))

@@ -28,7 +28,7 @@ from iotdb_cluster.types.devices import Aggregation
 from iotdb_cluster.types.spans import Span, intersection, spans_without
 
 _MOST_FILES = 2_048
-"""The maximum number of files behind a cached page.
+"""The maximum number of data files from which a page may be computed and still be cached.
 
 A page with more files comes from summaries, which cost less than checking each file.
 """
@@ -37,17 +37,20 @@ _MOST_PAGES = 32
 """The number of pages that are kept for one query: those of one long range, or of screens with different ranges."""
 
 _SPANS_WITHOUT_FILES, _MOST_SPANS = 4, 16
-"""The limit on the spans into which changes may cut a cached page.
+"""The limit on the number of still valid time ranges (spans) into which changed data may cut a cached page.
 
-The limit is `_SPANS_WITHOUT_FILES` plus one for each file, up to `_MOST_SPANS`. Each gap between two spans decodes a
-row group of each device. So within few files, a handful of gaps cost as much as the whole page.
+The limit is `_SPANS_WITHOUT_FILES` plus one for each file, up to `_MOST_SPANS`. Recomputing the gap between two spans
+decodes a row group of each device. So within few files, a handful of gaps cost as much as the whole page.
 """
 
 _SPANS_AMONG_TOO_MANY = 2
-"""How many of the longest spans are used if a page has too many. The windows between them are computed in one piece."""
+"""How many of the longest valid time ranges of a cached page are used if changes have cut it into too many.
+
+The windows between them are computed in one piece.
+"""
 
 _MOST_GAPS = 4
-"""The number of computed gaps after which a page ends.
+"""The number of uncached time ranges (gaps) that are computed for one page before the page ends.
 
 Each gap may take as long as a page, and a request has a time limit.
 """
@@ -83,7 +86,7 @@ class _MemoryWindows(NamedTuple):
 class _KnownPage(NamedTuple):
     page: DevicePage
     span: Span
-    """The time range of the whole windows that the page has finished. Its other rows do not count."""
+    """The time range of the whole windows for which the cached page may be reused. Its other rows do not count."""
     dependencies: frozenset[Dependency]
     """The files and deletions that overlapped `span` when the page was read."""
     memory: _MemoryWindows
@@ -92,7 +95,10 @@ class _KnownPage(NamedTuple):
 
 
 class _Piece(NamedTuple):
-    """A part of the range of a scan. Without a known page, it is a gap that must be computed."""
+    """A time range within a scan, which is either served from a cached page of window results or must be computed.
+
+    `known` is the cached page, or None if the range must be computed.
+    """
 
     first: int
     last: int
@@ -100,7 +106,7 @@ class _Piece(NamedTuple):
 
 
 class FinishedWindows:
-    """Serves one request of a scan with windows, from cached pages where possible.
+    """Serves one request of an aggregate scan with time windows, from cached results of earlier requests if possible.
 
     `compute` returns the first page of a part of the scan's range.
     """
@@ -116,10 +122,13 @@ class FinishedWindows:
         self._key, self._key_bytes = _key_of(pages, aggregation, limits)
         end_of_files = self._start_of(self._reader.timeline.files.max_time) + aggregation.width - 1
         self._finished = self._whole_windows([(self._scan.first, min(self._scan.last, end_of_files))])
-        """The whole windows of the scan up to the end of the files, as one span or none. Later ones still fill up."""
+        """The time range of the scan's whole windows up to the end of the data files, as a list of one span or none.
+
+        Later windows still receive rows, so they are not cached.
+        """
 
     def page(self) -> DevicePage:
-        """Return the first page of the scan, and remember it for the next request."""
+        """Return the first page of the scan, and cache it for the next request."""
         memory = self._windows_in_memory()
         known: Sequence[_KnownPage] = self._reader.results.get(self._key) or ()
         page = self._page_of(self._pieces(known, memory))
@@ -128,7 +137,7 @@ class FinishedWindows:
         return page
 
     def _windows_in_memory(self) -> _MemoryWindows:
-        """Find the finished windows in which memory has rows of the scan's devices."""
+        """Find the cacheable windows (`_finished`) in which the scan's devices have rows that are still in memory."""
         first, last = self._finished[0] if self._finished else (0, -1)
         times, digests = self._reader.digests_in_memory(first, last)
         if not len(times):
@@ -139,7 +148,10 @@ class FinishedWindows:
         return _MemoryWindows(starts, np.add.reduceat(digests, begins))
 
     def _valid_spans(self, known: _KnownPage, memory: _MemoryWindows) -> list[Span]:
-        """Find the windows of a page that the reader would compute from the same files, deletions and memory."""
+        """Return the time ranges in which a cached page is still valid.
+
+        These are the windows that would be computed from the same files, deletions and rows in memory as before.
+        """
         wanted = intersection([known.span], self._finished)
         if not wanted:
             return []
@@ -153,7 +165,7 @@ class FinishedWindows:
         return spans
 
     def _pieces(self, known_pages: Sequence[_KnownPage], memory: _MemoryWindows) -> Iterator[_Piece]:
-        """Divide the range of the scan into cached pieces and gaps, at the borders of windows."""
+        """Divide the scan's time range, at borders of windows, into pieces that are cached and pieces to compute."""
         valid = [_Piece(*span, known.page) for known in known_pages for span in self._valid_spans(known, memory)]
         first = self._scan.first
         for piece in sorted(valid, key=lambda piece: piece.first):
@@ -166,7 +178,7 @@ class FinishedWindows:
             yield _Piece(first, self._scan.last)
 
     def _page_of(self, pieces: Iterable[_Piece]) -> DevicePage:
-        """Join the first pieces, as many as fit into a page."""
+        """Join the results of as many leading time ranges as fit into one page. Uncached ranges are computed."""
         pages: list[DevicePage] = []
         gap_count = 0
         for first, last, known in pieces:
@@ -219,7 +231,7 @@ class FinishedWindows:
             cache.put(self._key, kept, size_bytes)
 
     def _whole_windows(self, spans: Iterable[Span]) -> list[Span]:
-        """Cut some spans down to their whole windows, and leave out those that have none."""
+        """Shrink time ranges to the whole windows within them, and leave out the ranges that contain none."""
         width = self._aggregation.width
         whole = [(self._start_of(first + width - 1), self._start_of(last + 1) - 1) for first, last in spans]
         return [(first, last) for first, last in whole if first <= last]
@@ -233,7 +245,7 @@ def _key_of(pages: PageReader, aggregation: Aggregation, limits: PageLimits) -> 
 
     The key has everything that determines a page, apart from its range and its points.
 
-    The cache adds the opened store.
+    The cache itself adds the identity of the opened store to the key.
     """
     scan = pages.scan
     # As Python's values, the constants True, 1 and 1.0 would be equal, and two NaN would not.

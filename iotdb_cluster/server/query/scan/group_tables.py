@@ -35,14 +35,20 @@ def partials_for(functions: Collection[PartialFunction]) -> set[str]:
 
 @dataclass(frozen=True, slots=True)
 class Bins:
-    """The bins of a page. The number of a bin is that of its group times `window_count`, plus that of its window."""
+    """The numbering of the bins of a page, where a bin is one group of devices in one time window.
+
+    The number of a bin is that of its group times `window_count`, plus that of its window.
+    """
 
     group_of: Positions
     """The group of each device of the reader."""
     group_count: int
     window_count: int
     filled: Positions | None = None
-    """The ascending numbers of the non-empty bins, if most bins are empty. Only these get a place in the tables."""
+    """The ascending numbers of the non-empty bins, if most bins are empty.
+
+    Only these bins then take space in a `GroupTable`.
+    """
 
     def __len__(self) -> int:
         return self.group_count * self.window_count if self.filled is None else len(self.filled)
@@ -56,7 +62,7 @@ class Bins:
 
 
 class FilledBins:
-    """A `RunTable` that finds the bins with rows."""
+    """A `RunTable` that only records which bins (pairs of device group and window) have rows."""
 
     def __init__(self, bins: Bins) -> None:
         self.key = ROW
@@ -82,7 +88,7 @@ class FilledBins:
 
 
 class GroupTable:
-    """A `RunTable` that holds some functions of one column for each bin.
+    """A `RunTable` that collects partial aggregates of one column for each bin (pair of device group and window).
 
     Statistics have sums only as doubles. Sums of integers are exact while they stay small, which the least and the
     greatest value show. If `may_have_rounded` is true in the end, fill a new table that `splits_integers`.
@@ -166,7 +172,7 @@ class GroupTable:
         np.add.at(self._low, places, sums & _LOW_MASK)
 
     def column(self, function: PartialFunction, places: Positions) -> Column:
-        """Return the results of a function for the bins at `places`."""
+        """Return the results of a function for the bins (pairs of device group and window) at `places`."""
         has_points = self.count[places] > 0
         return Column(self._results(function)[places], None if has_points.all() else has_points)
 

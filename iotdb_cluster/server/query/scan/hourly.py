@@ -1,4 +1,8 @@
-"""Computes long windows from the hourly statistics of data files, so that their points need not be decoded."""
+"""Computes long windows from the hourly statistics of data files, so that their points need not be decoded.
+
+A *part* is the rows of one device in one row group. A *segment* is a block of a file's hourly statistics that is read
+as a whole. A *run* is the hours of one part that lie in one window.
+"""
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
@@ -16,7 +20,7 @@ from iotdb_cluster.storage.timeseries.parquet.reader import FileReader
 from iotdb_cluster.types.schema import DataType
 
 _KEPT_SHARE = 0.25
-"""The share of a segment below which the segment is cached.
+"""The share of a segment (a block of a file's hourly statistics) below which the segment is cached.
 
 If a query needs less than this share, the next query probably needs more of the same segment.
 """
@@ -26,7 +30,10 @@ _HOUR_BYTES = 8 * (len(RunStatistics._fields) - 1 + len(HOUR_PARTIALS))
 
 
 def hours_fit_cache(first: Times, last: Times, length: int, columns: int, limit_bytes: int) -> bool:
-    """Tell whether a cache of `limit_bytes` can hold the hours of parts with these first and last timestamps."""
+    """Tell whether a cache of `limit_bytes` can hold the hourly statistics of `columns` columns for some time ranges.
+
+    The ranges go from `first` to `last`, and `length` is the length of an hour.
+    """
     hours = float(np.sum(last // length - first // length + 1, dtype=np.float64))
     return _HOUR_BYTES * hours * columns <= limit_bytes
 
@@ -48,7 +55,11 @@ def hours_fit(reader: FileReader, grid: Grid) -> bool:
 
 @dataclass(frozen=True, slots=True)
 class HourRuns:
-    """The hourly statistics of one segment of a file, joined into a run for each part and window."""
+    """One block (segment) of a file's hourly statistics, divided into a *run* of hours for each part and window.
+
+    A part is the rows of one device in one row group. `begins` and `ends` are the positions of each run's hours in the
+    segment.
+    """
 
     reader: FileReader
     segment: int
@@ -62,7 +73,10 @@ class HourRuns:
     keep: bool
 
     def statistics(self, key: ColumnKey, names: Sequence[str]) -> RunStatistics | None:
-        """Return the named partial aggregates of the runs in which a column has points, or None if there are none."""
+        """Return the named partial aggregates of a column for each run (the hours of one part in one window).
+
+        Runs in which the column has no points are left out. Returns None if no run is left.
+        """
         found = self._hours_of(key, names) if len(self.begins) else None
         if found is None:
             return None
@@ -88,10 +102,11 @@ class HourRuns:
 def hour_runs(
     reader: FileReader, numbers: Positions, first: Times, last: Times, grid: Grid, *, fits_cache: bool = False
 ) -> Iterator[HourRuns]:
-    """Yield the runs of the parts that hourly statistics can stand in for. `hours_fit` must be true.
+    """Yield hourly statistics, grouped by window, for the parts whose points they can replace.
 
-    `numbers` are ascending positions of parts in the file. All their points from `first` to `last` must count.
-    With `fits_cache`, all hours of the query stay cached, because a dashboard repeats it.
+    A part is the rows of one device in one row group. `hours_fit` must be true. `numbers` are ascending positions of
+    parts in the file. All their points from `first` to `last` must count. With `fits_cache`, all hours of the query
+    stay cached, because a dashboard repeats it.
     """
     index = reader.index.hours
     assert index is not None
@@ -123,7 +138,10 @@ def hour_runs(
 
 
 def _has_whole_hours(reader: FileReader, numbers: Positions, first: Times, last: Times, length: int) -> Mask:
-    """Return a mask of the parts whose wanted range begins and ends at a border of the part or of an hour."""
+    """Return a mask of the parts whose wanted range begins and ends at a border of the part or of an hour.
+
+    A part is the rows of one device in one row group. Its wanted time range goes from `first` to `last`.
+    """
     parts = reader.index.parts
     begins_well = (first <= parts.min_time[numbers]) | (first % length == 0)
     ends_well = (last >= parts.max_time[numbers]) | (last % length == length - 1)

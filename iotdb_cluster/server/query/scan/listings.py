@@ -27,7 +27,10 @@ from iotdb_cluster.types.patterns import Pattern
 from iotdb_cluster.types.schema import TimeseriesSchema
 
 _ROWS_PER_CHECK = 32
-"""The number of rows between two checks of the query. Reading the clock takes about as long as listing a device."""
+"""The number of listed rows between two checks for the query's timeout or cancellation.
+
+Reading the clock takes about as long as listing a device.
+"""
 
 T = TypeVar("T")
 
@@ -41,7 +44,7 @@ class ListingReader:
     async def listed(self, listing: Listing, take: Callable[[Iterator[Listed]], T]) -> T:
         """Pass the rows of a listing to `take`, and return its result.
 
-        `take` is called again if the rows end with `SlotMoving`.
+        `take` is called again if iterating over the rows raises `SlotMoving`.
         """
 
         async def attempt() -> T:
@@ -114,8 +117,9 @@ async def held_rows(
 ) -> Iterator[Listed]:
     """Return the rows of a listing for one database in a local data group.
 
-    The rows end with `SlotMoving` unless the slots of the database that the group holds are exactly those in `slots`. A
-    store lists everything that it has, so the rows of additional buckets would be counted in two groups.
+    Iterating over the rows raises `SlotMoving` unless the hash slots of the database that the group holds are exactly
+    those in `slots`. A store lists everything that it has, so the rows of additional slots would be counted in two
+    groups.
     """
 
     def checked() -> GroupSlots:
@@ -144,10 +148,10 @@ async def held_rows(
 def _of_database(
     state: MetaState, database: str, regions: Sequence[Iterable[Listed]], listing: Listing
 ) -> Iterator[Listed]:
-    """Join the rows from all regions of a database.
+    """Join the listed rows of one database from all the data groups that hold a share of it (`regions`).
 
-    The order of a spread database must not depend on where its buckets are, so its rows are sorted by device path. Hash
-    order needs all rows at once, so it is used only for few rows or for sums.
+    The order of a sharded database must not depend on which group has which devices, so its rows are sorted by device
+    path. The order of `tree_order` needs all rows at once, so it is used only for few rows or for sums.
     """
     if not state.slot_map.is_spread(database):
         yield from regions[0]

@@ -29,7 +29,10 @@ class LocalMembers:
         return member if member is self._level.get(group) else None
 
     async def catch_up(self, groups: Iterable[GroupId]) -> None:
-        """Let the members of these groups catch up, each once for the query."""
+        """Wait until this node's replicas of these data groups have caught up with their leaders, once for each query.
+
+        A replica that would take too long is marked as behind, and its group is then read on another node.
+        """
         found = {group: self._node.groups.reading(group) for group in groups if group not in self._behind}
         unchecked = [
             member for group, member in found.items() if member is not None and member is not self._level.get(group)

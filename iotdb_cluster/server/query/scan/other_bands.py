@@ -17,11 +17,17 @@ from iotdb_cluster.storage.timeseries.read.database_reader import DatabaseReader
 from iotdb_cluster.storage.timeseries.read.timeline import FileBatch
 
 _GROWTH = 4
-"""The factor by which each step reads more bands. One band is mostly enough, but only all of them can prove a gap."""
+"""The factor by which each step reads more files of unwanted measurements, to learn if a window has a row.
+
+One file is mostly enough, but only all of them can prove that a window is empty.
+"""
 
 
 def split_bands(batch: FileBatch, devices: Sequence[str], measurements: Sequence[str]) -> tuple[FileBatch, FileBatch]:
-    """Split a batch into the files that may have one of the sorted `measurements`, and the tiles that have none."""
+    """Split a batch of files into those that may have one of the sorted `measurements`, and those that have none.
+
+    Only tiles (files with few series over a long time) are put into the second batch.
+    """
     own: list[DataFile] = []
     others: list[DataFile] = []
     for file in batch.files:
@@ -33,11 +39,11 @@ def split_bands(batch: FileBatch, devices: Sequence[str], measurements: Sequence
 def parts_for_empty_windows(
     reader: DatabaseReader, others: FileBatch, rows: GroupTable, grid: Grid, group_of: Positions
 ) -> Iterator[Positions]:
-    """Yield tables of the parts that may fill an empty bin of `rows`.
+    """Yield arrays of the parts in `others` that may have a row in a window for which `rows` has none yet.
 
-    The caller must add each table to `rows` before it takes the next.
-
-    `rows` must have a place for each bin of its groups. Devices of later groups are left out.
+    A part is the rows of one device in one row group. `rows` counts the rows of each group of devices in each window,
+    and must have a place for each such pair. Devices of later groups are left out. The caller must add each array to
+    `rows` before it takes the next.
     """
     windows = Groups.of(grid)
     is_near = (windows.starts <= others.last) & (others.first <= windows.lasts)

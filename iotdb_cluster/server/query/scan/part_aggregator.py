@@ -40,28 +40,43 @@ from iotdb_cluster.storage.timeseries.read.visible_cells import RowRule, existin
 from iotdb_cluster.types.schema import DataType
 
 SHORTER = 16
-"""The average number of rows per run from which the runs of a chunk are cached."""
+"""The average number of rows per aggregated run (the rows of one part in one window) from which runs are cached.
+
+The runs are then much smaller than the row group that they were computed from.
+"""
 
 BATCH_RUNS = 65_536
-"""The number of runs at which a batch ends. Runs of unwanted series count, too, so there may be very many."""
+"""The number of runs (aggregates of one device in one window) that are collected before they are merged.
+
+Runs of unwanted series count, too, so there may be very many.
+"""
 
 _ALL_ROWS = RowRule((), are_all=True)
 
 
 class RunTable(Protocol):
-    """Collects the partial aggregates of one column, or those of the rows if its key is `ROW`."""
+    """A collector for the partial aggregates of one column, by device and window.
+
+    If its key is `ROW`, it collects those of the rows themselves, such as their number.
+    """
 
     key: ColumnKey
     partials: tuple[str, ...]
     needs_times: bool
-    """If false, the first and last times of the runs may be left out."""
+    """If false, the first and last timestamps may be left out of the statistics that `add` gets."""
 
     def add(self, devices: Positions, windows: Positions, found: RunStatistics) -> None:
-        """Add runs of one source, sorted by device and time. A device may have several in a window."""
+        """Add partial aggregates from one file or other source, each for one device and one window.
+
+        They are sorted by device and time. A device may have several in a window.
+        """
 
 
 class _Runs(NamedTuple):
-    """The runs of one column in a chunk. `found.runs` has the position of the part of each."""
+    """The partial aggregates of one column for each run (the rows of one part in one window) of a decoded chunk.
+
+    A part is the rows of one device in one row group. `found.runs` has the position of each run's part in the chunk.
+    """
 
     windows: Positions
     found: RunStatistics
@@ -76,10 +91,11 @@ _NO_RUNS = _Runs(_NOTHING, RunStatistics(_NOTHING, _NOTHING, _NOTHING, _NOTHING,
 
 
 class PartAggregator:
-    """Aggregates `column_count` columns of some parts. `check` is called between chunks, and may stop the query.
+    """Aggregates `column_count` columns of some parts, each of which is the rows of one device in one row group.
 
-    With a filter, and for a count of rows, no part may share rows with another one. Without `exact_rows`, the table of
-    the rows learns only which windows have rows, and not their number or their timestamps.
+    `check` is called between row groups, and may stop the query. With a filter, and for a count of rows, no two parts
+    may have cells of the same row. Without `exact_rows`, the `RunTable` with the key `ROW` learns only which windows
+    have rows, and not their number or their timestamps.
     """
 
     def __init__(
@@ -103,7 +119,7 @@ class PartAggregator:
         self._are_hours_kept: bool | None = None
 
     def fill(self, tables: Sequence[RunTable], grid: Grid) -> None:
-        """Add the points in the windows of `grid` to the tables.
+        """Aggregate the points in the windows of `grid`, and add each column's results to its collector in `tables`.
 
         Points are decoded only where statistics do not suffice.
         """
@@ -129,16 +145,20 @@ class PartAggregator:
         self._decode(parts, tables, grid)
 
     def _unanswered(self, parts: Positions, is_answered: Mask, others: Sequence[RunTable], grid: Grid) -> Positions:
-        """Return the parts that statistics have not covered.
+        """Return the parts (rows of one device in one row group) for which stored statistics did not give the result.
 
-        The covered parts are decoded now for `others`, the tables that cannot use those statistics.
+        The remaining parts, marked by `is_answered`, are decoded now for `others`, the collectors that cannot use those
+        statistics.
         """
         if others:
             self._decode(parts[is_answered], others, grid)
         return parts.compress(~is_answered, axis=0)
 
     def _is_stored(self, table: RunTable) -> bool:
-        """Tell whether a table takes a whole part as it is stored, regardless of the query and the user."""
+        """Tell whether a collector wants all stored rows, so that its result depends on neither a filter nor grants.
+
+        Only then can stored statistics or cached results serve it.
+        """
         return self._filter is None and (table.key != ROW or self._row_rule.are_all)
 
     @cached_property
@@ -146,7 +166,10 @@ class PartAggregator:
         return self._reader.fits_cache(self._parts, self._column_count)
 
     def _add_hours(self, file: FileSource, parts: Positions, tables: Sequence[RunTable], grid: Grid) -> Mask:
-        """Add the hourly statistics of the parts that they can stand in for, and return a mask of these parts."""
+        """Add hourly statistics to `tables` for the parts whose points they can replace, and return a mask of these.
+
+        A part is the rows of one device in one row group.
+        """
         is_answered = np.zeros(len(parts), np.bool_)
         (places,) = self._reader.is_untouched(file, parts).nonzero()
         own = parts[places]
@@ -191,10 +214,11 @@ class PartAggregator:
                     table.add(devices, windows, joined_runs([runs.found for _, runs in filled]))
 
     def _runs_of(self, chunk: Chunk, grid: Grid, tables: Sequence[RunTable]) -> list[_Runs]:
-        """Return the runs of each table's column in a chunk, divided by window.
+        """Return, for each table's column, the partial aggregates of a chunk by device and window.
 
-        An aggregate without windows has no finished windows to cache. So its runs are cached here, if the chunk has a
-        cache key and is much larger than its runs.
+        A chunk is the rows of one row group that are decoded together. An aggregate without windows cannot use the
+        cache of `finished_windows.py`. So its results are cached here, if the chunk has a cache key and is much larger
+        than these results.
         """
         key = self._reader.key_of(chunk) if grid.windows is None else None
         if key is None or not all(map(self._is_stored, tables)):
@@ -228,9 +252,10 @@ class PartAggregator:
         ]
 
     def _of_rows(self, chunk: Chunk, runs: "_RowRuns", table: RunTable, of_columns: Sequence[_Runs]) -> _Runs:
-        """Return the runs of the rows that exist.
+        """Aggregate the rows themselves, rather than a column: count the rows that exist for the query in each run.
 
-        Finding them may read all columns of the devices, so this comes last.
+        A run is the rows of one device in one window. Finding the existing rows may read all columns of the devices, so
+        this comes last.
         """
         has_points_in_all = any(len(of_column.windows) == len(runs) for of_column in of_columns)
         # A row that passes a filter has a value, so it exists.
@@ -239,7 +264,7 @@ class PartAggregator:
         return runs.of_column(Column(_NOTHING, exists), table.partials, with_times=table.needs_times)
 
     def _columns(self, chunk: Chunk, tables: Sequence[RunTable]) -> Iterator[Column | None]:
-        """Yield the visible cells for each table.
+        """Yield the column of each table from a chunk of rows, without the cells that are deleted or overwritten.
 
         Values are left out if the table needs only their count and timestamps.
         """
@@ -255,7 +280,7 @@ class PartAggregator:
 
 
 class _RowRuns:
-    """The rows of a chunk, divided into a run for each part and window. No run is empty.
+    """The rows of a decoded chunk, divided into *runs*: the rows of one device in one window. No run is empty.
 
     If only some `rows` count, `begins` and `ends` are positions among these.
     """
@@ -334,7 +359,7 @@ class _RowRuns:
 
 
 def _row_runs(chunk: Chunk, grid: Grid) -> _RowRuns | None:
-    """Divide the rows of a chunk into runs by part and window. Returns None if no row lies in a window."""
+    """Divide the rows of a chunk into a run for each device and window. Returns None if no row lies in a window."""
     parts = chunk.parts
     if grid.windows is None and parts[:, WHOLE].all():
         return _RowRuns(chunk, np.arange(len(parts)), np.zeros(len(parts), np.int64), parts[:, BEGIN], parts[:, END])
@@ -347,7 +372,7 @@ def _row_runs(chunk: Chunk, grid: Grid) -> _RowRuns | None:
 
 
 def _parts_have(table: RunTable) -> bool:
-    """Tell whether the statistics of parts have the partial aggregates that a table needs."""
+    """Tell whether the statistics that files store for each device and row group have all that `table` needs."""
     return not table.partials or (table.key[1] is not DataType.TEXT and set(table.partials).issubset(PARTIALS))
 
 
@@ -357,7 +382,10 @@ def _without(tables: Sequence[RunTable], answered: Sequence[RunTable]) -> list[R
 
 
 def _add_part_statistics(file: FileSource, parts: Positions, tables: Sequence[RunTable], grid: Grid) -> Mask:
-    """Add the statistics of the whole parts that lie within one window, and return a mask of these parts."""
+    """Add the statistics of the whole parts that lie within one window, and return a mask of these parts.
+
+    A part is the rows of one device in one row group. Its stored statistics are added to each collector in `tables`.
+    """
     windows = grid.windows_of(parts[:, FIRST], parts[:, LAST])
     is_answered: Mask = (windows >= 0) & (parts[:, WHOLE] == 1)
     if any(table.key != ROW for table in tables):
@@ -375,9 +403,9 @@ def _add_part_statistics(file: FileSource, parts: Positions, tables: Sequence[Ru
 def _batches(
     chunks: Iterable[Chunk], runs_of: Callable[[Chunk], list[_Runs]]
 ) -> Iterator[tuple[list[Chunk], list[list[_Runs]]]]:
-    """Yield batches of chunks of one source, such as row groups of a file, with their runs.
+    """Yield batches of chunks of one source, such as row groups of a file, with the results of `runs_of` for each.
 
-    One merge takes a whole batch.
+    The caller merges the results of a whole batch in one step.
     """
     batch: list[Chunk] = []
     found: list[list[_Runs]] = []

@@ -23,7 +23,7 @@ class DeviceRead(NamedTuple):
 
 
 class ReadAhead:
-    """Serves a list of device reads from shared scans that read ahead.
+    """Serves the reads of single devices from scans that fetch the rows of the following devices, too.
 
     Open the reads in their order, all for the same time range. Opening the first one begins a new round.
     """

@@ -16,7 +16,7 @@ from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 
 ROWS_AT_ONCE = 65_536
 _FACTOR = 8
-"""The factor by which the length of the time ranges is adjusted.
+"""The factor by which the length of the time ranges is adjusted while rows are read backwards, range by range.
 
 If a range has less than 1/8 of the wanted rows, the next one is 8 times as long. If it has more than 8 times as many,
 it is shortened by at least the same factor.
@@ -34,11 +34,11 @@ class LastRow(NamedTuple):
 
 
 class ReverseScan:
-    """Returns rows in descending order of time. The first ones cost the same however many rows come before them.
+    """A stream of rows in descending order of time.
 
-    `open_between` opens the rows between two times, both included. `last_until` finds the last row up to a time,
-    without testing its values. `wanted` is the number of rows that the query needs, if it has a limit.
-    The query reads `stream_count` such streams side by side.
+    The cost of the newest rows does not depend on how many older rows there are. `open_between` opens the rows between
+    two times, both included. `last_until` finds the last row up to a time, without testing its values. `wanted` is the
+    number of rows that the query needs, if it has a limit. The query reads `stream_count` such streams side by side.
     """
 
     def __init__(

@@ -21,7 +21,7 @@ from iotdb_cluster.types.patterns import ANY_NODES, Pattern
 T = TypeVar("T")
 
 _CACHED_ROUTES = 64
-"""The maximum number of cached routes. It is small, because each keeps its state of the meta group alive."""
+"""The maximum number of cached routes. It is small, because each keeps a whole state of the meta group in memory."""
 
 
 class Lookup(NamedTuple):
@@ -41,7 +41,7 @@ class Routes:
         self.patterns: dict[GroupId, list[str]] = {}
         """The data groups that can have matches, each with its patterns."""
         self.unsorted: set[str] = set()
-        """The patterns that can have matches in several slots."""
+        """The patterns that can have matches in several hash slots, so that their matches must be sorted."""
         self.need_meta = False
         """Whether the meta log must be synced first.
 
@@ -100,7 +100,7 @@ class RouteFinder:
         return self.node.cluster.ready_state()
 
     def routes(self, lookup: Lookup) -> Routes:
-        """Return the routes according to the meta log entries that this node has applied so far."""
+        """Return the data groups and slots that can have matches, according to this node's copy of the meta log."""
         state, cache = self.node.cluster.ready_state(), self.node.caches.of(RouteCache)
         routes = cache.get(lookup)
         if routes is None or routes.state is not state:
@@ -110,7 +110,7 @@ class RouteFinder:
         return routes
 
     async def fresh_routes(self, lookup: Lookup) -> Routes:
-        """Return the routes, after the local members of their groups have caught up."""
+        """Return the data groups and slots that can have matches, after this node's replicas of them have caught up."""
         routes = self.routes(lookup)
         if routes.need_meta:
             await self._catch_up(routes.patterns, with_meta=True)
@@ -120,7 +120,7 @@ class RouteFinder:
         return routes
 
     async def retry_while_moving(self, read: Callable[[], Awaitable[T]]) -> T:
-        """Read again, with newer routes, as long as the read ends with `SlotMoving` and the query has time left."""
+        """Call `read`, and retry it with the newest partition table while it raises `SlotMoving` and time is left."""
         is_retry = False
 
         async def attempt() -> T:
@@ -165,7 +165,7 @@ def names_device(pattern: str) -> bool:
 
 
 def parse_pattern(pattern: str) -> Pattern:
-    """Parse a pattern. Raises 401 if it is invalid."""
+    """Parse a pattern. Raises an SQL error (401) if it is invalid."""
     try:
         return Pattern.parse(pattern)
     except PathIllegal as refusal:

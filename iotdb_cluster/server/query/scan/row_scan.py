@@ -21,7 +21,7 @@ from iotdb_cluster.types.identity import GroupId
 from iotdb_cluster.types.spans import Span, intersection
 
 SERIES_OF_A_CALL = 16
-"""The number of series in one call, if they can be read independently.
+"""The number of series in one call to another node, if the series can be read independently.
 
 Several calls use several cores of the other node.
 """

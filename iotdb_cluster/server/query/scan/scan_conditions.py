@@ -29,7 +29,10 @@ class ScanCondition(NamedTuple):
 
     @property
     def bounds(self) -> Span:
-        """Return the first and the last timestamp of all spans. If there is no span, the first is the greater one."""
+        """Return the first and the last timestamp of all time ranges in `spans`.
+
+        If there is none, the first is greater.
+        """
         return (self.spans[0][0], self.spans[-1][1]) if self.spans else (GREATEST_TIME, LEAST_TIME)
 
     @property

@@ -20,7 +20,7 @@ from iotdb_cluster.types.paths import series_path, split_series
 from iotdb_cluster.types.schema import Measurement
 
 FEW_SERIES = 5_000
-"""The number of matches up to which single series are used instead of runs.
+"""The number of matches up to which each series gets an object of its own, instead of being in a `SeriesRun`.
 
 A repeated statement then finds them in the caches.
 """
@@ -56,14 +56,17 @@ class SeriesRun(NamedTuple):
 
 
 class SmallPatterns(BoundedCache[tuple[tuple[str, ...], Rules], bool]):
-    """Remembers patterns with few matches, so that the next query skips the count. That saves a third of its time."""
+    """A cache of whether patterns had few matches, so that the next query with them skips counting the matches.
+
+    That saves a third of the query's time.
+    """
 
     def __init__(self) -> None:
         super().__init__(_CACHED_PATTERNS)
 
 
 class RunFinder:
-    """Finds the matches of a statement's patterns as runs, if they are many."""
+    """Finds the matches of patterns as `SeriesRun`s (devices with the same measurements), if they are many."""
 
     def __init__(self, catalog: CatalogReader, patterns: Sequence[str], rules: Rules) -> None:
         self._catalog = catalog
@@ -73,9 +76,9 @@ class RunFinder:
         self._small = self._node.caches.of(SmallPatterns)
 
     async def can_list(self) -> bool:
-        """Tell whether a listing gives the right matches.
+        """Tell whether a schema listing gives the right matches for the patterns.
 
-        It does not for a series of a spread database: that path means only itself, but a listing also looks below it.
+        It does not for a series of a sharded database: that path means only itself, but a listing also looks below it.
         """
         return not (self._rules.matches_below and await self._catalog.spread_series(self._patterns))
 
@@ -97,7 +100,7 @@ class RunFinder:
         return False
 
     def remember(self, matches: int) -> bool:
-        """Record how many single series were found. Returns True if they are few."""
+        """Record whether the number of matching series is at most `FEW_SERIES`, for the next query, and return that."""
         return self._small.put((self._patterns, self._rules), matches <= FEW_SERIES, len(self._patterns))
 
     async def runs(self, pattern: str, may_read: Callable[[str], bool] | None) -> Iterator[SeriesRun]:
@@ -143,7 +146,7 @@ def runs_of(series: Iterable[KnownSeries]) -> list[SeriesRun]:
 
 
 def without_repeats(runs: Iterable[SeriesRun]) -> Iterator[SeriesRun]:
-    """Leave out the series that an earlier run had."""
+    """Yield the runs (devices with the same measurements) without the series that an earlier run already had."""
     earlier: dict[str, list[tuple[Measurement, ...]]] = {}
     for run in runs:
         distinct = {id(own): own for device in run.devices for own in earlier.get(device, ())}

@@ -1,6 +1,8 @@
 """Checks that a slot can be read on this node, before and after a read.
 
 While a slot moves, a member may lack some of its series. Then a read must fail instead of returning too little.
+
+A slot is the unit of data that a data group owns, and that can move to another group.
 """
 
 from bisect import bisect_left
@@ -25,9 +27,10 @@ from iotdb_cluster.types.schema import TimeseriesSchema
 async def check_readable(
     node: NodeParts, member: DataGroupMember, slots: Collection[Slot], deadline: Deadline, *, is_strong: bool = True
 ) -> None:
-    """Raise `SlotMoving` unless the member may answer for all of these slots. It must have caught up with its leader.
+    """Raise `SlotMoving` unless this replica may serve reads of all these hash slots.
 
-    A fenced slot can be read until the meta group has assigned it to the other group.
+    The replica must have caught up with its leader. A slot that is fenced, because it is about to move and takes no
+    more writes here, can be read until the meta group has assigned it to the other group.
     """
     if member.slots.disagreement is not None or node.cluster.state.unknown_databases.found:
         _check_same_time(node.cluster.state, member, set(slots))
@@ -64,17 +67,17 @@ def _check_same_time(state: MetaState, member: DataGroupMember, slots: set[Slot]
 
 
 def check_held(member: DataGroupMember, slots: Iterable[Slot]) -> None:
-    """Raise `SlotMoving` if a slot was released during a read, because then the result may be incomplete."""
+    """Raise `SlotMoving` if the group gave up one of these hash slots during a read, which may then be incomplete."""
     for slot in slots:
         if not member.slots.states.state_of(slot).is_held:
             raise SlotMoving(f"{SLOT} {slot} has left the data group of header {member.group}")
 
 
 def check_known(member: DataGroupMember, slots: Container[Slot], slot_count: int) -> None:
-    """Raise `SlotMoving` if the reader does not know yet that a database in these slots was spread.
+    """Raise `SlotMoving` if the reading node does not know yet that a database in these hash slots was sharded.
 
     A reader that knows only `slot_count` slots expects such a database in the slot of its name, and would get only a
-    part of the series. Call this after the read, because the group may adopt the database meanwhile.
+    part of the series. Call this after the read, because the group may learn of the sharding during the read.
     """
     for database in member.slots.states.slot_map.spread[(slot_count - SLOT_COUNT) // BUCKETS :]:
         if slot_of(database) in slots:
@@ -118,7 +121,7 @@ def _is_outside(database: str, path: str) -> bool:
 
 
 def slots_here(node: NodeParts, member: DataGroupMember, series: str) -> Sequence[Slot]:
-    """Return the slot of a series in a tuple, which is empty if the series has no database.
+    """Return the hash slot of a series in a tuple, which is empty if the series has no database.
 
     The member's data group may know of a database that this node's meta log still lacks.
     """
@@ -130,7 +133,8 @@ def only_owned(state: MetaState, group: GroupId, found: Sequence[TimeseriesSchem
     """Leave out series whose slot the partition table assigns to another group.
 
     During a move, two groups store the same series. Only the owner may return them, or they would appear twice. A
-    database that is being restored has no owner yet, and one that is being purged or is unknown has none.
+    database that is being restored has no owner yet, and neither has one that is being deleted, or one that a data
+    group stores although the meta log does not know it.
     """
     has_ownerless = state.backups.restores or state.generations.purges or state.unknown_databases.found
     if not (state.moves.newest or state.slot_map.spread or has_ownerless):

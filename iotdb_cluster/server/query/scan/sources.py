@@ -39,7 +39,10 @@ OPEN_SERIES_BYTES = 2_000
 
 _NUMBERS_MAX_BYTES = BATCH_ROWS * POINT_BYTES
 _BATCH_SHARE = 0.875
-"""The fraction of a series' memory share that a batch may use. The rest lets the reader keep its place in the files."""
+"""The fraction of a series' memory share that a batch may use.
+
+With the rest, the reader can keep its place in the files between batches.
+"""
 
 
 def batch_rows(limit: int | None) -> int:
@@ -162,7 +165,7 @@ class RemoteRows:
         self._sources.close_reader(self._request.query_id)
 
     def _taken(self, member: Node, page: RowsPage) -> Rows:
-        """Unpack the rows of a page, and keep the reader of the next page."""
+        """Unpack the rows of a page, and remember the member and the reader id from which to fetch the next page."""
         self._open = None if page.reader is None else (member, page.reader)
         return unpacked_rows(page.rows, self.data_types)
 
@@ -228,7 +231,7 @@ class Sources:
         return found
 
     def summary_hour(self, series: KnownSeries, first: int, last: int) -> int | None:
-        """Return the length of an hour in the summaries, in timestamp units.
+        """Return the length of an hour in timestamp units, if summaries (precomputed aggregates) may cover a series.
 
         Returns None if this node knows that no summary covers the series from `first` to `last`.
         """
@@ -248,7 +251,10 @@ class Sources:
     async def find_last_points(
         self, group: GroupId, points: LastPoints, wanted: Positions, first: int, last: int
     ) -> None:
-        """Find the last points between two times of the series at some positions, which lie in one data group."""
+        """Find the last point from `first` to `last` of each `wanted` series, and store it in `points`.
+
+        All these series must lie in `group`.
+        """
         if self.is_local(group):
             open_devices = partial(open_held_devices, self.node, self._member(group))
             LastPointSearch(points, open_devices, first, last, self.context.check).run(wanted)

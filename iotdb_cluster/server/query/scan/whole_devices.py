@@ -18,7 +18,7 @@ from iotdb_cluster.storage.columns.widening import check_no_wider
 from iotdb_cluster.types.devices import SCAN_MAX_DEVICES, DeviceScan
 
 BATCH_CELLS = 1 << 18
-"""The size of a page in cells. A batch has at most twice as many cells."""
+"""The size of one page of a scan in cells (rows times columns). A batch of devices has at most twice as many."""
 
 _FIRST_OFFER = 2_048
 SMALL_OFFER = 16
@@ -29,15 +29,15 @@ _PLANNED_SHARE = 0.9
 
 
 class Offers:
-    """Chooses how many devices are offered to the next batch, by the size of the last one."""
+    """Chooses how many devices to request for the next batch, from how full the last batch was."""
 
     def __init__(self) -> None:
         self.count = _FIRST_OFFER
-        """The number of devices to offer to the next batch. 0 means that the next device must be read alone."""
+        """The number of devices to request for the next batch. 0 means that the next device must be read alone."""
         self._skipped_count = 1
 
     def note(self, device_count: int, share: float) -> None:
-        """Adjust the next offer, given that `device_count` devices have filled `share` of the last batch."""
+        """Adjust `count` for the next batch, given that `device_count` devices have filled `share` of the last one."""
         growth = _PLANNED_SHARE / max(share, _PLANNED_SHARE / _GROWTH)
         self.count = min(SCAN_MAX_DEVICES, max(1, int(growth * device_count))) if device_count else 0
         if device_count:
@@ -60,7 +60,7 @@ class WholeDevices(NamedTuple):
     pages: Sequence[tuple[Positions, DevicePage]]
     """Pairs of device positions and a page that begins with all rows of these devices.
 
-    The rest of it does not count.
+    Any later rows of the page must be ignored.
     """
 
     @property

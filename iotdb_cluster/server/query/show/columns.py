@@ -10,11 +10,14 @@ from iotdb_cluster.types.schema import DataType
 TEXT, INT32, INT64 = DataType.TEXT, DataType.INT32, DataType.INT64
 
 Row = Mapping[str, Cell]
-"""All facts about one listed object that any kind of client gets, by name. A missing fact is null."""
+"""The properties (facts) of one listed database, device or series, by name, for all kinds of client.
+
+A missing property is shown as null.
+"""
 
 
 class Heading(NamedTuple):
-    """A column, and the fact of a `Row` that it shows."""
+    """A result column of SHOW or COUNT. `fact` is the key under which a `Row` has the column's value."""
 
     label: str
     fact: str
@@ -92,6 +95,6 @@ def count_columns(counted: str, *, by_level: bool) -> Columns:
 
 
 def answer_of(headings: list[Heading], rows: Iterable[Row]) -> Answer:
-    """Build a result in which each heading's column shows its fact from each row."""
+    """Build a result with a column for each heading, whose cells are the values of `heading.fact` in the rows."""
     cells = [[row.get(heading.fact) for heading in headings] for row in rows]
     return table_answer([(heading.label, heading.data_type) for heading in headings], cells)

@@ -43,16 +43,16 @@ _PAGE_ROWS = 1 << 16
 _PAGE_BYTES = 1 << 24
 
 _WEEK_MS = 604_800_000
-"""The length of a time partition in Apache IoTDB. Clients expect this column, but here time is not partitioned."""
+"""The length of a time partition in Apache IoTDB. SHOW DATABASES reports it only because clients expect this column."""
 
 _TYPES = {Kind.INTERNAL: "INTERNAL", Kind.DEVICE: "DEVICE", Kind.ALIGNED_DEVICE: "DEVICE", Kind.SERIES: "TIMESERIES"}
 _SEARCH_RULES = {
     below: replace(CURRENT, matches_below=below, in_creation_order=True, shows_aliases=False, path_text=str)
     for below in (False, True)
 }
-"""The rules for the queries that look for points, by `matches_below`.
+"""The rules for the internal queries with which SHOW looks for points, by the value of `matches_below`.
 
-They give stored paths, and accept patterns without series.
+Such queries return paths in their stored form, and accept patterns that match no series.
 """
 
 
@@ -307,7 +307,11 @@ class SchemaListing:
     # ---- nodes of the tree
 
     async def _tree(self, listing: Listing) -> dict[tuple[str, ...], str]:
-        """Return the node type of each listed node, and of all databases and their parents."""
+        """Return the node type of each listed node, and of all databases and their parents.
+
+        The nodes are those of the path tree, each given as a tuple of names. A type is a word such as DEVICE or
+        DATABASE.
+        """
         # A device of one data group may be an inner node in another one. The greater kind counts.
         rows = await self._listed(listing, lambda rows: sorted(rows, key=lambda row: row.kind))
         kinds = {nodes_of(row.path): _TYPES[row.kind] for row in rows}

@@ -42,7 +42,10 @@ class SeriesRows:
         }
 
     def of_runs(self, headings: Sequence[Heading], runs: Sequence[Listed]) -> Rows:
-        """Return the rows of all series in some runs. Similar devices differ only in their paths and tags."""
+        """Return the rows of all series in `runs`, each of which is a device with a list of its measurements.
+
+        Devices with the same measurements differ only in their paths and tags, so the other cells are computed once.
+        """
         shared: list[Row] = []
         names: list[bytes] = []
         starts: dict[tuple[int, str | None], int] = {}
@@ -74,7 +77,7 @@ class SeriesRows:
         return _labels(self._state.tag_keys.with_tags(schema), TAG)
 
     def _tags_of(self, run: Listed) -> list[str | None]:
-        """Return the tags of each series in a run.
+        """Return the tags of each series of one listed device, as JSON.
 
         They are computed once for each set of properties, because the series of a device mostly share theirs.
         """

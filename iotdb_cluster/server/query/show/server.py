@@ -76,7 +76,10 @@ async def show_server(what: str, node: NodeParts, dialect: ClientProtocol, user:
 
 
 async def show_regions(node: NodeParts, databases: Mapping[str, str]) -> Answer:
-    """Return a row for each replica of each region. `databases` maps each path to the form that the client sees."""
+    """Return the result of SHOW REGIONS: a row for each replica of each shard of some databases.
+
+    `databases` maps each path to the form that the client sees.
+    """
     members = await _all_members(node)
     size_of, table = node.cluster.ready_state().placement.bytes_in, node.cluster.ready_table()
     rows = [

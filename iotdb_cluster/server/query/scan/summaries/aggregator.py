@@ -1,4 +1,9 @@
-"""Aggregates long ranges from summaries, without opening data files (docs/internals/reads.md, "Long ranges")."""
+"""Aggregates long ranges from summaries, without opening data files (docs/internals/reads.md, "Long ranges").
+
+A *summary* is a file with precomputed aggregates of each series in a time range. A *run* is one of its records: the
+aggregates of one series over one hour, or over the whole summary. A *table* collects the partial aggregates of one
+column for the response (page) of a scan.
+"""
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import NamedTuple
@@ -23,7 +28,10 @@ _SIZE_OF_A_BATCH = 4 * BATCH_RUNS
 
 
 class Answer(NamedTuple):
-    """The ascending time ranges that a summary can serve, either from its hours (`by_hour`) or from its totals."""
+    """The ascending time ranges for which a summary's precomputed aggregates can replace the points.
+
+    `by_hour` says whether its hourly aggregates are used, or its totals.
+    """
 
     spans: Sequence[Span]
     by_hour: bool
@@ -35,7 +43,8 @@ _NO_ANSWER = Answer((), by_hour=False)
 def answer_of(visible: VisibleSummary, first: int, last: int, grid: Grid) -> Answer:
     """Find the time ranges from `first` to `last` that a summary can serve for the windows of `grid`.
 
-    Each run of the summary lies either within one of these ranges and one window, or outside of all the ranges.
+    Each record of the summary (the aggregates of one series over an hour, or its totals) lies either within one of
+    these ranges and one window, or outside of all the ranges.
     """
     index = visible.summary.index
     low, high = index.min_time, index.max_time
@@ -55,9 +64,11 @@ def answer_of(visible: VisibleSummary, first: int, last: int, grid: Grid) -> Ans
 
 
 class SummaryAggregator:
-    """Fills the tables of a page in order of time: from summaries, and with `add_files` where no summary can serve.
+    """Computes the aggregates for one response (page) of a scan, from summaries where possible.
 
-    Data files take far longer than summaries. So the page ends once it has read as many files as one batch has.
+    Summaries are files of precomputed aggregates. The results go into `tables`, which has a collector for each column,
+    in order of time. `add_files` aggregates the data files where no summary can serve. Data files take far longer than
+    summaries, so the page ends once it has read as many files as one batch of files has.
     """
 
     def __init__(
@@ -72,21 +83,27 @@ class SummaryAggregator:
         self._add_files = add_files
         self._batch = _RunBatch(tables, grid)
         self._next_time = reader.first
-        """The first timestamp that is not added yet.
+        """The first timestamp whose points have not been aggregated yet.
 
-        The tables and the batch have all earlier points, and no others.
+        The collectors and the pending `_batch` together have all earlier points, and no others.
         """
         self._files_left = reader.batch_files
 
     def fill(self) -> int:
-        """Fill the tables, and return the last timestamp that they cover."""
+        """Aggregate the reader's time range into the collector of each column, and return the last covered timestamp.
+
+        That is before the end of the range if too many data files had to be read in place of summaries.
+        """
         if all(map(self._add_summary, self._reader.summaries)):
             self._add_files_until(self._reader.last)
         self._batch.finish()
         return self._next_time - 1
 
     def _add_summary(self, summary: Summary) -> bool:
-        """Add the time range of a summary, using data files where needed. Return False if the page ends within it."""
+        """Aggregate the time range of one summary, and read data files for the times that the summary cannot serve.
+
+        Returns False if the limit on data files ends the page within this range.
+        """
         visible = self._reader.visible(summary)
         answer = _NO_ANSWER if visible is None else answer_of(visible, self._next_time, self._reader.last, self._grid)
         if visible is None or not answer.spans:
@@ -113,9 +130,10 @@ class SummaryAggregator:
 
 
 class _RunBatch:
-    """Adds the runs of summaries to the tables of their columns. Call `finish` at the end.
+    """A buffer that passes the records (runs) of summaries on to the collectors (`tables`) of their columns.
 
-    Each addition to a table has a fixed cost, and a plant may have thousands of columns. So runs are collected first.
+    Each addition to a collector has a fixed cost, and there may be thousands of columns. So records are buffered first.
+    Call `finish` at the end.
     """
 
     def __init__(self, tables: Mapping[ColumnKey, RunTable], grid: Grid) -> None:

@@ -38,9 +38,10 @@ _FUNCTIONS = {name: function for function, name in PARTIAL_NAMES.items() if name
 def build_summary(
     database: str, files: FileSet, access: FileAccess, span: Span, check: Callable[[], None]
 ) -> SummaryContent:
-    """Summarize a span, or its beginning if only that fits with its hours. `check` may stop the work.
+    """Compute the summary of a time range: the totals of each series, and hourly statistics if they pay off.
 
-    The caller has pinned the files. Raise `FileDamaged` if one of them is damaged.
+    If the hourly statistics of the whole range would be too large, only its beginning may be summarized. `check` may
+    stop the work. The caller has pinned the files. Raise `FileDamaged` if one of them is damaged.
     """
     settings = files.settings
 
@@ -77,10 +78,10 @@ def _fill(
     grid: Grid,
     check: Callable[[], None],
 ) -> bool:
-    """Add the points of a span to the tables, and return whether the rows were counted.
+    """Aggregate the points of a time range into the table of each column, and return whether rows were counted.
 
-    Rows are not counted if several files may have the same point. Rows that only the bands of a device share are
-    merged, and count once.
+    Rows are not counted if several files may have the same point. A row whose measurements are merely stored in
+    separate files (bands) is merged, and counts once.
     """
     row_target = reader.timeline.files.settings.piece_cells
     counts_rows = True
@@ -100,7 +101,10 @@ def _fill(
 
 
 def _distinct_rows(reader: DatabaseReader, parts: Positions, row_target: int) -> Iterator[DeviceRows]:
-    """Yield each pair of device and timestamp in some parts of files once, as rows without values."""
+    """Yield each pair of device and timestamp in some parts of files once, as rows without values.
+
+    A part is the rows of one device in one row group.
+    """
     parts = parts[np.argsort(parts[:, FIRST])]
     for device, own in equal_numbers(parts[:, DEVICE]):
         for times in filter(len, _distinct_times(reader.chunks(parts[own]), row_target)):
@@ -110,7 +114,8 @@ def _distinct_rows(reader: DatabaseReader, parts: Positions, row_target: int) ->
 def _distinct_times(chunks: Iterable[Chunk], row_target: int) -> Iterator[Times]:
     """Yield the distinct timestamps of some chunks in ascending batches.
 
-    Each chunk has one part, and their first timestamps ascend. So all timestamps before the next chunk are complete.
+    Each chunk has the rows of one device in one row group, and the first timestamps of the chunks ascend. So all
+    timestamps before the next chunk are complete.
     """
     waiting: list[Times] = []
     missing_rows = row_target
@@ -156,7 +161,10 @@ def _stored_series(indexes: Iterable[FileIndex], check: Callable[[], None]) -> S
 
 
 class _ColumnTable:
-    """A `RunTable` with the hours and the totals of one column. Only the devices that have the column take memory."""
+    """A `RunTable` that collects the hourly statistics and the totals of one column for a new summary.
+
+    Only the devices that have the column take memory.
+    """
 
     def __init__(self, series: StoredSeries, key: ColumnKey, numbers: Positions, hour_count: int) -> None:
         self.key = key
@@ -190,7 +198,7 @@ class _ColumnTable:
     def totals(self) -> RunStatistics:
         """Return the totals of each series over all hours.
 
-        Call this only once, because it adds the hours to a table.
+        Call this only once, because each call adds the hourly statistics to the totals again.
         """
         found = self._runs_of(self._hours)
         self._totals.add(found.runs // self._hour_count, np.zeros(len(found.runs), np.int64), found)
@@ -203,9 +211,9 @@ class _ColumnTable:
         return RunStatistics(bins, table.count[bins], first, last, partials)
 
     def _stored(self, found: RunStatistics) -> RunStatistics:
-        """Convert runs to the form that a summary stores.
+        """Convert aggregates to the form that a summary stores: values as integers, and series by their summary number.
 
-        `found.runs` has each run's series position in this column.
+        On input, `found.runs` has the position of each record's series among the series of this column.
         """
         zeros = np.zeros(len(found.runs), np.int64)
         partials = {name: as_integers(found.partials.get(name, zeros)) for name in HOUR_PARTIALS}

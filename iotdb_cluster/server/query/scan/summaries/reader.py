@@ -1,7 +1,8 @@
-"""Reads the summaries of a view, and finds the time ranges in which they differ from the visible points.
+"""Reads the summaries of a database, and finds the time ranges in which they differ from what a query must see.
 
-A summary describes the points of its files. It knows nothing of deletions, of points in memory, or of series whose type
-was widened.
+A summary is a file of precomputed aggregates. A *run* is one of its records: the aggregates of one series over one
+hour, or over the whole summary. A summary describes the points of its files. It knows nothing of deletions, of points
+in memory, or of series whose type was widened.
 """
 
 from collections.abc import Collection, Iterator, Sequence
@@ -76,7 +77,7 @@ class _WantedSeries:
     def most_points(self, summary: Summary, is_counted: Sequence[bool]) -> Positions:
         """Return, for each device of the reader, the point count of its longest series in a summary.
 
-        `is_counted` selects the column keys that are considered.
+        `is_counted` says for each pair of measurement and type whether its series are considered.
         """
         matches = self.matches_in(summary)
         device_of = np.empty(summary.index.series_count, np.int64)
@@ -93,21 +94,29 @@ class _WantedSeries:
 
 
 class SummaryRuns(NamedTuple):
-    """Runs of a summary from any columns.
+    """Records (runs) of a summary, each with the aggregates of one series over an hour or over the whole summary.
 
-    `devices` has each run's device position, and `found.runs` its key position.
+    For each run, `devices` has the position of its device in the reader, and `found.runs` has the position of its
+    measurement and type in `keys`.
     """
 
     keys: Sequence[ColumnKey]
     devices: Positions
     found: RunStatistics
     make_rows: bool
-    """True if the runs of all columns together stand for the rows. Their counts then say nothing about the rows."""
+    """True if the windows that have rows must be derived from the runs of all columns together.
+
+    The counts of the runs then say nothing about the number of rows.
+    """
 
 
 @dataclass(frozen=True, slots=True)
 class VisibleSummary:
-    """A summary as one reader sees it. Outside of the `unknown` spans, its runs have exactly the visible points."""
+    """A summary (a file of precomputed aggregates) as one query sees it.
+
+    Its aggregates describe exactly the points that the query must see, except in the `unknown` time ranges, where
+    deletions, rows in memory or changed files may make a difference.
+    """
 
     summary: Summary
     unknown: list[Span]
@@ -118,9 +127,10 @@ class VisibleSummary:
     _make_rows: bool
 
     def runs(self, names: Collection[str], *, by_hour: bool) -> SummaryRuns:
-        """Return the runs of the wanted series that are not deleted, with the partial aggregates in `names`.
+        """Return the summary's records of the wanted series that are not deleted, by hour or as totals.
 
-        These are encoded as integers, as in `SummaryContent`, for the present type of each series.
+        Each record has the partial aggregates in `names`. These are encoded as integers, as in `SummaryContent`, for
+        the present type of each series.
         """
         matches, table = self._matches, self._series.table
         (kept,) = (~self._is_deleted[matches.wanted]).nonzero()
@@ -139,9 +149,10 @@ class VisibleSummary:
 
 
 class SummaryReader:
-    """Reads the chosen series and the rows of the devices at some `places` of a reader, from `first` to `last`.
+    """Reads summaries (precomputed aggregates) from `first` to `last`, for the devices at some `places` of a reader.
 
-    Each method may raise `SummaryUnusable`.
+    It reads the aggregates of the series that the scan has chosen, and those of the devices' rows. Each method may
+    raise `SummaryUnusable`.
     """
 
     def __init__(self, pages: PageReader, places: Positions, first: int, last: int, *, counts_rows: bool) -> None:
@@ -154,7 +165,10 @@ class SummaryReader:
         self.summaries = self._coverage.between(first, last)
 
     def visible(self, summary: Summary) -> VisibleSummary | None:
-        """Return one of `summaries` as this reader sees it, or None if it cannot serve any time range."""
+        """Return one of `summaries` with the time ranges in which it is invalid for this query.
+
+        Returns None if the summary cannot serve any time range.
+        """
         self._pages.check()
         index = summary.index
         deletions = _Deletions(self._pages, self._places, summary)
@@ -248,10 +262,11 @@ class _Deletions:
         return np.concatenate([self._places[hits.places[hits.measurements != ALL_MEASUREMENTS]] for hits in self._hits])
 
     def effects_on(self, series: _WantedSeries) -> tuple[Mask, list[Span]]:
-        """Return a mask of the series whose points here are all deleted, and the spans where others may lack some.
+        """Return a mask of the series whose summarized points are all deleted, and the time ranges of other deletions.
 
-        A file that has applied a deletion may have newer points in the deleted range. So only a deletion that no file
-        has applied removes a series for certain.
+        In these time ranges, the remaining series may lack some of their summarized points. A file that has applied a
+        deletion may have newer points in the deleted range. So only a deletion that no file has applied removes a
+        series for certain.
         """
         is_deleted = np.zeros(len(series.table), np.bool_)
         spans: set[Span] = set()

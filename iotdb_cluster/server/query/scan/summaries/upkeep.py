@@ -28,7 +28,7 @@ def write_next_summary(
     """Compute one summary that is missing or outdated. Return False if there is none, or no disk space for it.
 
     This does not run as a job of the store, so flushes and compactions go on meanwhile. `check` may stop the work by
-    raising an exception. Spans that contain a `postponed` file are left for later.
+    raising an exception. Time ranges that contain a `postponed` file are left for later.
     """
     databases = store.schema.databases()
     store.summaries.keep_only(databases)
@@ -45,7 +45,7 @@ def unsummarized_files(store: GroupStore) -> int:
 
 
 def unfolded_files(store: GroupStore) -> int:
-    """Count the data files of a store that are waiting for compaction to finish with their partition."""
+    """Count the data files of a store that get no summary yet, because compaction has not finished their partition."""
     count = 0
     for database in store.schema.databases():
         with store.reads.pinned_files(database) as (files, _):
