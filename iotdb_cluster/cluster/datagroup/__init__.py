@@ -1,1 +1,1 @@
-"""A data group: the time series of one header, on each of its members."""
+"""One node's replica of a data group, which is a Raft group that stores a share of the cluster's time series."""

@@ -1,4 +1,8 @@
-"""Sends a follower the entries that the log has dropped, from the archive, unless a snapshot is cheaper."""
+"""Catches a follower up with entries that the leader's in-memory log has dropped, unless a snapshot is cheaper.
+
+The entries come from the *archive*, which is the older part of the log that a leader keeps only on disk. The *core* is
+the Raft state machine.
+"""
 
 from dataclasses import dataclass
 from functools import partial
@@ -19,7 +23,9 @@ log = structlog.get_logger()
 
 @dataclass(frozen=True, slots=True)
 class _Request:
-    """A request of the core, as the leader of `term`, for a snapshot that brings `to` at least up to `at_least`."""
+    """A request of the Raft core, as the leader of `term`, for a snapshot that brings `to` up to the log index
+    `at_least` or beyond.
+    """
 
     to: Node
     term: Term
@@ -27,7 +33,7 @@ class _Request:
 
 
 class ArchiveSender:
-    """Answers each `SendSnapshot` of the core with one append from the archive, or else with a snapshot.
+    """Answers each `SendSnapshot` of the Raft core with one append of archived log entries, or else with a snapshot.
 
     The core knows nothing of the archive. It hears that the follower has got as far as the last entry of the append,
     and asks again until its own log continues there. As after a snapshot, that proves no match. The follower gets an
@@ -44,7 +50,7 @@ class ArchiveSender:
         self._ways = WayChooser(member, snapshot_sender)
         self._snapshots = snapshot_sender
         self._failed: set[Node] = set()
-        """The followers that have not taken their last append."""
+        """The followers that did not accept the last append of archived entries that was sent to them."""
 
     def send(self, to: Node, at_least: LogIndex) -> None:
         raft = self._member.raft

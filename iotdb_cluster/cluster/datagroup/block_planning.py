@@ -1,4 +1,5 @@
-"""Prepares a block for the log: converts values to the types of their series, and creates missing series.
+"""Prepares a block (inserted rows of many devices) for the log: converts values to the types of their series, and
+creates missing series.
 
 The leader converts the values, because only the group knows the type of a series at this point of its log. So the log
 and all replicas contain values of the right types only.
@@ -38,7 +39,9 @@ from iotdb_cluster.types.write_rules import V2020_WRITES, WriteRules
 
 @value
 class PreparedBlock:
-    """A block that is ready for the log, and the rows that were refused."""
+    """A block of inserted rows that is ready for the log, the plans that create its missing series, and its refused
+    rows.
+    """
 
     plan: BlockPlan | None
     """None if no row is left."""
@@ -49,7 +52,11 @@ class PreparedBlock:
     refusals: tuple[tuple[RequestError, Positions], ...]
 
     def outcome(self, applied: RequestError | None) -> RequestError | None:
-        """Translate the outcome of the block in the log to the rows of the original block."""
+        """Return the outcome for the original block: the refusals from its preparation, plus those in `applied`.
+
+        `applied` is the outcome of the block's log entry. Its row numbers are translated to those of the original
+        block.
+        """
         if not self.refusals or (applied is not None and not isinstance(applied, RowsNotWritten)):
             return applied
         refusals = [(error, rows.tolist()) for error, rows in self.refusals]
@@ -81,13 +88,14 @@ class BasePlanner:
         self._refusals: list[tuple[RequestError, Positions]] = []
         self._checked_devices: set[str] = set()
         self._checked_measurements: set[str] = set()
-        """These can be part of a new series."""
+        """The measurement names that have been found valid for a new series."""
 
     @property
     def _logged_rules(self) -> WriteRules:
-        """The write rules that a changed block carries into the log.
+        """The write rules that a block carries into the log if this planner has changed it.
 
-        The other rules have done their work here, so the log does not need them.
+        Only `passes_waiting_expiry` still matters when the entry is applied. Without it, the block gets the default
+        rules.
         """
         return self._block.rules if self._block.rules.passes_waiting_expiry else V2020_WRITES
 
@@ -116,7 +124,9 @@ class BasePlanner:
         return None
 
     def _creations(self, groups: Iterable[tuple[tuple[Measurement, ...], list[str]]]) -> tuple[CreateSeriesPlan, ...]:
-        """The plans for groups of devices, each of which gets the same new series."""
+        """Return the plans that create series. Each item of `groups` has some new series, and the devices that all get
+        them.
+        """
         creations: list[CreateSeriesPlan] = []
         for series, devices in groups:
             rounds = _parents_first(devices, {each.name for each in series})
@@ -125,7 +135,10 @@ class BasePlanner:
 
 
 class BlockPlanner(BasePlanner):
-    """Prepares a block in table form for the log. `known` holds the applied series of its devices."""
+    """Prepares a block in table form (one column per measurement) for the log.
+
+    `known` holds the series that the block's devices have in the applied schema.
+    """
 
     def __init__(self, plan: BlockPlan, known: DeviceKinds, *, auto_create: bool) -> None:
         super().__init__(plan, auto_create=auto_create)
@@ -166,7 +179,9 @@ class BlockPlanner(BasePlanner):
         return DeviceRows(rows.devices, rows.ends, rows.times, columns)
 
     def _names_of_other_types(self, rows: DeviceRows) -> list[str]:
-        """The measurements that may have values of another type than their series."""
+        """Return the measurements in which some values may differ in data type from the series that they are written
+        to.
+        """
         types: dict[str, set[DataType]] = {}
         for name, data_type in rows.columns:
             types.setdefault(name, set()).add(data_type)
@@ -205,7 +220,10 @@ class BlockPlanner(BasePlanner):
         }
 
     def _refuse_rounded(self, name: str, kind: DataType, column: Column, given: Callable[[int], object]) -> list[int]:
-        """Refuse the large integers that a series of this type would round. `given` returns what a row has sent."""
+        """Refuse the large integers that a series of the data type `kind` would round, and return their rows.
+
+        `given` returns the value of a row as the client has sent it.
+        """
         is_large = (column.values >= EXACT_IN_DOUBLE) | (column.values <= -EXACT_IN_DOUBLE)
         rows = np.flatnonzero(is_large if column.valid is None else is_large & column.valid).tolist()
         errors = {row: error for row in rows if (error := rounding_error(str(given(row)), kind, name))}
@@ -213,7 +231,9 @@ class BlockPlanner(BasePlanner):
         return list(errors)
 
     def _types_of_series(self, name: str, given: Mapping[DataType, Column], ends: Ends) -> NDArray[np.int8]:
-        """The type of the series of each device. The first value decides the type of a new series."""
+        """Return, for each device, the data type of its series `name`. The first value decides the type of a new
+        series.
+        """
         types = np.full(len(ends), -1, np.int8)
         for number, known in enumerate(self._kinds):
             if name in known:
@@ -279,7 +299,11 @@ class BlockPlanner(BasePlanner):
         return columns
 
     def _new_types(self, texts: Texts, members: Mask, ends: Ends) -> dict[DataType, Mask]:
-        """Group devices by the type of their new series. The first text that shows a type decides."""
+        """Group the devices in the mask `members` by the data type of their new series, and return a mask for each
+        type.
+
+        The first text of a device from which a type can be inferred decides.
+        """
         if texts.are_alike():
             return {_type_shown_by(texts, 0): members}
         found: dict[DataType, Mask] = {}
@@ -332,9 +356,11 @@ class BlockPlanner(BasePlanner):
 
 
 def _parents_first(devices: Sequence[str], measurements: Container[str]) -> Iterator[tuple[str, ...]]:
-    """Divide devices that get the same series, so that none shares an entry with a series above it.
+    """Yield the devices in batches, each for one log entry, so that a device below a new series comes after that
+    series.
 
-    An entry checks all its paths before it creates any. Only a later entry refuses a device below a new series.
+    All devices get the same `measurements`. For example, the device `root.a.b` cannot exist once `root.a` has the
+    series `b`. An entry checks all its paths before it creates any, so only a later entry refuses such a device.
     """
     while devices:
         parents = set(devices)
@@ -344,7 +370,9 @@ def _parents_first(devices: Sequence[str], measurements: Container[str]) -> Iter
 
 
 def _lies_below(device: str, parents: Container[str], measurements: Container[str]) -> bool:
-    """True if a device is at or below one of these measurements of a parent."""
+    """Tell whether a device's path is at or below the path of a series, made of one of `parents` and one of
+    `measurements`.
+    """
     while device:
         device, last = split_series(device)
         if last in measurements and device in parents:
@@ -357,12 +385,12 @@ def _type_shown_by(texts: Texts, row: int) -> DataType:
 
 
 def is_mistyped(applied: RequestError | None) -> bool:
-    """True if an applied block has `mistyped_rows`."""
+    """Tell whether the outcome of an applied block refuses rows because their series had another data type."""
     return isinstance(applied, RowsNotWritten) and any(isinstance(error, WrongType) for error, _ in applied.refusals)
 
 
 def mistyped_rows(prepared: PreparedBlock, applied: RequestError | None) -> list[int]:
-    """The rows whose series had another type when the block was applied than when it was prepared.
+    """Return the rows of the original block whose series changed their type between the preparing and the applying.
 
     This happens when two requests create the same series at once, or when it is widened. The rows were not written.
     """

@@ -1,4 +1,4 @@
-"""Removes the values of series that will not be created from a typed block."""
+"""Removes values from a block of inserted rows, because their series will not be created."""
 
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
@@ -19,13 +19,13 @@ class Remainder(NamedTuple):
     block: Block | None
     """None if no value is left."""
     kept: Positions
-    """The rows that still have a value."""
+    """The positions, in the original block, of the rows that still have a value."""
     changed: Positions
-    """The rows that have lost one."""
+    """The positions, in the original block, of the rows that have lost a value."""
 
 
 def without_series(block: Block, plans: Sequence[CreateSeriesPlan]) -> Remainder:
-    """Remove the values of all series of the plans."""
+    """Return what is left of a block without the values of the series that `plans` would create."""
     if isinstance(block.columns, CellList):
         return _of_sparse_block(block, CellArrays.of(block.columns), plans)
     return _of_table(block, plans)
@@ -60,9 +60,9 @@ def _of_table(block: Block, plans: Sequence[CreateSeriesPlan]) -> Remainder:
 
 
 def _of_sparse_block(block: Block, cells: CellArrays, plans: Sequence[CreateSeriesPlan]) -> Remainder:
-    """Remove the series from a sparse block.
+    """Remove the values of the series that `plans` would create from a sparse block, which lists its values one by one.
 
-    Such a block may have another name for each value, so no array here has a cell for each row and name.
+    Each value may belong to another measurement, so this function builds no array of rows by measurements.
     """
     width = len(cells.names)
     numbers = {name: number for number, name in enumerate(cells.names)}

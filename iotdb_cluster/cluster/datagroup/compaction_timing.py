@@ -6,10 +6,17 @@ from iotdb_cluster.system.background_time import BackgroundTime, Work
 from iotdb_cluster.types.identity import GroupId
 
 FOLD_DELAY_MS = 2_000
-"""Folds begin this long after a flush. So they do not slow down an import, and take a burst of late points at once."""
+"""The delay between a flush and the next *folds*, which are compactions that write much for a small gain.
+
+So folds do not slow down an import, and they merge a burst of late points at once.
+"""
 
 SWEEP_INTERVAL_MS = 7 * 86_400_000
-"""A store counts flushes until its next sweep. This limits the wait of one that hardly flushes."""
+"""The longest time between two *sweeps*, in which compaction also takes late and deleted points that are otherwise too
+few.
+
+A store starts sweeps by counting its flushes, so one that hardly flushes needs this limit.
+"""
 
 
 class Search(Enum):
@@ -22,14 +29,17 @@ class Search(Enum):
 class CompactionTiming:
     """Decides when a replica should look for compaction work.
 
-    A search that has found nothing is repeated only after a change, and folds are charged to background time.
+    A search that has found nothing is repeated only after a change, and the time of folds (compactions that write much
+    for a small gain) counts against the node's budget for background work.
     """
 
     def __init__(self, now_ms: int, background: BackgroundTime, group: GroupId) -> None:
         self._background = background
         self._group = group
         self._open = set(Search)
-        """The searches that may find work."""
+        """The kinds of search for compaction work that are due, because something has changed since they last found
+        nothing.
+        """
         self._sweep_at_ms = now_ms + SWEEP_INTERVAL_MS
 
     def reopen(self, *searches: Search) -> None:
@@ -40,7 +50,9 @@ class CompactionTiming:
         return search in self._open
 
     def take_sweep(self, now_ms: int) -> bool:
-        """Return True if the periodic sweep is due, and schedule the next one."""
+        """Return True if a sweep (the periodic pass of compaction with lower thresholds) is due, and schedule the next
+        one.
+        """
         if now_ms < self._sweep_at_ms:
             return False
         self._sweep_at_ms = now_ms + SWEEP_INTERVAL_MS

@@ -46,22 +46,29 @@ from iotdb_cluster.types.spans import MarkedSpan, Pair, joined, lies_in, overlap
 log = structlog.get_logger()
 
 PAGE_ATTEMPTS = 3
-"""How often a page is asked for while flushes, compactions or deletions get in between."""
+"""The number of attempts to get one page of the peer's checksums, while flushes, compactions or deletions interfere."""
 
 COMPARISON_ATTEMPTS = 3
-"""How often a database is compared while each comparison finds further times that differ."""
+"""The most comparisons of a database in a row, while each of them finds more time ranges that differ."""
 
 LOGGED_RANGES = 10
 
 EXACT_READ_BYTES = 320 * MIB
-"""A replica reads at most so much for one range. That is more than a partition of numbers that do not compress."""
+"""The most bytes that a replica reads to compute the checksum of one time range.
+
+That is more than a partition of numbers that do not compress.
+"""
 
 CompareWhole = Callable[[Sequence[MarkedSpan]], Awaitable[Comparison]]
 """Compares the whole periods that overlap some time ranges, including the rows that are now in memory."""
 
 
 async def present_page(member: DataGroupMember, request: PresentRequest, deadline: Deadline) -> PresentPage:
-    """Answer another replica's comparison with a page of periods, or with the checksum of one exact range."""
+    """Answer a request of another replica that compares its history with this one.
+
+    The response is one page of this replica's periods (sets of files with overlapping time ranges) with their saved
+    checksums, or the checksum of exactly the requested time range.
+    """
     if request.disputed:
         _note_dispute(member, request)
     applied, present = await _present(member, request.database, request.at_least, deadline)
@@ -104,7 +111,8 @@ async def compare_with(
     earlier: Sequence[Difference],
     compare_whole: CompareWhole | None = None,
 ) -> Comparison:
-    """Compare all periods of a database with those of another member. Raise `RequestError` if that is not possible now.
+    """Compare the checksums of a database's whole history with those of another member. Raise `RequestError` if that is
+    not possible now.
 
     Both replicas have saved the times of each difference as disputed. The peer did so before it listed its periods, so
     no copy has destroyed the points that differ. That takes a second comparison if the difference is new.
@@ -130,7 +138,8 @@ def _spans_of(differences: Sequence[Difference]) -> list[MarkedSpan]:
 
 
 def _with_known_borders(comparison: Comparison, known: Sequence[Difference]) -> Comparison:
-    """Keep the known time range of a difference if its periods have grown, but the same points differ.
+    """Return the comparison with each difference in its `known` time range, if the range has only grown and the same
+    points differ.
 
     Otherwise a range that is being written would count as a new difference at each attempt.
     """
@@ -142,9 +151,11 @@ def _with_known_borders(comparison: Comparison, known: Sequence[Difference]) -> 
 
 
 def _with_unresolved(comparison: Comparison, earlier: Sequence[Difference]) -> Comparison:
-    """Keep each `earlier` difference of which some times were skipped, because nothing shows that it has ended.
+    """Add to a comparison each `earlier` difference that overlaps a skipped time range, because nothing shows that it
+    has ended.
 
-    A new difference replaces it only by reaching beyond it. One that lies within it may be just a part of it.
+    A new difference replaces an earlier one only if it reaches beyond it. If it lies within, it may be just a part of
+    it.
     """
     differences: list[Difference] = []
     for pair in pair_up(comparison.differences, earlier):
@@ -290,7 +301,10 @@ async def _both_at_one_entry(
 async def _present(
     member: DataGroupMember, database: str, at_least: LogIndex, deadline: Deadline
 ) -> tuple[LogIndex, PresentDatabase | None]:
-    """Return the last applied index, and the database as of that entry. Only a turn sees both at one moment."""
+    """Wait until the log is applied up to `at_least`. Return the last applied index, and the database as of that entry.
+
+    Both are read in a turn of the runtime, so that no entry is applied in between.
+    """
 
     def look() -> tuple[LogIndex, PresentDatabase | None]:
         if member.is_closed:
@@ -306,10 +320,11 @@ async def _present(
 def _summaries(
     present: PresentDatabase, checksums: PeriodChecksums, periods: list[Period], first: int
 ) -> list[PeriodSummary]:
-    """Describe some periods and the rows in memory, with the saved checksums that may be compared.
+    """Return the time range and saved checksum of each period (a set of overlapping files), and the time ranges in
+    memory.
 
-    A period that begins before `first` may be incomplete. One with a damaged file has no vote, because its saved
-    checksum stands for points that the replica can no longer serve.
+    Two kinds of period get no checksum. A period that begins before `first` may be incomplete. The checksum of a period
+    with a damaged file stands for points that the replica can no longer serve.
     """
     in_files = [
         period.summary(None if period.first < first or checksums.has_damage(period) else checksums.known(period))

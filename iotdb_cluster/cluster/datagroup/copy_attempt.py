@@ -47,7 +47,9 @@ from iotdb_cluster.types.unknown_ranges import UnknownCause
 log = structlog.get_logger()
 
 JOB_WAIT_MS = 10_000
-"""How long a copy waits for a running job of the store. A compaction stops soon, because the copy asks it to."""
+"""How long a copy waits for a running flush or compaction of the store. A compaction stops soon, because the copy asks
+it to.
+"""
 
 JOB_POLL_MS = 20
 
@@ -71,10 +73,12 @@ async def wait_for_job(context: Context, store: GroupStore) -> None:
 
 
 class CopyAttempt:
-    """One attempt to copy an offer. The next attempt goes on with the files below `directory`, whatever its source.
+    """One attempt to fetch the files that another replica offers. The next attempt reuses the files below `directory`,
+    whatever its source.
 
     `report` is called with the progress, and with the reason of a failure. `granted_bytes` may be used on a full disk,
-    if the copy frees more than it needs. The store itself, and then `helpers`, serve the unknown ranges of the offer.
+    if the copy frees more than it needs. Time ranges in which the source is damaged or outvoted come from the local
+    store if possible, and otherwise from `helpers`, which are other replicas.
     """
 
     def __init__(
@@ -107,13 +111,17 @@ class CopyAttempt:
             database.path: store.history.checksums_of(database.path, database.widened)
             for database in offer.manifest.databases
         }
-        """They use the schema of the offer, because that is how the kept files will be read."""
+        """The checksums of the local files, by database. They use the source's schema, because the kept files will be
+        read with it.
+        """
 
     @asynccontextmanager
     async def staged(self, may_take_step: Callable[[], Awaitable[bool]] | None = None) -> AsyncIterator[StagedCopy]:
-        """Fetch what differs. The body installs the result, and the store keeps its files until then.
+        """Fetch the files that differ from the source's, and yield the result. The body of the `async with` installs
+        it.
 
-        If that does not fit, and `may_take_step` agrees, the result may be an incomplete store. Then call this again.
+        The store keeps its files until then. If the new files do not fit on the disk, and `may_take_step` agrees, the
+        result may replace only some time ranges, and leave the store incomplete. Then call this method again.
         """
         with self._store.history.copying():
             await wait_for_job(self._context, self._store)
@@ -177,7 +185,9 @@ class CopyAttempt:
         self._note(SnapshotReport(total_bytes, copied_bytes, compared_bytes=self._progress.compared_bytes))
 
     def _fits(self, plan: CopyPlan, own: Manifest) -> bool:
-        """True if all that differs fits beside the old files, once the files of outdated plans are removed."""
+        """Remove the staged files that `plan` does not need, and tell whether the files still to fetch fit beside the
+        old ones.
+        """
         self._staging.remove_all_but(_new_files(plan, own))
         usable_bytes = self._usable_bytes(frees_space=self._frees_space(plan, own))
         return self._staging.missing_bytes(plan.fetched) <= usable_bytes
@@ -204,9 +214,11 @@ class CopyAttempt:
         return plan
 
     def _step_of(self, plan: CopyPlan, own: Manifest) -> tuple[Manifest | None, int]:
-        """Return the next step, or None if it does not fit, and the disk space that it requires.
+        """Return the manifest of the next step of a copy (None if it does not fit), and the disk space that the step
+        requires.
 
-        No range is replaced unless all can be, so such a step also requires the space of the later steps.
+        A step replaces the files of some time ranges. No range is replaced unless all can be, so the required space
+        includes that of the later steps.
         """
         steps = CopySteps(own, plan.manifest, self._kept_aside(own, plan) | self._linked(own, plan))
         if (step := steps.without_deleted_files()) is not None:
@@ -224,7 +236,8 @@ class CopyAttempt:
         return steps.with_next_ranges((self._spare_bytes() + staged_bytes) // 2), needed_bytes
 
     def _learn_disputes(self, own: Manifest) -> None:
-        """Save the disputes that the offer names or implies.
+        """Save the time ranges in which replicas disagree, as far as the source's offer names them or its lost files
+        imply them.
 
         This replica may have been away while the others found a difference, or gave up a file.
         """
@@ -234,7 +247,8 @@ class CopyAttempt:
         self._dispute_lost_times(own, self._offer.manifest, own.files)
 
     def _dispute_lost_times(self, own: Manifest, after: Manifest, files: Sequence[DataFile]) -> None:
-        """Mark the time ranges as disputed in which `after` has a new file loss, and one of `files` is intact.
+        """Mark time ranges as disputed if `after` records a lost file in them that `own` does not, and one of `files`
+        is intact there.
 
         Such a file may have the last copy of the lost rows. As in any dispute, the replica then keeps its side if it
         can, and otherwise writes a note that `status` shows.
@@ -283,10 +297,11 @@ class CopyAttempt:
         return holdings
 
     def _with_earlier_files(self, own: Manifest) -> dict[str, list[Holding]]:
-        """Return the holdings, together with the files that an earlier node has left in this data directory.
+        """Return the local files that the copy may keep, including those that an earlier node has left in this data
+        directory.
 
-        Later steps do without these files, because a link could replace an own file with the same bytes again and
-        again.
+        Only the first step of a copy uses the earlier node's files. Later, a link could replace one of the store's
+        files with the same bytes again and again.
         """
         holdings = self._holdings(own)
         if own.awaited is None:
@@ -311,7 +326,9 @@ class CopyAttempt:
         self._note(replace(self._progress, compared_bytes=self._progress.compared_bytes + period.size))
 
     async def _fetch(self, plan: CopyPlan, in_staging: Sequence[DataFile], own: Manifest) -> SpaceLimit:
-        """Fetch or link the files that the store lacks, verified and durable. Return the limit for more writes."""
+        """Fetch or link the files that the store lacks, verified and durable. Return the limit on disk space for the
+        remaining writes of the copy.
+        """
         fetched = plan.fetched
         self._staging.remove_all_but(in_staging)
         space_limit = self._space_limit(self._staging.missing_bytes(fetched), frees_space=self._frees_space(plan, own))
@@ -326,7 +343,9 @@ class CopyAttempt:
         return space_limit
 
     def _keep_replaced(self, own: Manifest, plan: CopyPlan, space_limit: SpaceLimit) -> None:
-        """Keep possible last copies and disputed files in `damaged`, and write the notes about replaced disputes.
+        """Link files that are disputed, or may have the only copy of some rows, into the directory `damaged`.
+
+        Also write a note for `status` about each dispute whose files the copy replaces.
 
         This comes last, because a peer may name a dispute while the files are being fetched.
         """
@@ -336,9 +355,10 @@ class CopyAttempt:
         self._note_undecided(own, plan.manifest)
 
     def _note_undecided(self, own: Manifest, after: Manifest) -> None:
-        """Write a note for each disputed range whose files the copy replaces without a person's choice.
+        """Write a note for `status` about each disputed time range whose files the copy replaces without a person's
+        choice.
 
-        A choice shows as an own offer with an outvoted range.
+        A person has chosen if the offer is made from this replica's own store, and marks a range as outvoted.
         """
         offer, history = self._offer, self._store.history
         is_chosen = offer.is_own and any(each.cause is UnknownCause.OUTVOTED for each in offer.unknown)
@@ -389,7 +409,9 @@ class CopyAttempt:
         return SpaceLimit(disk, disk.free_bytes() - usable_bytes)
 
     def _disputed_files(self, own: Manifest, after: Manifest) -> Iterator[DataFile]:
-        """Yield the files that the copy replaces in periods that overlap a disputed time range."""
+        """Yield the files that the copy replaces in disputed time ranges, or in a set of overlapping files that reaches
+        into one.
+        """
         kept = {file.directory_path for file in after.files}
         remaining_databases = {database.path for database in after.databases}
         disputes = self._store.history.disputes.by_database()
@@ -435,7 +457,9 @@ class CopyAttempt:
 
 
 def _only_undeleted(holding: Holding) -> Holding:
-    """Return a holding of which a plan keeps only the periods that no deletion affects."""
+    """Return a variant of `holding` (local files that a copy may keep) in which files with deleted points never match
+    the source's.
+    """
     return replace(holding, checksum_of=lambda period: None if period.deletions else holding.checksum_of(period))
 
 

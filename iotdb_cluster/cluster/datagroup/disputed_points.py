@@ -32,7 +32,7 @@ from iotdb_cluster.types.pipes import DigestTable, add_digests
 SCAN_LIMITS = PageLimits(cells=1 << 21, text_bytes=8 * MIB)
 
 PAGE_SERIES = SCAN_MAX_DEVICES
-"""A page of digests ends with the device that reaches so many series."""
+"""The size of one response with digests: it ends with the device at which it reaches this number of series."""
 
 SHOWN_CHARACTERS = 60
 
@@ -71,7 +71,7 @@ def _widths_from(store: GroupStore, database: str, least: str) -> Mapping[str, i
 
 
 class _Cursor:
-    """Reads the requested rows of the first `count` of some sorted devices."""
+    """Reads the requested time range of the first `count` of the sorted `devices`, one page of rows at a time."""
 
     def __init__(self, store: GroupStore, request: DisputeRequest, devices: Sequence[str], count: int) -> None:
         self._count = count

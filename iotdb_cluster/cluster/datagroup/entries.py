@@ -22,7 +22,10 @@ from iotdb_cluster.types.plans import Plan
 
 
 class RoutedPlan(NamedTuple):
-    """A plan with the slots of spread databases that it names, which are sorted, and with its generations."""
+    """A plan (a change of data or schema), with the slots and the database generations for which its sender meant it.
+
+    The slots are sorted, and are only those of spread (sharded) databases.
+    """
 
     slots: tuple[Slot, ...]
     generations: Named
@@ -67,7 +70,7 @@ def decode_entry(entry: Entry) -> Change:
 
 
 def apply_change(store: GroupStore, slots: HeldSlots, entry_id: EntryId, change: Change) -> None:
-    """Apply a decoded entry. A `RequestError` is its outcome."""
+    """Apply a decoded log entry to a store. If it raises a `RequestError`, that error is the outcome of the entry."""
     store.mark_applied(entry_id)
     if isinstance(change, GroupStep):
         _apply_step(store, slots, entry_id, change)
@@ -100,9 +103,10 @@ def _apply_step(store: GroupStore, slots: HeldSlots, entry_id: EntryId, step: Gr
 
 
 def _content_of(store: GroupStore, install: GroupStep) -> MoveContent | None:
-    """Return what an install adds to this store.
+    """Return the databases and files that the install entry of a slot move adds to this store.
 
-    That is None if the entry names no files, and the store has sealed none for it.
+    Return None if the entry names no files, and the store has not recorded (sealed) a complete set of its own for the
+    move.
     """
     logged = MoveContent.decode(install.content)
     if install.names_files:
@@ -112,13 +116,20 @@ def _content_of(store: GroupStore, install: GroupStep) -> MoveContent | None:
 
 
 def staged_content(store: GroupStore, install: GroupStep) -> MoveContent | None:
-    """The content of an install, if all of its files are durable here. Only then may the log take the entry."""
+    """Return the databases and files that the install entry of a slot move adds, or None unless all files are durable
+    here.
+
+    Only then may the log take the entry.
+    """
     content = _content_of(store, install)
     return content if content is not None and store.moves.staging(install.move).is_complete(content) else None
 
 
 def installed_content(store: GroupStore, step: GroupStep, slots: GroupSlots, changed: Collection[Slot]) -> MoveContent:
-    """The databases of an install in the slots that it has changed. Raise `Corruption` if their record is lost."""
+    """Return what the install entry of a slot move adds, limited to the databases that have one of the `changed` slots.
+
+    Raise `Corruption` if the store has lost its record of the move's files.
+    """
     content, wanted = _content_of(store, step), set(changed)
     if content is None:
         raise Corruption(store.moves.staging(step.move).sealed_path, 0, "the file is missing or damaged")

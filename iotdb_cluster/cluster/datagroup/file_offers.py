@@ -24,10 +24,13 @@ from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.identity import LogIndex
 
 MOVE_FLUSH_BYTES = 8 * MIB
-"""A bulk copy flushes first only if this much is in memory, because every flush creates small files."""
+"""The least amount in memory for which a source flushes before the first (bulk) copy of a move.
+
+A flush of less would only create small files.
+"""
 
 OFFER_WAIT_S = 2
-"""How long an offer of a move's files waits for another one to end."""
+"""How long a request for the files of a move waits while this replica is preparing another such offer."""
 
 
 class OfferedMove(NamedTuple):
@@ -49,7 +52,8 @@ class Member(flushing.Member, Protocol):
 class FileOffers:
     """Flushes a replica as far as a caller needs, and lets the caller read its files by `readFile`.
 
-    Any thread may call it. The files stay on the disk until their offer ends (`transfer/offers.py`).
+    Any thread may call it. The files stay on the disk until the permission to read them, called an *offer*, ends
+    (`transfer/offers.py`).
     """
 
     def __init__(self, member: Member, sender: SnapshotSender) -> None:
@@ -65,9 +69,11 @@ class FileOffers:
         return {slot: encode_file_snapshot(files) for slot, files in file_snapshots(snapshot, self._member.context.me)}
 
     async def offer_store(self, at_least: LogIndex, deadline: Deadline, *, is_paged: bool = False) -> bytes:
-        """Offer the files of a snapshot that reaches at least `at_least`, and return the snapshot.
+        """Flush up to the log index `at_least`, let the caller read all files of the replica, and return the encoded
+        snapshot.
 
-        `is_paged` says that the caller can ask for the files by `listPeriods`. Before format 9 it gets all of them.
+        With `is_paged`, the snapshot lists no files, and the caller asks for them by `listPeriods`. Before cluster
+        format 9, the snapshot always lists all files.
         """
         await self._member.flushing.flush_up_to(at_least, deadline)
         is_paged &= supports(self._member.cluster_format, Feature.PERIOD_CHECKSUMS)
@@ -75,7 +81,10 @@ class FileOffers:
         return encode_data_snapshot(image)
 
     def offer_install(self, install: GroupStep, *, is_paged: bool = False) -> OfferedMove:
-        """Offer the files of an install entry in this member's log, like `offer_move`. For any thread."""
+        """Let another member read the files of a move's install entry in this member's log. Any thread may call it.
+
+        The result and `is_paged` are as in `offer_move`.
+        """
         content = staged_content(self._member.store, install)
         return self._offer_staged(install.move, content, is_paged=is_paged and not install.names_files)
 
@@ -105,10 +114,12 @@ class FileOffers:
     async def offer_move(
         self, record: MoveRecord, deadline: Deadline, *, fenced: bool, is_paged: bool = False
     ) -> OfferedMove:
-        """Offer the files of a move. With `is_paged`, the caller asks for them by `listPeriods`.
+        """Let the caller read the files of a slot move, and describe them. With `is_paged`, the caller lists them by
+        `listPeriods`.
 
         A member of the target offers the files that it has pulled. A member of the source offers its data files. With
-        `fenced`, they contain everything up to the fence of this move. Raise `Busy` if the files are not ready.
+        `fenced`, they contain everything up to the fence of this move, which is the entry that stops writes to its
+        slots. Raise `Busy` if the files are not ready.
         """
         member = self._member
         number, slots = record.move.number, record.move.slots
@@ -145,10 +156,9 @@ class FileOffers:
         return OfferedMove(offer.content.encode(), paths)
 
     def _offer_pages(self, move: Move, offer: MoveOffer, widened: WidenedSeries) -> OfferedMove:
-        """Make the paged offer of a move.
+        """Offer the files of a move so that the caller lists them in pages, with the checksums of their time ranges.
 
-        Its periods have only the files and deletions of the buckets that move, so no other row counts in their
-        checksums.
+        The list has only the files and deletions of the buckets that move, so no other row counts in the checksums.
         """
         store = self._member.store
         history = OfferedHistory(

@@ -12,7 +12,7 @@ QUICK_FLUSH_BYTES = 4 * MIB
 """A stopping node flushes a group only if it has at most this much in memory."""
 
 CHECKS_PER_LIMIT = 1_000
-"""While single writes come, a replica checks so often until memory or the log has reached its limit."""
+"""The number of checks for a due flush while single writes fill the memory, or the log, from empty to its limit."""
 
 PHASES = 3
 """The replicas of a group flush at this many different times."""
@@ -56,10 +56,12 @@ class FlushTiming:
         """The last entry and the number of all points that were applied at the end of the last turn."""
         self._check_at_index = 0
         self._check_at_bytes = 0
-        """The entry and the size of memory from which on even a single write causes a check."""
+        """The log index and the size of memory from which even a single write causes a check for a due flush."""
 
     def may_skip_turn(self) -> bool:
-        """True if this turn has applied one write, and the group has hardly grown since the last check.
+        """Tell whether the check for due flushes and compactions may be skipped after this turn of the runtime.
+
+        It may if the turn has applied one write, and the group has hardly grown since the last check.
 
         Checking for jobs after each single row would take a twentieth of its time. Any other turn checks, so a job that
         is due waits for the next heartbeat at most.
@@ -72,7 +74,10 @@ class FlushTiming:
         return is_one_write and is_small and not self.is_requested
 
     def check(self, *, has_time: bool) -> FlushReason | None:
-        """The reason for a flush now, if any. Without `has_time`, the store's own wishes wait unless memory is full."""
+        """Return the reason for a flush now, or None.
+
+        Without `has_time`, a flush that only the store asks for, as to free disk space, waits unless memory is full.
+        """
         member, store = self._member, self._member.store
         self._check_at_index = member.applied.index + member.context.settings.log_memory_entries // CHECKS_PER_LIMIT
         self._check_at_bytes = store.memory_bytes + store.jobs.memtable_limit_bytes // CHECKS_PER_LIMIT
@@ -91,7 +96,8 @@ class FlushTiming:
     def note_begin(self, reason: FlushReason) -> None:
         """Record the start of a flush, before the store begins it.
 
-        Only a flush for the replica's own memory staggers it, because all other reasons apply to every replica.
+        Only a flush that is caused by this replica's own memory puts it out of step with the flushes of the other
+        replicas. All other reasons apply to every replica at once.
         """
         store = self._member.store
         is_own = reason is FlushReason.OWN_SHARE or store.memory_bytes > store.jobs.memtable_limit_bytes
@@ -110,7 +116,7 @@ class FlushTiming:
 
     @property
     def is_memory_full(self) -> bool:
-        """True if the points, or the entries that the log keeps for them, have reached their limit."""
+        """True if the points in memory, or the log entries that no flush has covered yet, have reached their limit."""
         store = self._member.store
         return store.memory_bytes > store.jobs.memtable_limit_bytes or self._is_log_too_long()
 

@@ -36,7 +36,7 @@ class Member(snapshots.Member, Protocol):
 
 
 class Flusher:
-    """Runs one job of a store at a time, and tells those who wait for a flush.
+    """Runs the background jobs of a replica's store, one at a time, and notifies callers that wait for a flush.
 
     A flush comes first, then a job that frees a low disk, then a compaction. `FlushTiming`, `SpacePolicy` and
     `CompactionTiming` say when each is due. Moves restrict them:
@@ -69,11 +69,13 @@ class Flusher:
         self._compactions = CompactionTiming(member.context.clock.now_ms(), member.context.background, member.group)
         self._optional = member.context.optional_jobs[Work.FOLDS]
         self._restrictions: tuple[bool, frozenset[str]] = (False, frozenset())
-        """Whether only splits could begin at the last search, and which files were postponed."""
+        """The limits on compaction at the last search for work: whether only splits for a move could begin, and the
+        postponed files.
+        """
         self._checked_room = 0
         """The bytes that a compaction could use at the last search."""
         self._is_memory_full = False
-        """Kept up to date only while a job fails."""
+        """True if memory has reached its limit. It is kept up to date only while a flush or compaction is failing."""
 
     @property
     def is_busy(self) -> bool:
@@ -135,7 +137,11 @@ class Flusher:
             self._compactions.reopen(*Search)
 
     def _are_files_needed(self) -> bool:
-        """True while a follower may pull the files of an install in the log, or a copy counts on keeping files."""
+        """Tell whether the data files must not be merged or replaced now.
+
+        That is so while the log has the install entry of a move, whose files a follower may pull, and while a copy from
+        another replica counts on keeping local files.
+        """
         return bool(self._member.installs) or self._member.store.history.is_copying
 
     def _update_store(self) -> None:
@@ -167,14 +173,20 @@ class Flusher:
         return True
 
     def _reclaim(self) -> bool:
-        """Start a job that frees space on a low disk, if one is due. Return True if it has started."""
+        """Start a job that rewrites a file without its deleted points, if the disk is low. Return True if it has
+        started.
+        """
         job = self._space.begin_reclaim()
         if job is not None:
             self.run(job, lambda: self._finish(job))
         return job is not None
 
     def _switch_to_tiles(self) -> bool:
-        """Start a job that puts the files of an ordered span into the catalog, if one is due. Return True if so."""
+        """Start the job that replaces the files of a time range by their rewritten form, which is sorted by series
+        (*tiles*).
+
+        Return False if no rewritten range is ready.
+        """
         job = self._member.store.ordering.begin_switch()
         if job is not None:
             self.run(job, lambda: self._finish(job))
@@ -189,11 +201,14 @@ class Flusher:
         return self._space.waiting()
 
     def _has_time_to_flush(self) -> bool:
-        """False while a flush that can wait would harm a move.
+        """Return False while a flush that is not urgent would harm a move of slots.
 
-        It would take an install from the log before a follower has it. Or it would delay writers behind a fence. But if
-        that fence is here, its split may need a flush that was put off. A move takes the files of the manifest, and
-        compaction skips a database that was dropped, or got files by an install, since the last flush.
+        It could drop the move's install entry from the log before a follower has that entry. Or it could delay the
+        writers that wait behind a move's fence.
+
+        But if the fence is in this group, and files must still be split for the move, the split may need the flush. A
+        move takes the files of the manifest, and compaction skips a database that was dropped, or got files by an
+        install, since the last flush.
         """
         member = self._member
         if member.store.files.needs_split and member.moves.has_fence:
@@ -206,7 +221,8 @@ class Flusher:
         return self._checked_room
 
     def _split_for_fence(self) -> None:
-        """Start to split the files that a move needs while its fence is up in this group.
+        """Start a job that gives the moving buckets files of their own, if a move has stopped writes (fenced them) in
+        this group.
 
         The move waits for these files, so the split cannot wait for the end of the move.
         """
@@ -253,7 +269,10 @@ class Flusher:
         self.run(job, finish)
 
     def _check_restrictions(self) -> tuple[bool, frozenset[str]]:
-        """Return whether only splits may begin, and which files are postponed. A change calls for a new search."""
+        """Return whether compaction may only split files for a move now, and which files it must postpone.
+
+        If either has changed, the next search for compaction work becomes due.
+        """
         restrictions = self._optional.must_wait(), frozenset(self._optional.paused(self._member.group))
         if restrictions != self._restrictions:
             self._restrictions = restrictions

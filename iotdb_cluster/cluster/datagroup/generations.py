@@ -1,4 +1,7 @@
-"""Keeps a plan from affecting other generations than those that it names (docs/internals/generations.md)."""
+"""Keeps a logged change from affecting another generation of a database than it names (docs/internals/generations.md).
+
+A *generation* is the number that tells a database from dropped ones with the same path.
+"""
 
 from collections.abc import Iterable
 from typing import assert_never
@@ -31,7 +34,11 @@ from iotdb_cluster.types.plans import (
 
 
 def check_generations(store: GroupStore, slots: HeldSlots, plan: Plan, generations: Named) -> None:
-    """Raise an error unless the databases that a plan concerns here have just the generations that it names."""
+    """Raise an error unless the databases that a plan concerns here have exactly the `generations` that its sender
+    named.
+
+    A generation tells a database from dropped ones with the same path.
+    """
     if isinstance(plan, SetStorageGroupPlan) or not (generations or store.schema.has_generations):
         # A creation leaves an existing database as it is. Its leader makes sure that it never follows the purge.
         return
@@ -44,7 +51,7 @@ def check_generations(store: GroupStore, slots: HeldSlots, plan: Plan, generatio
 
 
 def other_generation() -> DatabaseChanged:
-    """The refusal of a plan for another generation."""
+    """Return the error for a change that was meant for an earlier or a later database with the same path."""
     return DatabaseChanged(
         "the database of this request was dropped, or an earlier one of its name is still being deleted"
     )

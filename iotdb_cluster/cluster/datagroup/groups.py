@@ -8,13 +8,16 @@ from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.types.identity import GroupId
 
 SHARE_EVERY_MS = 50
-"""How often the memory limit is divided anew. In each turn, that would slow down small writes."""
+"""The interval at which the memory limit is divided among the groups. Doing it in each turn would slow down small
+writes.
+"""
 
 
 def is_outvoted_follower(member: DataGroupMember) -> bool:
-    """True if a replica must serve no query, because a majority disagrees with it.
+    """Tell whether a replica must serve no query, because it is a follower whose data differs from that of a majority.
 
-    A leader serves until it has handed its group over. So the group stays readable if each replica is outvoted once.
+    An outvoted leader serves until it has handed its group over. So the group stays readable even if each replica is
+    outvoted in some time range.
     """
     return member.store.history.disputes.is_outvoted and not member.raft.is_leader
 
@@ -27,12 +30,12 @@ class DataGroups:
         self._runtime = runtime
         self._memtable_limit_bytes = memtable_limit_bytes
         self._members: dict[GroupId, DataGroupMember] = {}
-        """Replaced with each change, so that readers need no lock."""
+        """The replicas by group. The dictionary is replaced with each change, so that readers need no lock."""
         self._share_at_ms = 0
         runtime.after_turns(self._after_turn)
 
     def __iter__(self) -> Iterator[DataGroupMember]:
-        """The members, ascending by header."""
+        """Iterate over this node's replicas, in ascending order of their group ids."""
         return iter(self._members.values())
 
     def __len__(self) -> int:
@@ -50,7 +53,11 @@ class DataGroups:
         return member
 
     def reading(self, group: GroupId) -> DataGroupMember | None:
-        """Like `serving`, but None if this replica is damaged or outvoted, and other nodes have the data."""
+        """Return the replica that may answer queries of a group here, or None if other nodes must.
+
+        That excludes a replica that is empty or incomplete. It also excludes one that is damaged, or an outvoted
+        follower, unless the group has only one voter.
+        """
         member = self.serving(group)
         if member is None or member.raft.membership is None:
             return member
@@ -64,7 +71,9 @@ class DataGroups:
             member.store.health.note_damage(name, why)
 
     def data_file_at(self, path: str) -> DataFile | None:
-        """The file at `data/GROUP/...` according to its manifest; None if that does not name it."""
+        """Return the manifest's record of the data file at `data/GROUP/...`, or None if no manifest here lists that
+        file.
+        """
         member, name = self._owner_of(path)
         return None if member is None else member.store.files.data_file(name)
 

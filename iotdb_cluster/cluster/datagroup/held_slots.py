@@ -49,7 +49,10 @@ class HeldSlots:
         self.is_untouched = True
         """True while no move has changed the slots of this group, and no database is spread."""
         self.disagreement: Disagreement | None = None
-        """Set while these slots are known to be from another time than the meta log. Applying entries ignores it."""
+        """The mismatch, while the group's slots are known to be from an earlier or later time than the meta log.
+
+        It has no effect on applying entries.
+        """
 
     def context(self, membership: Membership) -> bytes:
         """The bytes that a manifest keeps for the group: `membership | slots`."""
@@ -68,13 +71,18 @@ class HeldSlots:
         return changed
 
     def adopt(self, adoption: Adoption) -> tuple[str, ...]:
-        """Apply an adoption, and return the databases that are spread here from now on."""
+        """Apply an entry that tells this group of spread (sharded) databases, and return those that it did not know as
+        spread.
+        """
         known, self.states = len(self.states.slot_map.spread), self.states.after_adoption(adoption)
         self.is_untouched = self.is_untouched and not self.states.slot_map.spread
         return self.states.slot_map.spread[known:]
 
     def in_slots(self, slots: Iterable[Slot]) -> dict[str, Buckets | None]:
-        """The databases here that have some of these slots. Spread ones come with those buckets."""
+        """Return the group's databases that have one of these slots.
+
+        A spread (sharded) database maps to its buckets in these slots, and any other one to None.
+        """
         wanted, slot_map = set(slots), self.states.slot_map
         found = (path for path in self._databases() if not wanted.isdisjoint(slot_map.slots_of(path)))
         return {path: slot_map.buckets_in(path, wanted) for path in found}
@@ -110,12 +118,16 @@ class HeldSlots:
                     raise SlotMoving(f"no database of this data group holds {plan.path} any more")
 
     def databases_met(self, pattern: str) -> list[str]:
-        """The databases here that can have matches."""
+        """Return the databases of this group that may have series which match a path pattern."""
         parsed = Pattern.parse(pattern)
         return [path for path in self._databases() if parsed.may_match_below(nodes_of(path))]
 
     def deleted_buckets(self, plan: Plan, named: Sequence[Slot]) -> Buckets | None:
-        """The buckets that a delete is limited to. None if the group has no others."""
+        """Return the buckets of a spread database to which a delete is limited, because it names only their slots.
+
+        Return None if there is no limit: the plan is no such delete, or it names all slots that the group holds of the
+        database.
+        """
         path = self.owner(plan.path) if named and isinstance(plan, DeletePlan | DeleteTimeseriesPlan) else None
         if path is None or set(named).issuperset(self.states.held(path)):
             return None
@@ -140,7 +152,9 @@ class HeldSlots:
 
 
 def check_served(states: GroupSlots, database: str | None, named: Sequence[Slot]) -> None:
-    """Raise `SlotMoving` unless a group serves the slots of a database, or without one all `named` slots.
+    """Raise `SlotMoving` unless a group serves the slots of `database`, or all `named` slots if `database` is None.
+
+    For a database of which `named` has slots, nothing is checked: the caller checks `named` separately.
 
     A plan that names no slot of a spread database needs all of them, because its sender knows of no buckets.
     """

@@ -1,4 +1,5 @@
-"""The install entries in the log of a data group member, and the files that they name.
+"""The install entries in the log of a data group member. An *install* adds the files of a slot move to the target
+group.
 
 A follower accepts an install only with its files. It pulls them from its leader once the source of the move no longer
 has them. If the leader could not serve them, nothing after that entry would be committed. So every member keeps this
@@ -26,9 +27,9 @@ from iotdb_cluster.types.identity import EntryId, LogIndex, NodeId
 
 
 def digest_of(install: GroupStep) -> bytes:
-    """Return a digest that tells the installs of one move apart.
+    """Return a digest that tells apart the install entries of one slot move.
 
-    They can differ, because each replica of the source has the same points in different files.
+    They can differ, because each replica of the move's source has the same points in different files.
     """
     return hashlib.sha256(install.content).digest()
 
@@ -40,13 +41,15 @@ class LoggedInstall:
 
 
 class LoggedInstalls:
-    """The install entries that are now in a replica's log. Turns keep it up to date, and any thread may read it."""
+    """The entries in a replica's log that install the files of slot moves. Turns keep it up to date, and any thread may
+    read it.
+    """
 
     def __init__(self, log: RaftLog) -> None:
         self._log = log
         self._installs: tuple[LoggedInstall, ...] = ()
         self._requests: Counter[NodeId | None] = Counter()
-        """How often each node has asked without a digest."""
+        """How often each node has asked for the files of an install entry without naming the entry's digest."""
         self.add(log.entries(log.first_index, log.last_index))
 
     def __bool__(self) -> bool:
@@ -70,7 +73,9 @@ class LoggedInstalls:
 
     @property
     def least_format(self) -> int:
-        """The lowest format that can read these entries. Their entry kind does not show it."""
+        """The lowest cluster format that can read the install entries in the log, or 0. Their entry kind does not show
+        it.
+        """
         return 0 if all(each.step.names_files for each in self._installs) else Feature.OWN_INSTALLS.first_format
 
     def has_move(self, move: int) -> bool:
@@ -81,7 +86,7 @@ class LoggedInstalls:
         return max((each.id.index for each in self._installs if each.id.index <= index), default=0)
 
     def find(self, move: int, digest: bytes | None, caller: NodeId | None) -> GroupStep | None:
-        """The install of a move that a node asks for; None if the log does not hold it.
+        """Return the install entry of a move whose files a node asks for, or None if the log does not hold it.
 
         Before format 5 a request has no digest. The caller then gets the installs of the move in turn. It compares the
         files with those of its entry, and asks again if they differ.

@@ -15,13 +15,17 @@ from iotdb_cluster.types.identity import EntryId, LogIndex
 log = structlog.get_logger()
 
 AWAITED_FACTOR = 10
-"""A leader keeps up to so many times `log_keep_entries` for a follower that is off, if that setting limits it."""
+"""The multiple of `log_keep_entries` that a leader keeps at most for a follower that is off, if the user has set that
+limit.
+"""
 
 CHECK_INTERVAL_MS = 1_000
-"""The interval at which a replica looks whether its archive is still needed, and still has room."""
+"""The interval at which a replica checks that its archive of old log entries is still needed, and still fits on the
+disk.
+"""
 
 DEPOSED_MS = 600_000
-"""A member keeps its archive for so long after it has last led, because it may be elected again."""
+"""How long a former leader keeps its archive of old log entries, because it may be elected again."""
 
 
 class Member(snapshots.Member, Protocol):
@@ -53,9 +57,13 @@ class LogKeeper:
         self._sender = sender
         self.archive = LogArchive(context.disk, member.group, context.submit)
         self.needed_from: LogIndex | None = None
-        """The entry up to which a repair of this replica pulls files. It needs the log from there on."""
+        """While this replica is being repaired, the log index that its files covered at the start. The repair needs the
+        later entries.
+        """
         self._presumed = EntryId(-1, 0)
-        """A term of this leader, and the last entry that it presumes of followers which have not answered in it."""
+        """This leader's term, and the index that it assumes as the last one of followers that have not responded in
+        that term.
+        """
         self._led_at_ms = context.clock.now_ms()
         self._check_at_ms = 0
 
@@ -83,7 +91,11 @@ class LogKeeper:
             self._member.context.runtime.call_soon(self._shorten_if_leading)
 
     def _first_missed(self) -> LogIndex:
-        """The entry that the log must drop so that absent followers get the cheaper way. 0 if there is none."""
+        """Return the index up to which the log must drop its entries for the sake of absent followers, or 0.
+
+        It is the first entry that an absent follower with a large backlog lacks. Once that entry has left the log, the
+        leader can choose between archived entries and a snapshot when the follower returns.
+        """
         member, raft = self._member, self._member.raft
         missed = [
             seen.match_index + 1
@@ -100,7 +112,9 @@ class LogKeeper:
             self.shorten()
 
     def _tidy_archive(self, now_ms: int) -> None:
-        """Remove the files of the archive that are not needed, or whose room is."""
+        """Remove the archived log entries that no follower needs any more, or all of them if the disk needs the
+        space.
+        """
         if not self._has_room_for(0):
             log.info("log_archive_dropped", group=self._member.group, reason="the disk needs its room")
             self.archive.clear()
@@ -126,9 +140,10 @@ class LogKeeper:
             member.step(Compact(upto))
 
     def _usual_end(self) -> LogIndex:
-        """The last entry to drop if no follower is awaited. Some stay for followers that are a little behind.
+        """Return the last entry to drop from the log if none are kept for an absent follower.
 
-        More stay while a follower or a repair here pulls files. Otherwise it would need newer ones right afterwards.
+        Some entries stay for followers that are a little behind. More stay while a follower, or a repair of this
+        replica, fetches a snapshot. Otherwise it would need a newer snapshot right afterwards.
         """
         member, entries = self._member, self._member.raft.log
         settings = member.context.settings
@@ -145,7 +160,11 @@ class LogKeeper:
         return covered if is_alone or entries.bytes_behind(upto) > keep_bytes else upto
 
     def _await(self, awaited: LogIndex, upto: LogIndex, last_install: LogIndex) -> LogIndex:
-        """Keep the entries after `awaited`, if there is room for them. Return the last entry that the log may drop."""
+        """Keep the entries after the index `awaited` for a follower that lacks them. Return the last entry that the log
+        may drop.
+
+        They go to the archive on disk. If there is no space for that, they stay in the log as far as memory allows.
+        """
         entries = self._member.raft.log
         after = max(awaited, entries.snapshot.index, self.archive.last_index if self.archive else 0)
         if self._has_room_for(entries.bytes_behind(after) - entries.bytes_behind(upto)):
@@ -180,7 +199,9 @@ class LogKeeper:
 
     @property
     def _is_archive_usable(self) -> bool:
-        """False unless the log continues the archive. A crash or a snapshot may have left a gap between them."""
+        """True if the archive has entries, and the log continues them without a gap. A crash or a snapshot may leave
+        one.
+        """
         return bool(self.archive) and self.archive.last_index >= self._member.raft.log.snapshot.index
 
     @property
@@ -211,8 +232,9 @@ class LogKeeper:
     def _is_worth_keeping(self, after: LogIndex) -> bool:
         """True if the entries after `after` may turn out to be cheaper for their follower than a snapshot.
 
-        All files count, not only those that have changed so far. Dropped entries are gone for good, and a few late
-        points can still change every period. `WayChooser` decides when the follower is back.
+        The entries are compared with the size of all data files, not only of those that have changed so far. Dropped
+        entries are gone for good, and a few late points can still change every time range. `WayChooser` decides when
+        the follower is back.
         """
         entries, settings = self._member.raft.log, self._member.context.settings
         if settings.log_keep_entries and entries.last_index - after > AWAITED_FACTOR * settings.log_keep_entries:

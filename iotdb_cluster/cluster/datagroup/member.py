@@ -61,10 +61,10 @@ class NodeHooks:
     """Returns the path of a device without its tag values, or None if it has no tags."""
     slot_map: Callable[[], SlotMap]
     splits: Callable[[GroupId], Mapping[str, BucketSplit]]
-    """How a group must divide its files for the planned moves."""
+    """Returns, by database, how a group must divide its files so that the buckets of planned moves have their own."""
     meta_catch_up: Callable[[Deadline], Awaitable[None]]
     install_wanted: Callable[[GroupId, GroupStep], None]
-    """Called for an install entry whose files are not here yet."""
+    """Called for the install entry of a slot move, if the move's files have not reached this node yet."""
     is_fence_up: Callable[[], bool]
     """True while writers wait for the move of a slot, in any group."""
     cluster_format: Callable[[], int]
@@ -143,7 +143,9 @@ class DataGroupMember(RaftMember):
     # -- plans -------------------------------------------------------------------------------------------------------
 
     async def execute(self, plans: Sequence[bytes], deadline: Deadline) -> list[Outcome]:
-        """Propose plans, each after the entries that it needs, and return an outcome for each.
+        """Propose encoded plans (changes of data or schema), and return the outcome of each.
+
+        Entries that create a missing database or series are proposed before the plan that needs them.
 
         Raise `NotLeader` if this member does not lead, and `OutcomeUnknown` after a timeout.
         """
@@ -268,7 +270,11 @@ class DataGroupMember(RaftMember):
 
     @property
     def cluster_format(self) -> int:
-        """The format of the cluster. An adoption or a generation proves a format, even if the meta log lags here."""
+        """The storage format version of the cluster.
+
+        A spread database or a database generation in this group proves the format that introduced it, even if this
+        node's meta log lags.
+        """
         proven = Feature.SPREAD_DATABASES.first_format if self.slots.states.slot_map.spread else 0
         if self.store.schema.has_generations:
             proven = Feature.DATABASE_GENERATIONS.first_format
@@ -280,7 +286,7 @@ class DataGroupMember(RaftMember):
             self.store.end_move(self.applied, move)
 
     async def catch_up(self, deadline: Deadline, consistency: str | None = None) -> None:
-        """Wait until a local read is fresh enough."""
+        """Wait until this replica has applied enough of the log to answer a read with the given consistency."""
         await self.wait_applied(await self.index_to_read(deadline, consistency), deadline)
 
     def after_turn(self, now_ms: int) -> None:
@@ -302,9 +308,9 @@ class DataGroupMember(RaftMember):
         self._archive_sender.send(to, at_least)
 
     def entries_saved(self, entries: Sequence[Entry]) -> None:
-        """Take note of newly saved entries: their installs, and the format that they need.
+        """Record the install entries of slot moves among newly saved entries, and the format that the entries need.
 
-        They continue this member's log, so the files of an unfinished snapshot are discarded.
+        The entries continue this member's log, so the files of an unfinished snapshot are discarded.
         """
         self._hooks.receiver.discard_pulled(self)
         self.installs.add(entries)
@@ -327,10 +333,11 @@ class DataGroupMember(RaftMember):
         await self._hooks.receiver.receive(self, data)
 
     def may_copy_in_steps(self, offered: EntryId) -> bool:
-        """True if this replica may become incomplete for a snapshot. In a turn.
+        """Tell whether this replica may install a snapshot in steps, and so be incomplete meanwhile. Call it in a turn.
 
-        If its log lacks a committed entry, each majority has a member with a better log. So no election needs it.
-        The files of an install that no flush covers are outside the catalog, so a step could not account for them.
+        It must be a follower whose log lacks the committed entry `offered`. Then each majority has a member with a
+        better log, so no election needs this one. All installs of slot moves must be flushed, too: until then their
+        files are outside the catalog, and a step could not account for them.
         """
         raft = self.raft
         if self.installs.last_up_to(raft.log.last_index) > self.store.covered.index:

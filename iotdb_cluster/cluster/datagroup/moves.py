@@ -30,7 +30,10 @@ log = structlog.get_logger()
 _IN_SLOTS = bytes((PlanKind.IN_SLOTS,))
 
 INSTALL_WAIT_MS = 10_000
-"""A leader waits so long for a follower that responds to take an install. With the bulk, it needs only moments."""
+"""How long a leader waits for a responsive follower to accept the install entry of a move.
+
+A follower that already has the first (bulk) copy of the files needs only moments.
+"""
 
 
 class Member(snapshots.Member, Protocol):
@@ -64,7 +67,9 @@ class GroupMoveState:
         self._flush = flush
         self._install_wanted = install_wanted
         self._fences: dict[int, LogIndex] = {}
-        """The log index of each fence applied since the start, by move."""
+        """By move, the log index of each fence (the entry that stops writes to the moving slots) applied since the node
+        started.
+        """
         self._offers: dict[int, list[Offer]] = {}
         self._giving_up: int | None = None
         """The move whose staged files are being deleted to make room."""
@@ -98,7 +103,7 @@ class GroupMoveState:
         return None
 
     def lacks_files(self, request: AppendRequest) -> RequestError | None:
-        """The error if the entries contain an install whose files are not durable here yet, or None."""
+        """Return an error if the entries would install a move whose files are not durable here yet, otherwise None."""
         raft = self._member.raft
         for entry in request.entries:
             if not install_in(entry.kind, entry.body) or entry.index <= raft.commit_index:
@@ -116,7 +121,11 @@ class GroupMoveState:
         return None
 
     def begin_giving_up(self, move: int) -> bool:
-        """Refuse the install of a move while its staged files are deleted. False if the member has that install."""
+        """Begin to refuse a move's install entry, so that its staged files can be deleted.
+
+        Return False, and change nothing, if the member is closed, has that entry in its log, or has applied a step of
+        the move.
+        """
         is_applied = any(state.move == move for _, _, state in self._slots.states.runs)
         if self._member.is_closed or is_applied or self._member.installs.has_move(move):
             return False
@@ -138,7 +147,11 @@ class GroupMoveState:
                 self._sender.withdraw(offer)
 
     def _note_fence(self, index: LogIndex, step: GroupStep, *, has_content: bool) -> None:
-        """Remember the index of a fence. The leader flushes at once, because writers wait for the copy."""
+        """Remember the log index of a move's fence, which stops writes to the moving slots. Any other step forgets the
+        index.
+
+        The leader flushes at once, because writers wait until the target has copied the files.
+        """
         if step.kind is not MoveStep.FENCE:
             self._fences.pop(step.move, None)
             return
@@ -148,9 +161,9 @@ class GroupMoveState:
         self._note_undecided(step)
 
     def _note_undecided(self, fence: GroupStep) -> None:
-        """Write a note for each disputed database that a move takes away.
+        """Write a note for `status` about each database that a move takes away while its replicas disagree.
 
-        The target may get only one side of the dispute, and then knows nothing of it.
+        The target may get the points of only one replica, and then knows nothing of the disagreement.
         """
         member, history = self._member, self._member.store.history
         for database, verdict in history.disputes.verdicts.items():
@@ -160,10 +173,11 @@ class GroupMoveState:
 
     @property
     def awaits_followers(self) -> bool:
-        """True while a follower of this leader is about to take the last install.
+        """True while a responsive follower of this leader still lacks the last install entry of a move, for
+        `INSTALL_WAIT_MS` at most.
 
-        A majority commits an install, and the others are moments behind. Each would need all moved files anew if the
-        log dropped the entry now, or if the source released its last files.
+        A majority commits an install, and the other members are moments behind. Each of them would have to fetch all
+        moved files again if the log dropped the entry now, or if the source released its last files.
         """
         context = self._member.context
         now_ms = context.clock.now_ms()
@@ -195,9 +209,11 @@ class GroupMoveState:
 
 
 def prepare_installs(store: GroupStore, slots: GroupSlots, entries: Iterable[Entry]) -> None:
-    """Verify the files of installs before the start applies `entries` to the store.
+    """Verify the files of the slot moves that `entries` install, before a starting node applies these entries to the
+    store.
 
-    `slots` is the state after the last entry that the store covers. Raise `Corruption` for a missing or damaged file.
+    `slots` is the state after the last entry that the store covers. Raise `Corruption` for a missing or damaged
+    file.
     """
     for entry in entries:
         try:

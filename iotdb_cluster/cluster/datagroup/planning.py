@@ -1,4 +1,4 @@
-"""Prepares the log entries for plans, on the leader of a data group.
+"""Prepares the log entries for plans (requested changes of data or schema), on the leader of a data group.
 
 The entries that create missing series come before the insert, in the same batch. So the effect of an entry depends on
 the log alone.
@@ -66,7 +66,7 @@ from iotdb_cluster.types.widening import former_types, widening_advice
 _Blocks = TypeVar("_Blocks", BlockPlan, BlockListPlan)
 
 _STALE_REFUSALS = (StorageGroupUnknown, PathNotFound, ValueRefused, TooManySeries)
-"""A member that has not applied all entries may refuse a valid plan with these."""
+"""The errors with which a member may wrongly refuse a valid plan, if it has not applied all entries yet."""
 
 _CHECKS: dict[PlanKind, Callable[[str], object]] = {
     PlanKind.INSERT: paths.check_device,
@@ -102,7 +102,9 @@ def check_target(kind: PlanKind, path: str) -> None:
 
 @value
 class PlannedBlock:
-    """A block in a batch. `position` is that of its payload, or None if no row is left."""
+    """A block of inserted rows in a batch of plans. `position` is its index in the batch's payloads, or None if no row
+    is left.
+    """
 
     position: int | None
     prepared: PreparedBlock
@@ -110,7 +112,7 @@ class PlannedBlock:
 
 @dataclass(slots=True)
 class Prepared:
-    """The payloads for a batch of plans. None is larger than `entry_max_bytes`.
+    """The payloads of the log entries for a batch of plans. No payload is larger than `entry_max_bytes`.
 
     `results[i]` is the position of the payload for plan i, or the error that refused it. `databases` are those
     that this batch creates, with their generations. Later plans of the batch may use them.
@@ -126,25 +128,35 @@ class Prepared:
     slots: tuple[Slot, ...] = ()
     """The slots that the current plan names. The entries that it needs name them, too."""
     generations: Named = ()
-    """Like `slots`, the generations that the current plan names."""
+    """The database generations that the current plan names. The entries that it needs name them, too."""
     budget: SeriesBudget | None = None
-    """None until a plan may create a series. A batch whose blocks fit the existing series needs no budget."""
+    """The memory left for the new series of this batch. It is None until a plan may create a series."""
 
     def encode(self, plan: Plan) -> bytes:
         return of_generations(self.generations, encode_plan(plan))
 
     def in_own_bytes(self, plan: _Blocks) -> tuple[_Blocks, bytes]:
-        """Encode blocks. The plan that comes with them refers to these bytes, so memory holds the values only once."""
+        """Encode a plan with blocks of rows. Return an equal plan whose values refer to the encoded bytes, and these
+        bytes.
+
+        So memory holds the values only once.
+        """
         data = self.encode(plan)
         return cast(_Blocks, decode_plan(data, named_generations(data)[1])), data
 
     def check_format(self, blocks: Sequence[Block]) -> None:
-        """Refuse sparse blocks that an earlier release could not read. No node of such a cluster sends them."""
+        """Refuse sparse blocks if the cluster's format does not support them yet. No node of such a cluster sends
+        them.
+        """
         if not supports(PLAN_FORMATS[self.plan_kind], Feature.SPARSE_BLOCKS) and any(each.is_sparse for each in blocks):
             raise must_be_divided()
 
     def check_undivided(self, data: bytes, feature: Feature) -> None:
-        """Ask the sender to divide a plan that the log cannot take: it lacks the format, or the plan is too large."""
+        """Raise `BlockMustBeSplit` if the cluster's format lacks `feature`, or if the plan `data` is too large for one
+        entry.
+
+        The sender then divides the plan.
+        """
         # The slots come before the plan, and count towards the size of the entry.
         size = len(in_slots(self.slots, b"")) + len(data)
         if not supports(PLAN_FORMATS[self.plan_kind], feature) or size > self.entry_max_bytes:
@@ -199,7 +211,9 @@ _DELETES = (DeletePlan, DeleteTimeseriesPlan, DeleteStorageGroupPlan, ExpirePlan
 
 @dataclass(frozen=True, slots=True)
 class Planner:
-    """Prepares plans of one data group according to its applied schema."""
+    """Turns requested changes (plans) into the log entries of one data group, according to the group's applied
+    schema.
+    """
 
     holds_database: Callable[[str], bool]
     matches: Callable[[str], bool]
@@ -207,10 +221,12 @@ class Planner:
     auto_create: bool
     known_series: Callable[[tuple[str, ...]], DeviceKinds] = lambda devices: device_kinds([{}] * len(devices))
     has_series: Callable[[InsertPlan | BlockPlan | BlockListPlan], bool] = lambda _: False
-    """True if each value of an insert has its series. Then there is nothing to plan."""
+    """Returns True if each value of an insert has an existing series of its type. Then the insert needs no
+    preparation.
+    """
     entry_max_bytes: int = 1 << 31
     generation_of: Callable[[str], Generation | None] = lambda _: OLD_GENERATION
-    """The generation of a result of `database_of`. Both follow the meta log."""
+    """Returns the generation of a database that `database_of` has returned. Both functions follow the meta log."""
     series_allowance: Callable[[], Allowance] = lambda: NO_LIMIT
     table_of: Callable[[str], str | None] = lambda _: None
     kinds_below: Callable[[str], Kinds] = lambda _: ()
@@ -278,7 +294,10 @@ class Planner:
         return PlannedBlock(None if found.plan is None else prepared.add(plan, data), found)
 
     def _add_block_list(self, plan: BlockListPlan, data: bytes, prepared: Prepared) -> int:
-        """Add a list of blocks after the entries that create its series. It must be divided if a row is refused."""
+        """Add a list of blocks after the entries that create its series, and return the position of its payload.
+
+        Raise `BlockMustBeSplit` if a row is refused, so that the sender divides the list.
+        """
         creations: list[CreateSeriesPlan] = []
         if not self.has_series(plan):
             found = [self._prepare_listed(BlockPlan(plan.database, block), data, prepared) for block in plan.blocks]
@@ -328,10 +347,11 @@ class Planner:
         return prepared.budget
 
     def _add_tablet(self, tablet: TabletPlan, prepared: Prepared) -> int:
-        """Add a tablet of 2020 as a block.
+        """Add a tablet (rows of one device, from the IoTDB 0.10 interface) as a block, and return the position of its
+        payload.
 
-        It travels to the leader in its own form, because a block cannot tell leaders of earlier releases to refuse it
-        as a whole.
+        The sender does not convert it, because a block cannot tell leaders of earlier releases to refuse it as a
+        whole.
         """
         block = block_of_tablet(tablet)
         database = self._open_database(block.devices[0], prepared)
@@ -384,7 +404,8 @@ class Planner:
     def _add_missing_series(self, plan: BlockPlan, prepared: Prepared) -> PreparedBlock:
         """Add the entries that create the missing series of a row or tablet, or refuse it as a whole.
 
-        As in IoTDB 0.10, a tablet must have the types of its series. Only a widened series also takes its former ones.
+        As in IoTDB 0.10, a tablet must have the types of its series. Only a series whose type was widened also takes
+        values of its former types.
         """
         (device,) = plan.block.devices
         paths.check_device(device)
@@ -407,7 +428,9 @@ class Planner:
         return checked
 
     def _open_database(self, path: str, prepared: Prepared) -> str:
-        """Return the database of a path. Add its entry if this data group does not hold it yet."""
+        """Return the database of a path. If this data group does not hold it yet, add the log entry that creates it
+        here.
+        """
         database = self.database_of(path)
         if database is None:
             raise StorageGroupUnknown(f"no database is a prefix of {path}: create it first")
@@ -424,9 +447,11 @@ class Planner:
 
 
 def _with_named_series(plan: DeletePlan | DeleteTimeseriesPlan, plan_kind: int) -> Plan:
-    """Return a delete with `named` set, if the format allows it.
+    """Return a delete plan whose field `named` says which series its statement named, if the cluster's format allows
+    that.
 
-    Only such a delete is recorded as exact, so from format 9 on, the deletes of the 2020 interface get the field, too.
+    Only a delete with this field is recorded as exact. So from format 9 on, the deletes of the 2020 interface get it,
+    too.
     """
     if plan.named is not None:
         Pattern.of_statement(plan.named.pattern)
@@ -439,7 +464,8 @@ def _with_named_series(plan: DeletePlan | DeleteTimeseriesPlan, plan_kind: int) 
 def _needs_room(plan: Plan) -> bool:
     """Return True if a plan needs disk space, so that a full disk refuses it.
 
-    Plans that free space do not. Nor does the plan without series by which expiry opens an empty database.
+    Plans that free space do not. Nor does the plan without series by which expiry creates an empty database in a
+    group.
     """
     if isinstance(plan, CreateSeriesPlan):
         return bool(plan.measurements)
@@ -447,7 +473,9 @@ def _needs_room(plan: Plan) -> bool:
 
 
 def check_first(data: bytes) -> None:
-    """Raise the error that would refuse a plan in an empty database. So no group is created for a bad plan."""
+    """Raise the error that would refuse an encoded plan in an empty database. So no database is created for a bad
+    plan.
+    """
     nothing_there = Planner(
         holds_database=lambda _: True,
         matches=lambda _: False,

@@ -17,7 +17,7 @@ class RemoteReader:
     """A reader that a query of another node has opened here."""
 
     opened_by: ClassVar[str]
-    """The call that opens it."""
+    """The name of the RPC method that opens this kind of reader."""
 
     def __init__(self, group: GroupId, requester: NodeId, query_id: int) -> None:
         self.group = group

@@ -27,17 +27,25 @@ from iotdb_cluster.types.plans import PlanKind
 log = structlog.get_logger()
 
 CHECK_INTERVAL_MS = 1_000
-"""Interval between two checks of the disk, and between two reports to the leader."""
+"""The interval between two checks of the free disk space, and between two reports of a nearly full disk to the
+leader.
+"""
 
 REPORT_VALID_MS = 3_000
 """How long a member counts as nearly full after its last report."""
 
 STANDSTILL_MS = 3_000
-"""A group that has committed nothing for so long gets no writes, or waits for a follower that refuses them."""
+"""The time without a commit after which a group counts as standing still.
+
+It then either gets no writes, or waits for a follower that refuses them.
+"""
 
 _FULL_RECLAIM_SHARE = 1 / 64
 _LOW_RECLAIM_SHARE = 1 / 8
-"""A disk may stay low for years. So a file is written again only if that frees more than on a full one."""
+"""The share of a file that a rewrite must free while the disk is low, but not full.
+
+It is higher than on a full disk, because a disk may stay low for years.
+"""
 
 _INSERTS = frozenset(
     bytes((kind,)) for kind in (PlanKind.INSERT, PlanKind.BATCHINSERT, PlanKind.BLOCK, PlanKind.BLOCK_LIST)
@@ -46,10 +54,11 @@ _DELETIONS = frozenset(bytes((kind,)) for kind in PlanKind if kind.name.startswi
 
 
 def copy_floor_bytes(context: Context) -> int:
-    """The free space that copies and compactions must leave on the disk.
+    """Return the free space that copies and compactions must leave on the disk.
 
-    On a low disk, expiry stops waiting for continuous queries and pipes, and they lose points. Work that can wait must
-    never be the cause of that. Once the disk is low for other reasons, there is no wait left to protect.
+    On a low disk, expiry no longer waits until continuous queries and pipes have read the points, so these lose points.
+    Work that can wait must never cause that. Once the disk is low for other reasons, only half of the reserve must stay
+    free.
     """
     floors = DiskFloors.of_mb(context.settings.disk_reserve_mb)
     return floors.expiry_wait_bytes if _protects_expiry_wait(context) else floors.way_out_bytes
@@ -94,7 +103,9 @@ class DiskRoom:
         self._committed_at_ms = 0
         self._floor_bytes: int | None = None
         self._unflushed_refusal: tuple[LogIndex, int] | None = None
-        """The leader's commit index when this follower last refused inserts for its memory, and since when it does."""
+        """The leader's commit index when this follower last refused inserts because its flushes fail, and since when it
+        refuses at that index.
+        """
 
     def refusal(self, raft: Raft) -> DiskNearlyFull | None:
         """The error for new writes on this leader, or None. Deletes are always allowed. For any thread."""
@@ -122,7 +133,11 @@ class DiskRoom:
         return None
 
     def should_hand_over(self, now_ms: int) -> bool:
-        """True if this leader's disk is nearly full, and the others have had time to report that theirs are, too."""
+        """Tell whether this leader should hand its group over, because its disk is nearly full or its flushes are
+        stuck.
+
+        It first waits until the other members have had time to report the same trouble.
+        """
         if not (self.is_short or self._is_flush_stuck()):
             self._short_leader_since_ms = None
             return False
@@ -203,7 +218,8 @@ class DiskRoom:
         """Return how many bytes a follower may write for a snapshot that is smaller than its own files.
 
         Inserts may have used up `bytes_to_catch_up` long before. No flush must follow a snapshot, so it may also take
-        most of the space that was kept for one. But like any copy, it must not end the wait of an expiry.
+        most of the space that was kept for one. But like any copy, it must not make the disk so low that expiry stops
+        waiting for continuous queries and pipes.
         """
         free_bytes = self.measure()
         if _protects_expiry_wait(self._context):
@@ -233,15 +249,22 @@ class DiskRoom:
         return max(0, self.free_bytes() - copy_floor_bytes(self._context))
 
     def archive_room_bytes(self) -> int:
-        """The free space that an archive of the log may count on. It ends long before the disk is low."""
+        """Return the free disk space that the archive of old log entries may use. It reaches 0 long before the disk is
+        low.
+        """
         return self.free_bytes() - self._floors.ample_bytes
 
     def has_no_spare_now(self) -> bool:
-        """True if a running job must stop. Other writes may have taken its room, or a quota may have refused it."""
+        """Measure the disk, and return True if less than half of the reserve is free, so that a running job must stop.
+
+        Other writes may have taken the job's space, or a quota may have refused it.
+        """
         return self.measure() < self._floors.way_out_bytes
 
     def report_to(self, leader: NodeId | None, now_ms: int) -> None:
-        """Report to the leader from time to time while less than the reserve is free."""
+        """Tell the leader, once per second, that this member's disk is nearly full or its flushes are stuck, if that is
+        so.
+        """
         if leader is None or leader == self._context.me.identifier:
             return
         self._short_leader_since_ms = None

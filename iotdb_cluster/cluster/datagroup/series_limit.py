@@ -28,7 +28,9 @@ from iotdb_cluster.types.schema import Measurement
 
 
 class Allowance(NamedTuple):
-    """The bytes that new series may take in a group, and the name of the member that has the fewest."""
+    """The bytes of memory that new series may take in a group, and the address of the member with the least memory
+    left.
+    """
 
     size_bytes: int
     node: str
@@ -45,9 +47,10 @@ class SeriesRoom:
         self._context = context
         self._used_bytes = used_bytes
         self._leads: dict[NodeId, int] = {}
-        """How much more room each other node had than this one, when it told that last.
+        """How much more memory for series each other node had left than this one, at that node's last report.
 
-        Replicas grow and shrink together. So this stays about right between two probes, and while that node is off.
+        Replicas grow and shrink together. So the difference stays about right between two probes, and while that node
+        is off.
         """
 
     @property
@@ -77,9 +80,11 @@ class SeriesBudget:
         self._left_bytes, self._node = allowance
         self._known_series = known_series
         self._admitted: set[str] = set()
-        """Several plans of a batch may create the same series. The later ones must not be refused."""
+        """The devices whose new series were admitted. Several plans of a batch may create them, and none of these may
+        be refused.
+        """
         self._templates: set[tuple[Measurement, ...]] = set()
-        """Devices with the same measurements share them, even if each comes with a plan of its own."""
+        """The sets of measurements whose memory was counted. Devices with the same set share it, even across plans."""
 
     def check(self, plan: CreateSeriesPlan) -> None:
         """Raise `TooManySeries` unless all series of a plan exist or fit."""
@@ -87,7 +92,10 @@ class SeriesBudget:
             raise too_many_series(self._node)
 
     def limited(self, block: PreparedBlock) -> PreparedBlock:
-        """A block without the new series that do not fit. Their rows are refused, but keep their other values."""
+        """Return a block without the values of the new series that exceed the memory limit.
+
+        The rows of these values are reported as refused, but their other values are written.
+        """
         if block.plan is None or not block.creations:
             return block
         refused = [replace(plan, devices=self._refused_devices(plan)) for plan in block.creations]

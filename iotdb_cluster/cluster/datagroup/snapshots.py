@@ -1,7 +1,7 @@
 """Snapshots of data groups, for followers that need entries which the log no longer has.
 
-A snapshot is an offer of the sender's store. The receiver compares it with its own, fetches the files that differ, and
-installs the result (`copy_attempt.py`).
+A snapshot is an *offer* of the sender's store: a view of its files at one log entry, which the receiver may read. The
+receiver compares it with its own, fetches the files that differ, and installs the result (`copy_attempt.py`).
 """
 
 import threading
@@ -61,7 +61,9 @@ T = TypeVar("T")
 
 
 class Member(Protocol):
-    """The view of a `DataGroupMember` that all its parts may use. Some parts extend this protocol."""
+    """The view of a `DataGroupMember` that its components, such as the flusher, may use. Some of them extend this
+    protocol.
+    """
 
     context: Context
     group: GroupId
@@ -76,20 +78,25 @@ class Member(Protocol):
 
     @property
     def cluster_format(self) -> int:
-        """The format that all nodes read."""
+        """The storage format version that all nodes of the cluster can read."""
 
     def transfer_watch(self, to: NodeId, *, is_snapshot: bool = False) -> OnProgress:
         """Return the progress callback for a call in which this leader sends entries or a snapshot."""
 
     def may_copy_in_steps(self, offered: EntryId) -> bool:
-        """True if this replica may become incomplete for a snapshot. In a turn."""
+        """Tell whether this replica may install a snapshot in steps, and so be incomplete meanwhile. Call it in a
+        turn.
+        """
 
     def begin_install(self, manifest: Manifest, staged: Mapping[str, str], installed: Pending[None]) -> None:
         """Replace the content of the store by a snapshot whose files are staged."""
 
 
 def unknown_ranges(member: Member, manifest: Manifest) -> tuple[UnknownRange, ...]:
-    """The ranges that an offer of these files names as unknown."""
+    """Return the time ranges of a manifest that this replica cannot vouch for, because it is damaged or outvoted there.
+
+    An offer of the files names them, so that the receiver asks other replicas. Older cluster formats get none.
+    """
     unknown = member.store.history.unknown_ranges(manifest)
     return unknown if unknown and supports(member.cluster_format, Feature.UNKNOWN_RANGES) else ()
 
@@ -101,7 +108,11 @@ def _disputed_ranges(member: Member) -> tuple[DisputedRange, ...]:
 
 
 def other_members(context: Context, group: GroupId, offer: RemoteHistory) -> list[Helper]:
-    """Return the helpers for the offer of a store: the voters at its entry, except for its source and this node."""
+    """Return a function for each other replica that may serve the time ranges in which an offer's source is damaged or
+    outvoted.
+
+    These replicas are the voters at the offer's log entry, except for the source and this node.
+    """
     if not offer.unknown:
         return []
 
@@ -119,9 +130,11 @@ def other_members(context: Context, group: GroupId, offer: RemoteHistory) -> lis
 def file_snapshots(
     snapshot: StoreSnapshot, source: Node, *, only_files: bool = False
 ) -> tuple[tuple[int, FileSnapshot], ...]:
-    """The content of a snapshot by slot, in the form of the interface. The files can be read at `source`.
+    """Return the series and files of a snapshot by slot, as IoTDB 0.10's interface lists them. The files can be read at
+    `source`.
 
-    With `only_files`, there are no series, and no first and last time of each device: after years, many megabytes.
+    `only_files` leaves out the series, and the first and last time of each device, which take many megabytes after
+    years.
     """
     by_slot: dict[int, FileSnapshot] = {}
     for database in snapshot.databases:
@@ -155,7 +168,9 @@ class Refusal:
 
 
 class SnapshotSender:
-    """Offers the stores of this node, and sends a snapshot to each follower for which the core asks."""
+    """Lets other nodes read the files of this node's replicas, and sends a snapshot to each follower for which Raft
+    asks.
+    """
 
     def __init__(self, context: Context, offered: OfferedFiles) -> None:
         self._context = context
@@ -175,9 +190,13 @@ class SnapshotSender:
         self._refusals.pop((group, to), None)
 
     def send(self, member: Member, to: Node, at_least: LogIndex, log_bytes: int = 0) -> None:
-        """In a turn, send a snapshot as soon as the store covers `at_least`. `log_bytes` is as in `OfferHead`.
+        """Send a snapshot as soon as the data files cover the log index `at_least`. Call it in a turn.
 
-        The core asks with every heartbeat. After a refusal, report a failure at once until the pause is over.
+        `log_bytes` is the size of the entries that the leader could send instead, or 0. The follower may decline a
+        larger copy.
+
+        Raft asks with every heartbeat. After a refusal, this method reports a failure at once until the pause is
+        over.
         """
         covered = member.store.covered
         refusal = self._refusals.get((member.group, to))
@@ -196,7 +215,10 @@ class SnapshotSender:
     def _encode_and_send(
         self, member: Member, to: Node, kept_from: LogIndex, log_bytes: int, on_progress: OnProgress
     ) -> None:
-        """In the background, send a snapshot that reaches at least `kept_from`, which is in `_under_way`."""
+        """Encode and send a snapshot that reaches at least the log index `kept_from`. It runs in the background.
+
+        The caller has added `kept_from` to `_under_way`, and the end of the transfer removes it.
+        """
 
         def report(covered: EntryId, error: Exception | None) -> None:
             self._context.runtime.call_soon(lambda: self._under_way[member.group].remove(kept_from))
@@ -219,7 +241,9 @@ class SnapshotSender:
         self._context.peers.send_snapshot(to, member.group, encode_data_snapshot(image), done, on_progress)
 
     def _note_outcome(self, group: GroupId, to: Node, error: Exception | None) -> None:
-        """Remember a refusal. Each reason is logged once, since snapshots are repeated."""
+        """Record that a follower has taken or refused a snapshot, and when to retry. Each reason of a refusal is logged
+        once.
+        """
         last = self._refusals.pop((group, to), None)
         if error is None:
             return
@@ -235,7 +259,7 @@ class SnapshotSender:
         """Offer all files of a replica, and return the snapshot that tells of them. Raise `FileDamaged`.
 
         With `is_paged`, the snapshot names no file, and the receiver asks for those that it lacks. Otherwise it is the
-        mirrored list of all files, followed by the manifest, which has all that our nodes need.
+        list of all files in IoTDB 0.10's form, followed by the manifest, which has all that our nodes need.
         """
         snapshot = member.store.snapshots.take()
         covered = snapshot.covered
@@ -290,11 +314,11 @@ class SnapshotReceiver:
         self._context = context
         self._guard = threading.Lock()
         self._busy: set[GroupId] = set()
-        """Groups whose files are being pulled or removed. Both at once would stop the node."""
+        """The groups whose staged files are being fetched or removed. Doing both at once would stop the node."""
         self._tidy: set[GroupId] = set()
-        """Groups without pulled files. At a start, no group is known to be one."""
+        """The groups that are known to have no staged snapshot files. It is empty when the node starts."""
         self._copies: dict[GroupId, SnapshotReport] = {}
-        """The last attempt of each member that still needs a snapshot or a repair."""
+        """The progress of the last attempt of each replica that still needs a snapshot or a repair."""
         self._waiting_for_room: set[GroupId] = set()
 
     def reports(self) -> dict[NodeId, SnapshotReport]:
@@ -403,7 +427,7 @@ class SnapshotReceiver:
             await self._wait_for_removals()
 
     async def _wait_for_removals(self) -> None:
-        """Wait until the replaced files are removed, because the next step needs their disk space.
+        """Wait until the replaced files are removed, because the next step of the copy needs their disk space.
 
         Their removal is ahead of this task in the queue.
         """

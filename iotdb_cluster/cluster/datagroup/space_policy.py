@@ -10,13 +10,18 @@ from iotdb_cluster.types.disk import Wait, WaitingSpace
 from iotdb_cluster.types.helpers.sizes import MIB
 
 WORTH_FLUSH_BYTES = MIB
-"""A flush is worth it if it removes so many bytes of files, such as those of an expired partition."""
+"""The bytes of files, such as those of an expired partition, that an early flush must remove to be worthwhile."""
 
 LOW_DISK_FLUSH_MS = 600_000
-"""While a disk is low but not full, deletions cause a flush at most so often. A TTL makes one each minute."""
+"""The shortest interval between flushes that deletions cause while the disk is low but not full. A TTL deletes each
+minute.
+"""
 
 RECLAIM_CHECK_MS = 2_000
-"""While a disk is low, a replica looks so often for a file that now fits. Other programs may have made room."""
+"""The interval at which a replica with a low disk looks for a file to rewrite without its deleted points.
+
+A rewrite that did not fit may fit now, because other programs may have freed space.
+"""
 
 
 class SpacePolicy:

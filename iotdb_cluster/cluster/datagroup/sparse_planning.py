@@ -1,7 +1,7 @@
-"""Prepares a sparse block for the log, by the rules that `block_planning` has for a table.
+"""Prepares a sparse block, which lists its values one by one, for the log. The rules are those of `block_planning`.
 
-It takes a Python step only for each new series and each refusal. A step for each measurement would cost as much as one
-for each value, because such a block often has as many.
+Python code runs only for each new series and each refusal. A loop over the measurements would cost as much as one over
+the values, because such a block often has about as many of each.
 """
 
 from dataclasses import replace
@@ -23,7 +23,7 @@ from iotdb_cluster.types.schema import EXACT_IN_DOUBLE, DataType, Measurement
 
 
 class SparsePlanner(BasePlanner):
-    """Prepares one sparse block. A *cell* is the position of a value in it."""
+    """Prepares one sparse block of inserted rows for the log. A *cell* is a position in the block's list of values."""
 
     def __init__(self, plan: BlockPlan, known: DeviceKinds, *, auto_create: bool) -> None:
         super().__init__(plan, auto_create=auto_create)

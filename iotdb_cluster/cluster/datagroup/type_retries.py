@@ -1,4 +1,7 @@
-"""Retries rows whose series got another type, by a creation or a widening, between their planning and their entry."""
+"""Retries inserted rows whose series got another data type after the rows were prepared, but before they were applied.
+
+That happens when another request creates the series first, or widens its type.
+"""
 
 from collections.abc import Awaitable, Callable, Sequence
 from typing import cast
@@ -17,9 +20,10 @@ from iotdb_cluster.types.plans import BlockPlan
 
 
 class TypeRetries:
-    """The retries of one request. `execute` plans them anew, so their values are converted to the present types.
+    """The retries of one request's rows that were refused because their series had just got another data type.
 
-    A retry never raises. Otherwise the caller would take all rows and plans of its request for unwritten.
+    `execute` prepares the rows again, so their values are converted to the present types. A retry never raises, because
+    the caller would then assume that nothing of its request was written.
     """
 
     def __init__(self, execute: Callable[[Sequence[bytes]], Awaitable[list[Outcome]]]) -> None:

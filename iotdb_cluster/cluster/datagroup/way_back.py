@@ -1,8 +1,11 @@
-"""Chooses between the kept log and a copy for a follower that is back (docs/internals/consensus.md, "The cheaper way").
+"""Chooses between archived log entries and a snapshot for a follower that returns after an absence.
 
-New rows take a tenth as much in files as in the log. But one late point makes a copy fetch its whole period. Only the
-follower can tell what a copy costs, because that depends on its own files. So the leader offers one, and names the size
-of the entries. The follower declines if these are cheaper (`transfer/copy_limit.py`).
+See docs/internals/consensus.md, "The cheaper way".
+
+New rows take a tenth as much in files as in the log. But one late point makes a copy fetch all files that overlap in
+time with the point's file. Only the follower can tell what a copy costs, because that depends on its own files. So the
+leader offers one, and names the size of the entries. The follower declines if these are cheaper
+(`transfer/copy_limit.py`).
 """
 
 from dataclasses import dataclass
@@ -15,20 +18,28 @@ from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.identity import LogIndex, Node, Term
 
 SMALL_LOG_BYTES = 4 * MIB
-"""So few entries are not worth a flush and a comparison."""
+"""The size up to which missed entries are simply sent, because a flush and a comparison would cost more."""
 
 FLUSH_WAIT_MS = 30_000
-"""An offer waits so long for the leader's flush. Unflushed points follow a copy as entries."""
+"""How long a snapshot waits for the leader's flush. Points that are not flushed by then follow the snapshot as
+entries.
+"""
 
 AWAY_MS = 600_000
-"""The core asks only for a follower that responds. After so long without a question, it has been away again."""
+"""The time without a request from Raft to catch a follower up, after which the follower counts as having been away
+again.
+
+Raft makes these requests only for a follower that responds.
+"""
 
 OFFERS_MAX = 5
-"""The log serves after so many offers have failed for a passing reason."""
+"""The number of snapshots that may fail temporarily, before the leader sends the archived entries instead."""
 
 
 def is_worth_a_flush(member: Member, entry_bytes: int) -> bool:
-    """True if a follower should rather not get entries of this size without a look at their files."""
+    """Tell whether a follower has missed so many bytes of entries that the leader should flush and offer a snapshot
+    first.
+    """
     return entry_bytes > SMALL_LOG_BYTES and supports(member.cluster_format, Feature.DECLINED_COPIES)
 
 
@@ -40,7 +51,9 @@ class Way(Enum):
 
 @dataclass(slots=True)
 class _Return:
-    """The state of one follower's return: what the leader saw when it began to choose a way, and its choice so far."""
+    """The catch-up of one follower after an absence: what the leader saw at its start, and whether it sends entries or
+    a snapshot.
+    """
 
     term: Term
     match_index: LogIndex
@@ -51,7 +64,8 @@ class _Return:
     way: Way = Way.UNDECIDED
 
     def goes_on(self, term: Term, progress: Progress, now_ms: int) -> bool:
-        """Return True if this is still the same return.
+        """Tell whether the follower is still in the same catch-up, so that the choice of entries or a snapshot still
+        holds.
 
         The choice is outdated if the term has changed, or if the follower has caught up, installed a copy or been away
         since.
@@ -75,7 +89,11 @@ class WayChooser:
         self._returns: dict[Node, _Return] = {}
 
     def choose(self, to: Node, missed_bytes: int) -> Way:
-        """The next step for a follower that the archive can bring up to date. No earlier step is under way."""
+        """Return what to send next to a follower that the archived entries can bring up to date: these, a snapshot, or
+        nothing yet.
+
+        The caller has no earlier append or snapshot under way to this follower.
+        """
         member = self._member
         if not is_worth_a_flush(member, missed_bytes):
             self._returns.pop(to, None)
@@ -90,7 +108,9 @@ class WayChooser:
         return current.way
 
     def delays_copy(self, to: Node, unflushed_bytes: int) -> bool:
-        """True while the copy for a follower that has no other way should wait for a flush."""
+        """Tell whether the snapshot for a follower that no kept entries can catch up should wait for the leader's
+        flush.
+        """
         if not is_worth_a_flush(self._member, unflushed_bytes):
             return False
         now_ms = self._member.context.clock.now_ms()

@@ -1,4 +1,4 @@
-"""Gives a new device of line protocol the type to which its field was widened in the other devices.
+"""Gives the series of a new line protocol device the data type to which the same field was widened in other devices.
 
 A collector may keep sending the old type after a widening. Its next device would otherwise get that type again.
 """
@@ -13,15 +13,17 @@ from iotdb_cluster.types.schema import Measurement
 from iotdb_cluster.types.widening import can_widen, former_types, widened_to, wider_types
 
 Kinds = Sequence[Mapping[str, Measurement]]
-"""The different sets of series of some devices."""
+"""The distinct schemas of some devices. Each maps the name of a measurement to its definition."""
 
 
 def wide_creations(
     creations: Iterable[CreateSeriesPlan], table_of: Callable[[str], str | None], kinds_below: Callable[[str], Kinds]
 ) -> list[CreateSeriesPlan]:
-    """Plans for those of the new series that get a wider type than their first value has.
+    """Return plans that create those series of `creations` with a wider type whose field was widened in sibling
+    devices.
 
-    `table_of` returns the path of a device without its tag values, or None if it has no tags.
+    Siblings differ only in their tag values: `table_of` returns the path of a device without these, or None if it has
+    no tags. `kinds_below` returns the distinct schemas of the devices below such a path.
     """
     kinds_of_table = cache(kinds_below)
     plans: list[CreateSeriesPlan] = []
@@ -39,7 +41,7 @@ def wide_creations(
 
 
 def with_created(known: DeviceKinds, devices: Sequence[str], creations: Iterable[CreateSeriesPlan]) -> DeviceKinds:
-    """The series that the devices will have after some plans."""
+    """Return the series that `devices` will have once `creations` are applied. `known` has their present series."""
     series = {device: known.kinds[kind] for device, kind in zip(devices, known.kind_of.tolist(), strict=True)}
     for creation in creations:
         new = {each.name: each for each in creation.measurements}
@@ -51,9 +53,10 @@ def with_created(known: DeviceKinds, devices: Sequence[str], creations: Iterable
 
 
 def _as_widened_in(kinds: Kinds, new: Measurement) -> Measurement | None:
-    """Return a new series with the wider type that its namesakes in other devices have.
+    """Return the series `new` with the wider data type that the series of the same name have in the device schemas
+    `kinds`.
 
-    Return None unless all of them have the same wider type, and at least one got it by a widening.
+    Return None unless all of these have the same wider type, and at least one got it by a widening.
     """
     namesakes = [kind[new.name] for kind in kinds if new.name in kind]
     if not any(former_types(each.data_type, each.props) for each in namesakes):

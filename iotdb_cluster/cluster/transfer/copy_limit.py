@@ -24,9 +24,10 @@ class CopyLimit:
         self._deadline = Deadline.after(clock, LEAST_COMPARISON_MS + log_bytes // APPLIED_BYTES_PER_MS)
 
     async def check_time(self) -> None:
-        """Raise `CopyDeclined` if comparing the files has taken too long.
+        """Raise `CopyDeclined` if comparing the follower's files with the leader's has taken too long.
 
-        Without saved checksums, both sides would read years of files to spare a few seconds of entries.
+        The leader then sends the missed log entries instead. Without saved checksums, both nodes could read years of
+        files, although applying the entries would take only a few seconds.
         """
         if self._log_bytes and self._deadline.has_passed(self._clock.now_ms()):
             raise CopyDeclined(f"comparing the files takes longer than the {self._log_bytes:,} bytes of missed entries")

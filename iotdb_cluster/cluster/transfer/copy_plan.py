@@ -7,8 +7,9 @@ overwritten value. The local candidates are called *holdings*: the store's files
 left by an earlier node.
 
 The result has exactly the visible points of the offer, whatever the receiver held before, because files are kept only
-if their checksum or their key equals the source's. So the plan need not know what has happened to the points meanwhile,
-nor which replica is ahead. Snapshots, repairs, moves and backups all use it.
+if the checksum of their points, or their key (a digest of the files and their deletions), equals the source's. So the
+plan need not know what has happened to the points meanwhile, nor which replica is ahead. Snapshots, repairs, moves and
+backups all use it.
 
 The source of a time range is the offer itself, unless `range_sources.py` has chosen another one for it.
 """
@@ -34,7 +35,10 @@ from iotdb_cluster.types.spans import Pair, overlapping, pair_up
 from iotdb_cluster.types.unknown_ranges import UnknownCause, UnknownRange
 
 RENEW_OFFER_BYTES = 64 * MIB
-"""An offer ends if nobody asks it. So the receiver asks whenever it has compared periods of this size."""
+"""The bytes of local files that the receiver compares between two requests that keep the source's offer alive.
+
+The source releases the offered files if nobody asks for them.
+"""
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -44,11 +48,14 @@ class Holding:
     files: Sequence[DataFile]
     deletions: Sequence[Deletion]
     checksum_of: Callable[[Period], Checksum | None]
-    """It may read the period. None means that the checksum cannot be had, so the period is fetched."""
+    """Returns the checksum of a period (a set of overlapping files), and may read the files for it.
+
+    None means that the checksum cannot be had, so the period is fetched.
+    """
     damaged: Container[str] = ()
     """The `directory_path` of each file that must not be kept. `checksum_of` may add more."""
     recent_deletions: Sequence[Deletion] = ()
-    """As in `Manifest`."""
+    """The latest deletions that the replica has applied, even if it has compacted them away, as in `Manifest`."""
     is_copy: bool = False
     """True if the files were fetched, maybe from this source. Then most ranges are decided without reading them."""
     equal_until: int | None = None
@@ -60,7 +67,7 @@ class Holding:
 
 class FileSource(NamedTuple):
     node: Node | None
-    """None in a rescue, which reads directories."""
+    """The node that has the file, or None in a rescue, which reads the directories of stopped nodes."""
     path: str
 
 
@@ -73,11 +80,15 @@ class CopyPlan:
     periods: Mapping[str, Sequence[tuple[Period, Checksum | None]]]
     """The periods of each database after the copy, with the known checksums. Those up to `equal_until` are missing."""
     unavailable: Sequence[UnknownRange] = ()
-    """Damaged ranges that no helper serves. They have the files of the offer, and the fetch of a decayed one fails."""
+    """The time ranges that are damaged at the source, and that no other replica serves.
+
+    The plan has the source's files for them. Fetching a file whose bytes no longer match their checksums fails.
+    """
 
     @property
     def fetched(self) -> list[DataFile]:
-        """The files that must be fetched, period by period. So a copy that is cut off leaves whole periods.
+        """The files that must be fetched, in time order. So an interrupted copy leaves complete sets of overlapping
+        files.
 
         The damaged files come last, so that they hold up no others.
         """
@@ -87,7 +98,10 @@ class CopyPlan:
 
 
 def staged_name(file: DataFile) -> str:
-    """Return the name of a fetched file until the copy is installed. It stays the same in that replica's next offer."""
+    """Return the name of a fetched file until the copy is installed.
+
+    The name stays the same in the source's next offer, so a later attempt finds the file again.
+    """
     text = f"{file.database} {file.version} {file.digest.hex()}"
     return hashlib.md5(text.encode(), usedforsecurity=False).hexdigest() + ".parquet"
 
@@ -99,10 +113,13 @@ async def plan_copy(
     between_ranges: Callable[[], Awaitable[None]] | None = None,
     range_sources: RangeSources | None = None,
 ) -> CopyPlan:
-    """Plan the copy of all or some databases. Of several holdings of a database, the first one is preferred.
+    """Decide which local files to keep and which of the offered files to fetch, for all or some databases.
 
-    `between_ranges` is awaited before a range is compared by its checksums. It may raise to end the plan.
-    `range_sources` has the helpers of the offer. Raise `RangeUnavailable` for an outvoted range that none serves.
+    `holdings` has the local candidates of each database, the preferred ones first. `between_ranges` is awaited before a
+    time range is compared by its checksums, and may raise to end the plan.
+
+    `range_sources` finds other replicas for the ranges in which the source is damaged or outvoted. Raise
+    `RangeUnavailable` for an outvoted range that none of them serves.
     """
     range_sources = range_sources or RangeSources(offer)
     unavailable: list[UnknownRange] = []
@@ -139,13 +156,16 @@ async def plan_copy(
 
 @dataclass(slots=True)
 class _PlannedRange:
-    """A time range of the new content. `wanted` is the source's period in it, or None once files are kept for it."""
+    """A time range of the content after the copy.
+
+    `wanted` describes the source's files in the range. It is None once local files are kept for the range.
+    """
 
     first: int
     last: int
     wanted: PeriodSummary | None
     run: OfferedRun | None = None
-    """The run that has `wanted`."""
+    """The consecutive periods of one replica's offer to which `wanted` belongs."""
 
 
 @dataclass(slots=True)
@@ -156,10 +176,10 @@ class _DatabasePlanner:
     between_ranges: Callable[[], Awaitable[None]] | None
     chosen: list[ChosenPeriod] = field(default_factory=list)
     checksums: dict[int, Checksum | None] = field(default_factory=dict)
-    """For the first time of each chosen period."""
+    """The checksum of each chosen period, by the period's first timestamp."""
     sources: dict[str, FileSource] = field(default_factory=dict)
     first: int = LEAST_TIME
-    """Earlier times need no comparison."""
+    """The first timestamp to compare. The local files before it are known to have the source's points."""
     _compared_bytes: int = 0
 
     async def run(self, range_sources: RangeSources) -> DatabaseSources:
@@ -182,7 +202,10 @@ class _DatabasePlanner:
         return served
 
     async def _ranges_of(self, run: OfferedRun) -> list[_PlannedRange]:
-        """Return a planned range for each period of a run. Periods of the receiver's own store are chosen at once."""
+        """Return a planned range for each of some consecutive periods (sets of overlapping files) of one replica.
+
+        If that replica is the receiver itself, its files are kept at once.
+        """
         if not run.offer.is_own:
             return [_PlannedRange(each.first, each.last, each, run) for each in run.periods]
         for period in await run.offer.periods_with_files(self.database, run.periods):
@@ -190,7 +213,11 @@ class _DatabasePlanner:
         return [_PlannedRange(each.first, each.last, None) for each in run.periods]
 
     def _keep_known(self) -> None:
-        """Choose the files up to `equal_until` as one period, and leave only the others in their holding."""
+        """Keep the local files that are known to have the source's points (`Holding.equal_until`), without a
+        comparison.
+
+        They are chosen as one period, and removed from their holding.
+        """
         if not self.holdings or (until := self.holdings[0].equal_until) is None:
             return
         holding, *others = self.holdings
@@ -204,7 +231,9 @@ class _DatabasePlanner:
             self._choose(Period(first, last, known, deletions), later, None)
 
     async def _keep_equal(self, holding: Holding, ranges: Sequence[_PlannedRange]) -> list[_PlannedRange]:
-        """Keep the periods of a holding that have the source's points. Return the ranges afterwards."""
+        """Keep the local files of `holding` wherever they have the source's points. Return `ranges` with these parts
+        marked as kept.
+        """
         own = list(periods_of(holding.files, deletions_of(self.database, holding.deletions)))
         guesses = self._guess_missed_deletions(holding)
         after: list[_PlannedRange] = []
@@ -219,7 +248,10 @@ class _DatabasePlanner:
     async def _keeps(
         self, holding: Holding, pair: Pair[Period, _PlannedRange], guesses: Sequence[Sequence[Deletion]]
     ) -> bool:
-        """Choose the own periods of a range, if they have the source's points after the deletions of one guess."""
+        """Keep the local files of one time range if they have the source's points, and return True if so.
+
+        Each of `guesses` is a list of deletions that the local files may have missed. They are tried in turn.
+        """
         if any(file.directory_path in holding.damaged for period in pair.own for file in period.files):
             return False
         candidates: list[tuple[tuple[Period, ...], object]] = []
@@ -246,7 +278,9 @@ class _DatabasePlanner:
         return False
 
     def _keeps_identical(self, periods: Sequence[Period], origin: object, ranges: Sequence[_PlannedRange]) -> bool:
-        """Choose periods if the source has the same files under the same deletions. Neither side reads them."""
+        """Keep local periods if the source has the same files with the same deletions, and return True if so. Neither
+        side reads them.
+        """
         wanted = _wanted_in(ranges)
         if [period.key(b"") for period in periods] != [each.key for each in wanted]:
             return False
@@ -272,7 +306,8 @@ class _DatabasePlanner:
         return 2 * common_bytes < sum(period.size for period in pair.own)
 
     def _guess_missed_deletions(self, holding: Holding) -> list[list[Deletion]]:
-        """Lists of the source's deletions that a holding may lack, the likeliest first. One of the lists is empty.
+        """Return guesses of which of the source's deletions the local files have missed, the likeliest first. One guess
+        is empty.
 
         The deletions are numbered so that they affect all files of the holding. The checksums confirm a guess, which
         saves a full copy after a deletion over the whole history.
@@ -329,7 +364,10 @@ class _DatabasePlanner:
             await self.offer.periods(self.database, pair.first, pair.first)
 
     async def _fetch(self, run: OfferedRun, wanted: Sequence[PeriodSummary], own_files: dict[bytes, DataFile]) -> None:
-        """Choose consecutive periods of the source. An own file with the same bytes takes the place of the source's."""
+        """Add consecutive periods of the source to the plan, so that their files are fetched.
+
+        A local file with the same bytes is used instead of the source's.
+        """
         for period, summary in zip(await run.offer.periods_with_files(self.database, wanted), wanted, strict=True):
             files: list[DataFile] = []
             for file in period.files:
@@ -347,7 +385,9 @@ class _DatabasePlanner:
 
 
 def _by_run(ranges: Sequence[_PlannedRange]) -> Iterator[tuple[OfferedRun, list[_PlannedRange]]]:
-    """Group the wanted ranges into lists of which each needs only one request."""
+    """Group the ranges that are still to be fetched by their run (consecutive periods of one replica), for one request
+    each.
+    """
     for run, adjacent in groupby(ranges, key=lambda each: each.run):
         if run is not None:
             yield run, list(adjacent)

@@ -19,7 +19,9 @@ from iotdb_cluster.types.spans import pair_up
 
 @dataclass(frozen=True, slots=True, eq=False)
 class _ReplacedRange:
-    """A time range of one database that divides no period, neither before the copy nor after it."""
+    """A time range of one database that a step replaces as a whole. No file crosses its borders, before or after the
+    copy.
+    """
 
     old: tuple[Period, ...]
     new: tuple[Period, ...]
@@ -36,7 +38,9 @@ class _ReplacedRange:
 
 
 class CopySteps:
-    """Computes the steps that lead from the content `own` to `target`, the manifest of a `CopyPlan`.
+    """Divides a copy into steps that each replace the files of some time ranges, so that it needs less disk space.
+
+    The steps lead from the store's manifest `own` to `target`, the manifest of a `CopyPlan`.
 
     The files in `kept_aside` stay on the disk when the store drops them, so they free nothing.
     """
@@ -69,7 +73,7 @@ class CopySteps:
         return self._step(set(self._in_order[:count]))
 
     def without_deleted_files(self) -> Manifest | None:
-        """The step that fetches nothing. None if it would free nothing.
+        """Return the manifest of a step that only drops files, and fetches none. Return None if it would free nothing.
 
         It drops the files in whose times the offer has no point. The offer decides that, and not its list of deletions:
         the source forgets a deletion with its last file, and later writes may have filled its times again.

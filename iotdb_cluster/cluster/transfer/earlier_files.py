@@ -1,7 +1,8 @@
 """Lets a copy use the data files that an earlier node has left in this directory, as after `rejoin`.
 
-They are a holding like any other, so only a checksum decides whether they have the source's points. The copy takes
-hard links, and never changes the earlier directory: any other file there may be an only copy.
+They are a holding (local files that the copy may keep) like any other, so only a checksum decides whether they have the
+source's points. The copy takes hard links, and never changes the earlier directory: any other file there may be an only
+copy.
 """
 
 from collections.abc import Callable, Iterator
@@ -27,7 +28,10 @@ from iotdb_cluster.types.periods import Checksum
 log = structlog.get_logger()
 
 _UNREADABLE = (Corruption, StorageFailure, FileNotFoundError)
-"""The node depends on none of these files, and a person may move, lock or delete them at any time."""
+"""The errors that only make an earlier node's file unusable, and must not stop this node.
+
+A person may move, lock or delete such files at any time.
+"""
 
 
 class EarlierFiles:
@@ -74,7 +78,7 @@ class EarlierFiles:
         return manifests
 
     def holdings(self, database: str, widened: WidenedSeries) -> Iterator[Holding]:
-        """Yield a holding for each earlier store that has files of a database.
+        """Yield the files of a database in each store of an earlier node, as candidates that the copy may keep.
 
         The files get the names of fetched ones, because the present store may use the original names.
         """
@@ -106,7 +110,7 @@ class EarlierFiles:
             return None  # The period is fetched.
 
     def _is_usable(self, directory: str, file: DataFile) -> bool:
-        """Test a whole file, and remember the result.
+        """Tell whether an earlier node's file is intact, by reading all of it. The result is remembered.
 
         A node often rejoins because of a bad disk, and a checksum of points covers neither the index nor the
         statistics.
@@ -125,7 +129,9 @@ class EarlierFiles:
         return is_usable
 
     def link(self, file: DataFile, target: str) -> None:
-        """Hard-link a file of a holding to `target`. Raise `Busy` if that fails, and the next attempt will fetch it."""
+        """Hard-link an earlier node's file to `target`. Raise `Busy` if that fails, and the next attempt will fetch the
+        file.
+        """
         directory, original = self._paths[file.database, file.digest]
         path, known = f"{directory}/{original.directory_path}", self._history.usable_earlier_files
         if not self._is_usable(directory, original):

@@ -1,6 +1,6 @@
-"""Computes *marks*, which are digests of an offer's history up to some time.
+"""Computes *marks*: digests of the list of a database's files and deletions, from the oldest up to some timestamp.
 
-Up to a mark that two offers share, no period needs to be compared.
+If two offers of files have the same mark, a copy need not compare anything up to its timestamp.
 """
 
 import hashlib
@@ -17,7 +17,10 @@ from iotdb_cluster.storage.timeseries.parquet.manifest import DatabaseContent, d
 from iotdb_cluster.types.precision import GREATEST_TIME
 
 MARK_STEPS = (8, 64, 512, 4_096)
-"""Marks stand at the last two multiples of each number of files. So a later offer has some of the same ones."""
+"""The steps, in numbers of files, at which marks are computed: at the last two multiples of each step.
+
+So a later offer, which has more files, repeats some of the marks.
+"""
 
 MARK_MAX_COUNT = 2 * len(MARK_STEPS) + 1
 
@@ -25,7 +28,8 @@ _TIME_ORDER = attrgetter("min_time", "digest")
 
 
 def marks_of(database: DatabaseContent, all_deletions: Sequence[Deletion]) -> Iterator[HistoryMark]:
-    """Yield the marks of a database, oldest first.
+    """Yield the marks of a database, oldest first. Each is a digest of the list of its files and deletions up to a
+    timestamp.
 
     The last one covers the whole database, and no file has points on both sides of a mark.
     """

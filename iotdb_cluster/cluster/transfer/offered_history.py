@@ -1,4 +1,7 @@
-"""The source's side of a copy: it lists the periods and files of one snapshot in pages of a bounded size."""
+"""The source's side of a copy: it lists the files of one snapshot, in pages of a bounded size.
+
+The files are listed by *period*, which is a set of files with overlapping time ranges and has one checksum.
+"""
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Sequence
@@ -26,7 +29,9 @@ from iotdb_cluster.types.precision import LEAST_TIME
 from iotdb_cluster.types.unknown_ranges import UnknownRange
 
 PAGE_FILES = 2_048
-"""A page ends with the period that reaches so many files. They take less than 1 MB in a response."""
+"""The number of files at which a page of the list ends, after its current period. They take less than 1 MB in a
+response.
+"""
 
 PAGE_READ_BYTES = 32 * MIB
 """A page ends when so many bytes were read for its checksums. That takes a few seconds."""
@@ -35,12 +40,16 @@ _FIRST = attrgetter("first")
 
 
 class OfferedHistory:
-    """Answers requests about the files of a manifest, which stay on the disk meanwhile. For any thread.
+    """Lists the files of a manifest for a replica that copies them, by period (a set of files with overlapping time
+    ranges).
 
-    Without `checksums_of`, all checksums are unknown. With `tells_keys`, the offer has marks, and its periods
-    have keys. They are for a receiver that may have these very files.
+    The files stay on the disk meanwhile, and any thread may call it. Without `checksums_of`, all checksums are unknown.
 
-    The periods of `unknown` ranges are listed like all others. The receiver decides what they are still good for.
+    `tells_keys` is for a receiver that may have these very files. It adds digests of the list of files: a *key* for
+    each period, and *marks* for the history up to some timestamps.
+
+    `unknown` has the time ranges in which this replica is damaged or outvoted. Their periods are listed like all
+    others, and the receiver decides what they are still good for.
     """
 
     def __init__(
@@ -57,7 +66,7 @@ class OfferedHistory:
         self._checksums_of = checksums_of
         self._databases = {database.path: database for database in manifest.databases}
         self._divided: dict[str, tuple[int, list[Period], PeriodChecksums | None]] = {}
-        """For each database, its periods from some time on."""
+        """For each database: a timestamp, the periods from that timestamp on, and their checksums."""
 
     def head(self, number: int, node: Node, directory: str, widened: WidenedSeries = NONE_WIDENED) -> OfferHead:
         """Return the message that opens the offer with this number. It has everything but the list of files."""
@@ -95,7 +104,11 @@ class OfferedHistory:
         return PeriodsPage(tuple(listed), begin + len(listed) < end, files)
 
     def _periods_of(self, path: str, first: int) -> tuple[list[Period], PeriodChecksums | None]:
-        """The periods that begin at or after a time, and maybe earlier ones. A move may need only the last few."""
+        """Return a database's periods (sets of overlapping files) from the timestamp `first` on, and their checksums.
+
+        Earlier periods may be included. They are not computed unless needed, because a move may ask only for the last
+        few.
+        """
         divided = self._divided.get(path)
         if divided is None or first < divided[0]:
             database = self._databases.get(path)

@@ -16,7 +16,7 @@ from iotdb_cluster.storage.timeseries.parquet.manifest import CHECK_BLOCK_BYTES,
 from iotdb_cluster.types.disk import Disk
 
 OFFER_MAX_COUNT = 64
-"""If there are more offers, the least recently read one ends."""
+"""The most offers that are open at once. One more ends the offer that was least recently read."""
 
 
 @dataclass(slots=True, eq=False)
@@ -32,7 +32,7 @@ class Offer:
     reads: int = 0
     has_ended: bool = False
     history: OfferedHistory | None = None
-    """It lists the files to a caller that knows `number`."""
+    """The object that lists the offered files in pages, for a caller that knows `number`."""
     number: int = 0
     serves_copy: bool = False
     """True once its files were read. A repair that finds nothing of use only lists them, and does so every minute."""
@@ -64,7 +64,7 @@ class OfferedFiles:
         self._guard = threading.Lock()
         self._offers: list[Offer] = []
         self._checksum_locks: WeakValueDictionary[tuple[str, int], threading.Lock] = WeakValueDictionary()
-        """By the database and the last time of each range whose checksums are being computed."""
+        """A lock for each time range whose checksums are being computed, by its database and its last timestamp."""
 
     def __len__(self) -> int:
         return len(self._offers)
@@ -157,8 +157,9 @@ class OfferedFiles:
     def _computed_page(self, history: OfferedHistory, request: PeriodsRequest) -> PeriodsPage:
         """Let one request at a time compute the checksums of a range. The others then find them saved.
 
-        A period of tiles can take longer than a move waits. If each repeated request read it, too, ever more threads
-        would share the CPU, and none might finish.
+        Reading a long range of history that is sorted by series (tiles) can take longer than a move waits for the
+        response. If each repeated request read it, too, ever more threads would share the CPU, and none might
+        finish.
         """
         with self._guard:
             lock = self._checksum_locks.setdefault((request.database, request.last), threading.Lock())
@@ -191,12 +192,17 @@ class OfferedFiles:
         return size
 
     def _noted(self, path: str, why: str) -> FileDamaged:
-        """Note the damage, so that the next offer names its range as unknown. Return the error for the caller."""
+        """Record that a file is damaged, and return the error for the caller.
+
+        The next offer then tells its receiver to get the file's time range from another replica.
+        """
         self._note_damage(path, why)
         return FileDamaged(f"{path}: {why}")
 
     def _acquire(self, is_wanted: Callable[[Offer], bool], *, reads_files: bool) -> Offer | None:
-        """Extend the wanted offers, and keep the files of one of them until `_release`."""
+        """Extend the life of the offers that match `is_wanted`, and return one of them, or None. Its files stay until
+        `_release`.
+        """
         ends_at_ms = self._clock.now_ms() + self._idle_ms
         with self._guard:
             offers = list(filter(is_wanted, self._offers))

@@ -117,7 +117,9 @@ async def _append_rest(
 
 
 def discard_if_damaged(disk: Disk, file: DataFile, path: str) -> bool:
-    """Remove a copy that differs from its file, so that it is pulled again. True if there is none afterwards."""
+    """Remove the local copy at `path` if its size or checksums differ from those of `file`. Return True if it was
+    removed.
+    """
     try:
         verify_file(disk, path, file)
     except Corruption:

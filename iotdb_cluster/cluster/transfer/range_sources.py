@@ -33,7 +33,10 @@ from iotdb_cluster.types.unknown_ranges import UnknownCause, UnknownRange
 log = structlog.get_logger()
 
 Helper = Callable[[], Awaitable[RemoteHistory]]
-"""Gets the offer of another replica, or raises a `RequestError`. It is called only if a range needs it."""
+"""A function that gets another replica's offer of its files, or raises a `RequestError`.
+
+It is called only if the source of the copy cannot serve some time range.
+"""
 
 
 class RangeUnavailable(FileDamaged):
@@ -49,7 +52,7 @@ class RangeUnavailable(FileDamaged):
 
 @dataclass(frozen=True, slots=True, eq=False)
 class OfferedRun:
-    """Consecutive periods of one offer."""
+    """Consecutive periods (sets of files with overlapping time ranges) that one replica offers."""
 
     offer: RemoteHistory
     periods: Sequence[PeriodSummary]
@@ -62,7 +65,7 @@ class _OfferedPeriod:
     summary: PeriodSummary
     offer: RemoteHistory
     position: int
-    """Its place among the periods of its offer."""
+    """The index of this period in the list of its offer's periods."""
 
 
 _OfferedRange = _OfferedPeriod | UnknownRange
@@ -70,23 +73,28 @@ _OfferedRange = _OfferedPeriod | UnknownRange
 
 @dataclass(slots=True)
 class DatabaseSources:
-    """The chosen sources of one database, by time range.
+    """The replica from which a copy takes each time range of one database.
 
-    An unknown range that no helper serves keeps the periods of the offer.
+    A range in which the main source is damaged or outvoted, and which no other replica serves, keeps the main source's
+    files.
     """
 
     ranges: list[_OfferedRange]
     losses: list[FileLoss] = field(default_factory=list)
-    """What the helpers have given up in the ranges that they serve."""
+    """The lost files that the other replicas have recorded in the time ranges that they serve."""
     unproved: set[UnknownRange] = field(default_factory=set)
-    """A helper has these ranges intact, but at an index at which their points may be others."""
+    """The unknown ranges for which another replica failed to respond, or could not prove that it has the right
+    points.
+    """
 
     @property
     def unavailable(self) -> list[UnknownRange]:
         return _unknown_in(self.ranges)
 
     def runs(self) -> Iterator[OfferedRun]:
-        """Yield the chosen periods, oldest first, in runs of consecutive periods from one offer."""
+        """Yield the chosen periods (sets of overlapping files), oldest first, grouped while they are consecutive in one
+        replica's offer.
+        """
         numbered = enumerate(_periods_in(self.ranges))
         for _, run in groupby(numbered, key=lambda pair: (id(pair[1].offer), pair[1].position - pair[0])):
             periods = [period for _, period in run]
@@ -95,9 +103,9 @@ class DatabaseSources:
 
 @dataclass(frozen=True, slots=True)
 class OwnSide:
-    """The receiver's side of its disputes: its own store as an offer, and the disputed time ranges by database.
+    """The receiver's own store in the form of an offer, and the time ranges by database in which replicas disagree.
 
-    The offer names only the damaged ranges as unknown.
+    A copy keeps the receiver's points in these ranges if it can. The offer names only the damaged ranges as unknown.
     """
 
     offer: RemoteHistory
@@ -105,12 +113,14 @@ class OwnSide:
 
 
 class RangeSources:
-    """Chooses the source of each time range of one offer.
+    """Chooses the replica from which a copy takes each time range, if the main source is damaged or outvoted in some.
 
-    It asks each helper at most once, and only while a range is left. It keeps its choices, so that all plans agree.
+    It asks each of the `helpers` (other replicas) for its offer at most once, and only while a range lacks a source. It
+    keeps its choices, so that all plans agree.
 
-    `is_move` waives the proof. Behind the fence, all replicas have the same points. Before it, any points will do,
-    because the last round of the move compares them again.
+    A helper must prove that it has the right points, unless `is_move` is set. Once a move has stopped the writes, all
+    replicas have the same points. Before that, any points will do, because the last round of the move compares them
+    again.
     """
 
     def __init__(
@@ -129,9 +139,10 @@ class RangeSources:
         self._chosen: dict[str, DatabaseSources] = {}
 
     async def of_database(self, path: str, first: int = LEAST_TIME) -> DatabaseSources:
-        """Return the sources of a database from the time `first` on.
+        """Return the replica and the files for each time range of a database, from the timestamp `first` on.
 
-        Only an offer without unknown ranges has marks that allow a later `first`.
+        `first` is ignored if the offer has unknown ranges in the database, or the receiver has disputes. An offer with
+        unknown ranges has no marks (`history_marks.py`), which alone let a caller skip the older history.
         """
         if not self._offer.unknown_in(path) and self._own_side is None:
             return DatabaseSources(await _ranges_of(self._offer, path, first))
@@ -164,7 +175,9 @@ class RangeSources:
         sources.ranges = ranges
 
     def is_unchanged_at(self, helper: RemoteHistory, unknown: UnknownRange) -> bool:
-        """True if a helper has the points of the offer at exactly these times."""
+        """Tell whether the log indexes prove that the replica `helper` has the points that the source should have in a
+        time range.
+        """
         path = unknown.database
         return self._comparable_database(helper, path) is not None and self._is_unchanged(helper, path, unknown)
 
@@ -223,7 +236,9 @@ class RangeSources:
     async def _has_equal_checksum(
         self, helper: RemoteHistory, path: str, pair: Pair[_OfferedRange, _OfferedRange]
     ) -> bool:
-        """Return True if the helper's points in a range match the checksums that the source saved before its damage."""
+        """Tell whether the replica `helper` has points in a time range that match the checksums which the source saved
+        before its damage.
+        """
         if any(unknown.cause is UnknownCause.OUTVOTED for unknown in _unknown_in(pair.own)):
             return False
         wanted = sum_of(period.summary.checksum for period in _periods_in(pair.own))
@@ -234,7 +249,7 @@ class RangeSources:
 
 
 def at_hand(offer: RemoteHistory) -> Helper:
-    """Return a helper for an offer that has already been received."""
+    """Wrap an offer that has already been received as a `Helper`, which is a function that returns an offer."""
 
     async def helper() -> RemoteHistory:
         return offer

@@ -1,4 +1,4 @@
-"""Finds the files of a helper from which a decayed file can be written again."""
+"""Finds the files of another replica from which a damaged data file can be written again."""
 
 from collections.abc import Sequence
 from operator import attrgetter
@@ -16,10 +16,12 @@ _BOUNDS = attrgetter("series", "min_time", "max_time", "rows")
 async def rebuild_from(
     helper: RemoteHistory, offer: RemoteHistory, damaged: DataFile, checksum: Checksum | None
 ) -> Rebuild | None:
-    """Plan the rebuild of a damaged file from a helper's files, or return None if these may lack some of its points.
+    """Plan to write a damaged file again from the files of the replica `helper`. Return None if these may lack some of
+    its points.
 
-    `checksum` is that of the points which the file stored, if it is known. The caller must still prove that the times
-    of that file have not changed between both indexes.
+    `offer` describes the damaged replica. `checksum` is that of the points which the file stored, if it is known. The
+    caller must still prove that no entry between the log indexes of the two replicas has changed the file's time
+    range.
     """
     path, times = damaged.database, MarkedSpan(damaged.min_time, damaged.max_time)
     ours, theirs = offer.database(path), helper.database(path)

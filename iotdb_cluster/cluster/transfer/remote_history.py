@@ -1,4 +1,8 @@
-"""The receiver's view of another replica's offer. It validates each page, so that no period is silently lost."""
+"""The receiver's view of the files that another replica offers for a copy.
+
+The files are listed in pages, by *period* (a set of files with overlapping time ranges). Each page is validated, so
+that no period is silently lost.
+"""
 
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, replace
@@ -47,7 +51,9 @@ class RemoteHistory:
 
     manifest: Manifest
     node: Node | None
-    """None if an offer of format 8 or earlier has no file, and after `of_manifest`."""
+    """The node that offers the files. It is None if an offer of format 8 or earlier has no file, and after
+    `of_manifest`.
+    """
     directory: str
     number: int
     get_page: Callable[[PeriodsRequest], Awaitable[PeriodsPage]]
@@ -57,7 +63,7 @@ class RemoteHistory:
     log_bytes: int = 0
     unknown: tuple[UnknownRange, ...] = ()
     disputed: tuple[DisputedRange, ...] = ()
-    """These five are as in `OfferHead`."""
+    """The time ranges in which replicas disagree. This field and the four before it are as in `OfferHead`."""
     is_own: bool = False
     """True for the receiver's own store, whose files need no copy."""
 
@@ -148,12 +154,14 @@ class RemoteHistory:
         last: int = GREATEST_TIME,
         detail: Detail = Detail.KNOWN_CHECKSUMS,
     ) -> list[PeriodSummary]:
-        """The periods that begin from `first` to `last`, oldest first."""
+        """Return the time range and checksum of each period (set of overlapping files) that begins from `first` to
+        `last`, oldest first.
+        """
         pages = await self._pages(PeriodsRequest(self.number, database, first, last, detail))
         return [listed.summary() for page in pages for listed in page.periods]
 
     async def periods_with_files(self, database: str, wanted: Sequence[PeriodSummary]) -> list[Period]:
-        """The files and deletions of consecutive periods."""
+        """Return the files and deletions of `wanted`, which are consecutive results of `periods`."""
         pages = await self._pages(PeriodsRequest(self.number, database, wanted[0].first, wanted[-1].last, Detail.FILES))
         files = [file for page in pages for file in decode_snapshot(page.files).files if file.database == database]
         periods = list(periods_of(files, deletions_of(database, self.manifest.deletions)))

@@ -1,8 +1,8 @@
 """The directory in which the fetched files of a copy wait for its install. It outlasts restarts and changes of source.
 
 It has a directory for each database, as a store does. A file `from-NODE` for each source is a manifest with the files
-that were wanted from it, and with their deletions. Whichever of them have arrived are a holding like the store's own
-files. So a copy that goes on with another member keeps them, if the checksums agree.
+that were wanted from it, and with their deletions. Whichever of them have arrived are candidates that a copy may keep,
+like the store's own files. So a copy that goes on with another member keeps them, if the checksums agree.
 """
 
 from collections.abc import Iterator, Sequence
@@ -19,7 +19,9 @@ from iotdb_cluster.types.paths import ROOT
 _SOURCE_PREFIX = "from-"
 
 _OWN_NAME = "copy"
-"""Releases before 0.8 stage their files in other directories of the same parent, and fail on any other layout there.
+"""The name of the staging directory within its parent.
+
+Releases before 0.8 stage their files in other directories of the same parent, and fail on any other layout there.
 
 A node may change its release in the middle of a copy. Each release then removes the directories of the other whole.
 """
@@ -71,7 +73,7 @@ class StagingArea:
         return self._disk.exists(self.path_of(file))
 
     def remove_all_but(self, files: Sequence[DataFile]) -> None:
-        """Remove the other fetched files, complete or not. The records of their sources stay."""
+        """Remove all fetched files except `files`, complete or not. The records of their sources stay."""
         for name in self._disk.list_directory(self._parent):
             if name != _OWN_NAME:
                 self._disk.remove_directory(f"{self._parent}/{name}")
@@ -85,6 +87,6 @@ class StagingArea:
                     self._disk.remove(f"{self.directory}/{path}")
 
     def discard_damaged(self, files: Sequence[DataFile]) -> None:
-        """Remove those of the files that have decayed since they arrived, so that they are fetched again."""
+        """Remove those of the fetched `files` that no longer match their checksums, so that they are fetched again."""
         for file in filter(self._is_complete, files):
             discard_if_damaged(self._disk, file, self.path_of(file))
