@@ -1,7 +1,10 @@
-"""Finds the databases that a DROP of format 4 has left in a data group (docs/internals/generations.md, "Leftovers").
+"""Finds *leftovers*: databases that an interrupted DROP of cluster format 4 has left in a data group.
 
-Most of them are simply purged. But a write without a generation finds its series by the path alone. So a leftover may
-hold rows of a database of the old generation above or below it. Such a leftover is kept while that database lives.
+Most of them are simply deleted. But databases from before format 5 have no generation number of their own (they have
+the *old generation*), and a write to one finds its series by the path alone. So a leftover may hold rows of such a
+database above or below it. It is then kept while that database exists.
+
+See docs/internals/generations.md, "Leftovers".
 """
 
 from dataclasses import dataclass
@@ -31,8 +34,8 @@ class Leftover:
 def leftovers_in(store: GroupStore, state: MetaState) -> list[Leftover]:
     """Return the dropped databases that a store still has, and for which the meta log records no purge.
 
-    A cluster of format 5 creates no database of the old generation. So one that its meta log lacks is gone for good.
-    Any thread may call this function.
+    Only databases from before format 5 count, which have the old generation. A later cluster creates no such database,
+    so one that its meta log lacks is gone for good. Any thread may call this function.
     """
     if not supports(state.format, Feature.DATABASE_GENERATIONS):
         return []
@@ -52,7 +55,11 @@ def _old_databases_near(state: MetaState, path: str) -> tuple[str, ...]:
 
 
 def check_offer(store: GroupStore, state: MetaState, move: Move) -> None:
-    """Raise `Busy` if a move would separate a dropped database's leftover from a live one whose rows it holds."""
+    """Raise `Busy` if a move concerns the remains of a dropped database that may hold rows of a live one, or that live
+    database.
+
+    The move could separate the rows from the live database.
+    """
     for leftover in kept_leftovers_in(store, state):
         slots = {slot for path in (leftover.path, *leftover.living) for slot in state.slot_map.slots_of(path)}
         if not slots.isdisjoint(move.slots):
@@ -60,7 +67,8 @@ def check_offer(store: GroupStore, state: MetaState, move: Move) -> None:
 
 
 def check_install(store: GroupStore, state: MetaState, content: MoveContent) -> None:
-    """Raise `Busy` if installing the content of a move would delete a leftover database that must be kept.
+    """Raise `Busy` if installing a move's files would delete the remains of a dropped database that may hold rows of a
+    live one.
 
     An install deletes the older generations that overlap its databases, and cannot ask the meta log first.
     """

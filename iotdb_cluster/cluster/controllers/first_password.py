@@ -1,7 +1,7 @@
 """Writes the first password of the main account to the meta log, as ALTER USER would.
 
-A new cluster serves no clients until then. A cluster of format 1 may, and each of its nodes uses its own setting
-`password`. A node that was added without that setting would accept the default password.
+A new cluster serves no clients until then. A cluster of format 1 may serve them earlier, and each of its nodes uses its
+own setting `password`. A node that was added without that setting would accept the default password.
 """
 
 from functools import partial

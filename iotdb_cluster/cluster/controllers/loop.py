@@ -44,9 +44,9 @@ log = structlog.get_logger()
 
 CHECK_MS = 50
 MOVING_CHECK_MS = 10
-"""The interval between two checks while slots move.
+"""The interval between two checks of the groups while slots move.
 
-It is short, because a fence blocks writes until the last step of its move.
+It is short, because the last phase of a move blocks writes, and each of its steps waits for a check.
 """
 
 IDLE_CHECK_MS = 1_000
@@ -168,7 +168,11 @@ class ControlLoop:
         return due is None
 
     def _advance_group_membership(self, member: DataGroupMember, roster: Roster, now_ms: int) -> bool:
-        """Propose or report a data group's next membership. Return True if this node leads it and no change is due."""
+        """Take the next step towards a data group's wanted members. Return True if this node leads it and no step is
+        due.
+
+        A step proposes the next membership to the group, or reports the committed membership to the meta log.
+        """
         membership = _changeable(member.raft)
         header = NodeId(member.group)
         record = roster.group(header)

@@ -1,7 +1,8 @@
 """Deletes the data of dropped databases from the data groups (docs/internals/generations.md, "Purges").
 
-The leader of a group enters a purge when its applied meta log asks for one, and reports it when the entry is applied.
-The entry names its generation, so a repeated or late one does no harm. A new leader simply enters it again.
+The leader of a group proposes such a deletion, a *purge*, when its applied meta log asks for one, and reports it when
+the entry is applied. The entry names its generation, so a repeated or late one does no harm. A new leader simply
+proposes it again.
 """
 
 from collections.abc import Iterable, Sequence
@@ -29,10 +30,14 @@ from iotdb_cluster.types.identity import GroupId, NodeId, Slot, Term
 log = structlog.get_logger()
 
 CHECK_MS = 50
-"""The interval between checks of the recorded purges. They are also checked whenever the meta log changes."""
+"""The interval between checks of the pending deletions of dropped databases. A change of the meta log also causes a
+check.
+"""
 
 REPEAT_MS = 250
-"""The time after which a purge that was not applied, or a report that has not arrived, is repeated."""
+"""The time after which the deletion of a dropped database is proposed or reported again, if it has had no effect
+yet.
+"""
 
 LEFTOVER_CHECK_MS = 1_000
 
@@ -62,14 +67,16 @@ class PurgeController:
         Such a group gets no second proposal, so that a stalled log does not grow.
         """
         self._applied: set[tuple[GroupId, Dropped]] = set()
-        """The purges that this node has seen applied, as long as the meta log records them."""
+        """The dropped databases that this node has seen deleted, each with its group, for as long as the meta log lists
+        them.
+        """
         self._seen_at_ms: dict[Dropped, int] = {}
         """When this node first saw each recorded purge. Other threads read it, so it is replaced as a whole."""
         self._checked_state: MetaState | None = None
         self._check_at_ms = 0
         self._leftover_check_at_ms = 0
         self._kept_leftovers: set[tuple[GroupId, str]] = set()
-        """The kept leftover databases that have been logged, so that each is logged only once."""
+        """The remains of dropped databases that must be kept and have been logged, so that each is logged only once."""
 
     def after_turn(self, now_ms: int) -> None:
         """Propose and report the purges that are due.
@@ -87,7 +94,8 @@ class PurgeController:
                 self._enter(member, self._deletable_leftovers(state, member), now_ms)
 
     def waits_ms(self, now_ms: int) -> dict[NodeId, int]:
-        """Return, for each group with an outstanding purge, how long this node has known of the oldest such purge.
+        """Return, for each group that has yet to delete a dropped database, how long this node has known of the oldest
+        such database.
 
         Any thread may call this method.
         """
@@ -146,7 +154,9 @@ class PurgeController:
         self._reports.send()
 
     def _enter(self, member: DataGroupMember, purges: Sequence[Purge], now_ms: int) -> None:
-        """Propose purges, unless an earlier proposal of this group still waits."""
+        """Propose the deletion of dropped databases to a data group, unless its earlier proposal of this kind still
+        waits.
+        """
         group, term = member.group, member.raft.term
         dropped = tuple(purge.dropped for purge in purges)
         if not purges or self._waiting.get(group) == term or not self._repeats.allows((group, dropped), now_ms):

@@ -1,7 +1,7 @@
 """Tracks the history that `/readyz` depends on (docs/internals/life-cycle.md, "Readiness").
 
-A platform stops the next node as soon as this one is ready. So a node must have caught up by then. Afterwards it stays
-caught up, however far it lags: under load, all nodes could become unready together.
+A platform stops the next node as soon as this one is ready. So a node must have caught up by then. Afterwards it counts
+as caught up, however far it lags. Otherwise all nodes could become unready together under load.
 """
 
 import structlog

@@ -22,11 +22,12 @@ REFRESH_MS = 30_000
 
 
 class NoAgreedTime(NoLeader):
-    """Fewer than a majority of the nodes have told their time. The call had no effect."""
+    """The error that fewer than a majority of the nodes have told their time of day. The call had no effect."""
 
 
 async def agreed_time_ns(context: Context, cluster: ClusterView) -> int:
-    """Ask all nodes for their wall-clock time, and return the median. Of two middle values, the earlier counts.
+    """Ask all nodes for their wall-clock time, and return the median. With an even number of responses, the earlier of
+    the two middle ones counts.
 
     Raises `NoAgreedTime` unless a majority of the nodes answers: the clock of a node that is alone may be wrong. Nodes
     that are still joining do not count.
@@ -73,7 +74,8 @@ class StepWatch:
 
 
 class AgreedClock:
-    """Estimates the agreed time without a call to other nodes. One task refreshes it, and any thread may read it.
+    """Estimates the median time of all nodes' clocks without calling them. One task refreshes it, and any thread may
+    read it.
 
     It keeps the offset from the monotonic clock. So the estimate stays right when somebody sets this node's clock.
     """

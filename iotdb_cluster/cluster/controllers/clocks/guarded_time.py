@@ -1,4 +1,6 @@
-"""The agreed time without its recent jumps (docs/internals/retention.md, "Guarded time").
+"""The *guarded time*: the median time of the nodes' clocks, minus its recent forward jumps.
+
+See docs/internals/retention.md, "Guarded time".
 
 Whatever deletes, refuses or skips points by their age uses this time.
 """
@@ -18,12 +20,16 @@ async def guarded_time_ns(context: Context, cluster: ClusterView) -> int:
 
 
 def without_jumps_ns(context: Context, cluster: ClusterView, time_ns: int) -> int:
-    """Return a present reading or estimate of the agreed time, minus the recent forward jumps of the clocks."""
+    """Return `time_ns`, a present reading of the time on which the nodes agree, minus the recent forward jumps of the
+    clocks.
+    """
     return time_ns - max(0, base_at(context, cluster, time_ns).ahead_ms) * 1_000_000
 
 
 def base_at(context: Context, cluster: ClusterView, time_ns: int) -> TimeBase:
-    """Return the time base for a present clock reading, which tells how far that reading has jumped.
+    """Return the cluster's record of trusted time (the time base), advanced to the present clock reading `time_ns`.
+
+    The result tells how far that reading has jumped.
 
     A new cluster has nothing to compare the reading with, and trusts it.
     """

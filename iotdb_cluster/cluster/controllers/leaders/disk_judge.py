@@ -20,7 +20,7 @@ SLOW_MS = 100
 """Syncs faster than this never count as slow, because a busy process adds dozens of milliseconds to them."""
 USUAL_ROUNDS = 3
 USUAL_MAX_AGE_MS = 30_000
-"""The age after which a round no longer counts for the usual duration of a sync.
+"""The age after which the syncs of a round of probes no longer count for the usual duration of a disk sync.
 
 The usual duration is the median of the last `USUAL_ROUNDS` rounds that had syncs.
 """
@@ -33,15 +33,15 @@ STALL_WINDOW_MS = 10 * MINUTE_MS
 A VM snapshot causes only two such syncs.
 """
 STALL_PERIOD_MS = 5_000
-"""The length of the periods in which all long syncs together count as one stall."""
+"""The length of the time intervals within which all long disk syncs together count as one stall."""
 
 CONFIRMING_ROUNDS = 8
-"""The number of rounds with evidence that it takes to judge a disk slow.
+"""The number of rounds of probes in which a disk must be far slower than the others, before it is judged slow.
 
 If all disks become slow together, the other nodes have said so within this time, even those that were idle.
 """
 STALL_ROUNDS = 2 * CONFIRMING_ROUNDS
-"""The number of rounds for which a stall counts against the disk."""
+"""The number of rounds of probes for which a stall (a very long sync) counts against the disk."""
 DOUBT_MS = 15_000
 """How long all nodes test their disks after one slow sync. After a stall, they do so for `STALL_WINDOW_MS`."""
 
@@ -51,7 +51,7 @@ class Evidence(NamedTuple):
 
     own_ms: int
     others_ms: int
-    """The duration that the slowest disk of the faster majority took."""
+    """The sync duration that a majority of the nodes did not exceed."""
     are_stalls: bool
     """True if the durations are those of stalls, not of usual syncs."""
 
@@ -67,8 +67,9 @@ class Verdict(NamedTuple):
 class DiskJudge:
     """Decides whether this node's disk is slow, by comparing its sync times with those of the other nodes.
 
-    It gets the figures once per round of probes. A stall is a warning for the node's `pause`, and a slow disk is a
-    failure. The verdict lasts as long as that pause.
+    It gets the figures once per round of probes. `pause` is the time in which this node gets no leadership back. A
+    single very long sync (a stall) starts that pause, and a slow disk also lengthens it. The verdict lasts as long as
+    the pause.
     """
 
     def __init__(self, pause: LeadingPause) -> None:
@@ -84,9 +85,10 @@ class DiskJudge:
         """The verdict while the disk counts as slow, otherwise None. Any thread may read it."""
 
     def note(self, syncs: Syncs, now_ms: int, *, is_trial: bool = False) -> None:
-        """Record the sync times of one round.
+        """Record the durations of the disk syncs in one round of probes.
 
-        A slow trial sync raises no doubt, or an idle cluster would test slow disks for ever.
+        A slow sync makes all nodes test their disks with trial syncs. A slow trial does not, or an idle cluster would
+        test slow disks for ever.
         """
         if syncs.mean_ms is not None:
             self._means.append((now_ms, syncs.mean_ms))
@@ -107,8 +109,8 @@ class DiskJudge:
     def speed(self, now_ms: int) -> DiskSpeed:
         """Return the figures of this disk that are sent to the other nodes.
 
-        They turn bad earlier than those by which this node judges itself. So no node blames its own disk for trouble
-        that all share. An idle node misses the first stall, for example.
+        They show trouble earlier than the figures by which this node judges itself. So no node blames its own disk for
+        trouble that all share. An idle node misses the first stall, for example.
         """
         means = self._recent_means(now_ms)
         return DiskSpeed(
@@ -162,7 +164,9 @@ class DiskJudge:
         return [mean_ms for at_ms, mean_ms in self._means if at_ms > now_ms - USUAL_MAX_AGE_MS]
 
     def _reached_ms(self, count: int) -> int:
-        """Return the longest sync duration that `count` recent periods have reached, or 0 if that is a short one."""
+        """Return the duration that the longest sync has reached in at least `count` recent intervals, or 0 if that is
+        short.
+        """
         longest = sorted(self._longest_ms.values(), reverse=True)
         return longest[count - 1] if len(longest) >= count else 0
 

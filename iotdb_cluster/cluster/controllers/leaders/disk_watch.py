@@ -17,7 +17,8 @@ from iotdb_cluster.types.status.report import DiskReport
 log = structlog.get_logger()
 
 EAGER_ROUNDS = 2 * CONFIRMING_ROUNDS
-"""The number of rounds in a row in which an idle node tests its disk once any disk is in doubt.
+"""The number of rounds of probes in a row in which an idle node tests its disk, once any node suspects its own of being
+slow.
 
 That is enough for a verdict.
 """
@@ -31,15 +32,15 @@ They still show in time if all disks become slow together.
 class DiskWatch:
     """Gives the `DiskJudge` one measurement per round: the syncs of the log, or a trial sync if the log was idle.
 
-    Trials run only while some node doubts its disk. Any thread may use `is_slow` and `report`; the other methods are
-    called in a turn.
+    Trials run only while some node suspects that its disk is slow. Any thread may use `is_slow` and `report`; the other
+    methods are called in a turn.
     """
 
     def __init__(self, context: Context, pause: LeadingPause) -> None:
         self._context = context
         self._judge = DiskJudge(pause)
         self._doubt_rounds = 0
-        """The number of rounds in a row in which some node has doubted its disk."""
+        """The number of rounds of probes in a row in which some node has suspected that its disk is slow."""
         self._is_trial_running = False
         self._trial_ms: int | None = None
         """The duration of a trial sync that has not been passed to the judge yet."""

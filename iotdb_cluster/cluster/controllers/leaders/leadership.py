@@ -21,9 +21,9 @@ from iotdb_cluster.types.status.links import Reluctance
 log = structlog.get_logger()
 
 CLOSE_BYTES = 256 * 1024
-"""A member may take over the leadership if it lacks at most this much of the log, since it catches up at once.
+"""The most bytes of the log that a member may lack when the leadership is handed to it.
 
-The group takes no writes meanwhile.
+The group takes no writes until that member has caught up.
 """
 
 _REASONS = {Reluctance.AVOIDS_LEADING: Reason.AVOIDS_LEADING, Reluctance.SLOW_DISK: Reason.SLOW_DISK}
@@ -32,8 +32,9 @@ _REASONS = {Reluctance.AVOIDS_LEADING: Reason.AVOIDS_LEADING, Reluctance.SLOW_DI
 def can_lead(raft: Raft, peer: NodeId, *, is_urgent: bool = False) -> bool:
     """True if the leader `raft` can hand over to `peer` now.
 
-    The peer has caught up and has not refused lately, and the membership is stable. An urgent hand-over asks only
-    for the committed entries. A slow leader under load has just appended a large batch at the end of every turn.
+    The peer has caught up and has not refused lately, and the membership is stable. With `is_urgent`, only the
+    committed entries count for that, because a slow leader under load has just appended a large batch at the end of
+    every turn.
     """
     if not raft.has_committed_own_term or raft.is_handing_over or raft.me == peer or raft.backs_off_from(peer):
         return False
@@ -115,7 +116,7 @@ class LeadershipController:
     - Any other leader gives a data group back to its header, so that the load is spread again after a fail-over.
 
     `choose_successor` says who may take the group. Without a successor, this node goes on leading. If it loses a group
-    without a hand-over, it has failed as a leader, and its pause begins.
+    without a hand-over, it has failed as a leader, and gets no leadership back for a while (`LeadingPause`).
 
     The control loop calls it in a turn. `members` returns this node's member of each of its groups.
     """
@@ -135,7 +136,9 @@ class LeadershipController:
         self._contact_ms = settings.election_timeout_max_ms
         self._headers = HeaderWatch(2 * settings.election_timeout_max_ms, settings.election_timeout_min_ms)
         self._tenures: dict[GroupId, _Tenure] = {}
-        """The present tenure of each group that this node leads."""
+        """For each group that this node leads: the term, and when the node began to lead or last tried to hand the
+        group over.
+        """
         self._failed_terms: dict[GroupId, int] = {}
 
     def check_node(self, now_ms: int) -> None:

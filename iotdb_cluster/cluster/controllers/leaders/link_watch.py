@@ -9,13 +9,15 @@ from iotdb_cluster.types.identity import Node, NodeId
 from iotdb_cluster.types.status.links import Links
 
 LARGE_PROBE_ROUNDS = 10
-"""The number of rounds between two large probes. In every round, they would multiply an idle node's traffic."""
+"""The number of rounds between two probes with large packets. One in every round would multiply an idle node's
+traffic.
+"""
 
 SILENT_AFTER_LOSSES = 2
 """The number of large probes that must be lost in a row before a node counts as silent.
 
-After the first loss, the node counts as neither answering nor silent. That makes the other nodes test their links to
-it, too, before the node that noticed the loss first is taken for the culprit.
+After the first loss, the node counts as neither answering nor silent. So the other nodes test their own links to it
+first. Otherwise the node that noticed the loss would be blamed for the bad link.
 """
 
 MEASURED_ROUNDS = 10
@@ -34,14 +36,16 @@ class LinkWatch:
     """Finds out whether a node answers, how fast, and whether its link carries full packets.
 
     A badly configured tunnel drops large packets, and lets heartbeats pass. So a large probe follows some of the small
-    ones, and each one once it has failed. The small probes go on, because the nodes must tell each other what they
-    found.
+    ones, and follows every small one after a large probe was lost. The small probes go on, because the nodes must tell
+    each other what they found.
 
     `begin_round` is called in a turn. Answers come in any thread.
     """
 
     def __init__(self, context: Context, peer: NodeId, heard: Callable[[Links], object]) -> None:
-        """Store the dependencies. `heard` is called with the links that the node reports in each response."""
+        """Store the dependencies. `heard` is called with the peer's report on its own links, which comes with each
+        response.
+        """
         self._context = context
         self._heard = heard
         self._probe = ProbeState.NONE
@@ -68,7 +72,7 @@ class LinkWatch:
     def round_trip_ms(self) -> int:
         """The shortest round-trip time of the recent probes, or 0 if too few were answered.
 
-        The shortest one is used because a busy node adds to the others.
+        The shortest one is used because the longer ones include the delays of a busy node.
         """
         measured = tuple(self._round_trips_ms)
         return min(measured) if len(measured) == MEASURED_ROUNDS else 0

@@ -10,7 +10,8 @@ from iotdb_cluster.types.status.links import Links
 
 
 def broken_links(node: NodeId, known: Mapping[NodeId, Links]) -> list[NodeId]:
-    """Return the peers whose link with `node` is broken: they cannot call it, or only others can call them.
+    """Return the peers whose link with `node` is broken: the peer cannot call `node`, or `node` cannot call a peer that
+    others can.
 
     A node that nobody reaches is simply down, and is ignored. So is a node that reaches nobody, because no choice of a
     leader could help it. But the latter does count if `node` has no other peer.

@@ -9,7 +9,10 @@ FIRST_PAUSE_MS = 30_000
 GROWTH = 4
 LONGEST_PAUSE_MS = 64 * FIRST_PAUSE_MS
 FORGIVEN_MS = 6 * 3_600_000
-"""After this time without a failure, the pause is short again. So it does not grow with a nightly backup."""
+"""The time without a failure as a leader after which the pause has its first length again.
+
+So a disk that is slow during each nightly backup does not make the pause grow.
+"""
 
 
 class _Cause(Enum):

@@ -33,7 +33,7 @@ ROUND_MS = 1_000
 RECENT_ROUNDS = 2
 """The number of rounds for which the links that another node has reported stay valid."""
 CONFIRMING_ROUNDS = 3
-"""The number of bad rounds in a row after which this node counts as cut off.
+"""The number of rounds of probes in a row with a broken link, after which this node counts as partly cut off.
 
 Probes disagree for a round or two when a node starts or stops.
 """
@@ -134,7 +134,7 @@ class Reachability:
         return self._links_of(node, now_ms).is_copying
 
     def is_splitting(self, node: NodeId, now_ms: int) -> bool:
-        """Return True if a node is splitting files for a move.
+        """Return True if a node is splitting data files for a move, so that the moving buckets get files of their own.
 
         A node with a slow disk or a bad link does not count, because it must not delay the others.
         """
@@ -142,7 +142,9 @@ class Reachability:
         return links.is_splitting and not links.is_stalled and links.reluctance is not Reluctance.SLOW_DISK
 
     def is_fetching_rest(self, node: NodeId, now_ms: int) -> bool:
-        """Return True if a node is making its first attempt to fetch the last files of a fenced move."""
+        """Return True if a node is making its first attempt to fetch a move's last files, after the source has stopped
+        its writes.
+        """
         return self._links_of(node, now_ms).is_fetching_rest
 
     def _links_of(self, node: NodeId, now_ms: int) -> Links:

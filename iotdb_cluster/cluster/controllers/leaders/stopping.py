@@ -53,7 +53,7 @@ class StopController:
         return all(map(self._is_ready, members))
 
     def _is_ready(self, member: RaftMember) -> bool:
-        """Return True if the member no longer needs this node's ports, which are closed next."""
+        """Return True if a group no longer needs this node to be reachable, so that the node may close its ports."""
         if member.has_waiting_proposals or member.raft.seeks_successor:
             return False
         # The successor may need this member's vote. And until it leads, other nodes ask this one for a leader.

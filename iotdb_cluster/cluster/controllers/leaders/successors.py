@@ -51,7 +51,8 @@ def choose_successor(reason: Reason, candidates: Iterable[Candidate]) -> NodeId 
 def _improves(reason: Reason, candidate: Candidate) -> bool:
     """Return True if the candidate would be a better leader than the present one, given the `reason` to hand over.
 
-    Writes suffer under a leader in trouble, so a paused member is better than none. Other reasons can wait.
+    Writes suffer under a leader in trouble, so even a member that has recently failed as a leader is better than none.
+    Other reasons can wait.
     """
     match reason:
         case Reason.CUT_OFF | Reason.FULL_DISK | Reason.OUTVOTED:

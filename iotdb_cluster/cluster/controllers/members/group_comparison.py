@@ -32,7 +32,11 @@ class Content(NamedTuple):
 
     slots: GroupSlots
     databases: tuple[Dropped, ...]
-    """The replica's databases with their generations. `drop_leftovers` handles those of the old generation."""
+    """The replica's databases with their generations, except those from before format 5, which `drop_leftovers`
+    handles.
+
+    They are not dropped: the type `Dropped` only serves as a pair of path and generation.
+    """
 
 
 class GroupComparison:

@@ -26,9 +26,9 @@ def next_meta_membership(
     """Return the next membership of the meta group, or None if no change is due. It changes one node's role.
 
     `caught_up` are the learners that have caught up. `moving` are the headers of groups that take part in a move.
-    `silent` are the members that have not answered the leader lately. `relieving` are the joining nodes that
-    replace one of them. `stalled` are the members that answer, but cannot catch up. `successors` are the nodes that
-    get their place on the ring by a takeover, and must not vote before it.
+    `silent` are the members that have not answered the leader lately. `relieving` are the joining nodes that replace a
+    silent member. `stalled` are the members that answer, but cannot catch up. `successors` are the nodes that get their
+    place on the ring by a takeover, and must not vote before it.
 
     A leaving node loses its vote before any other node gains one.
     """
@@ -63,9 +63,9 @@ def next_meta_membership(
 def _replaces_dead(roster: Roster, node: Node, silent: Nodes, relieving: Nodes) -> bool:
     """Return True if the joining `node` may become a voter at once, because the removal of a dead node needs it.
 
-    That is so if `node` is the successor, or if too few nodes would stay without it. Then `node` must not wait for
-    other changes, which may wait for the dead node. But it bootstraps a group with the next nodes on the ring, and that
-    group could never change its members without a live majority of them.
+    That is so if `node` replaces the dead node, or if too few nodes would stay without it. Then `node` must not wait
+    for other changes, which may wait for the dead node. But it bootstraps a group with the next nodes on the ring, and
+    that group could never change its members without a live majority of them.
     """
     is_awaited = node.identifier in relieving or len(roster.staying) <= roster.table.replica_num
     if not is_awaited or silent.isdisjoint(roster.staying):

@@ -1,10 +1,13 @@
-"""Finds nodes of another cluster that have a member at this address (docs/internals/consensus.md, "Bootstrap").
+"""Finds nodes of another cluster that count this node's address as one of their members.
+
+See docs/internals/consensus.md, "Bootstrap".
 
 A machine that lost its directory knows nothing of its cluster, but the other members still call it. Their `hello` is
 only a hint, because a caller proves the secret later, and hangs up before that if the wrong node answers. So this node
 calls back, and believes only the response, which has the proof. That works with members of earlier releases, too.
 
-An old copy of a directory has the right cluster id, but may know none of today's members. It finds them this way, too.
+An old copy of a directory has the right cluster id, but may know none of today's members. It finds them this way,
+too.
 """
 
 import threading
@@ -25,7 +28,7 @@ from iotdb_cluster.types.status.report import ForeignCaller
 log = structlog.get_logger()
 
 CALL_BACK_MS = 2_000
-"""The minimum time between two rounds of calling back."""
+"""The minimum time between two rounds of calls to the unknown nodes that have called this one."""
 
 HINTS_MAX_COUNT = 8
 """The maximum number of addresses that wait to be called back.
@@ -51,7 +54,9 @@ class OtherClusters:
         self._next_round_ms = 0
         self._callers: tuple[ForeignCaller, ...] = ()
         self.unknown_members: tuple[Node, ...] = ()
-        """The proven callers of the last round that belong to this node's cluster, but are not in its meta log."""
+        """The callers, verified in the last round of calls back, that belong to this node's cluster but are not in its
+        meta log.
+        """
 
     @property
     def callers(self) -> tuple[ForeignCaller, ...]:
@@ -61,7 +66,7 @@ class OtherClusters:
 
     @property
     def due_in_ms(self) -> int | None:
-        """The time until the next round; None if there is nobody to call."""
+        """The time until unknown callers are next called back, or None if there is nobody to call."""
         if not self._hints and not self._callers and not self.unknown_members:
             return None
         return max(0, self._next_round_ms - self._context.clock.now_ms())

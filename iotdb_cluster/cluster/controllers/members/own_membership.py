@@ -1,4 +1,8 @@
-"""Keeps a node's own place in its cluster: announces its start, and notices that it is removed or an old copy."""
+"""Keeps a node's own place in its cluster.
+
+It announces the node's start, and notices if the node was removed, or if its directory is an old copy such as a VM
+snapshot.
+"""
 
 from collections.abc import Callable, Iterable
 

@@ -2,8 +2,9 @@
 
 The meta log says who they are, so a node that restarts continues. The meta leader checks each request.
 
-From format 11 on, a successor asks for a takeover while it is still a learner. A node that is on the ring already asks
-for a plain removal instead. That happens in earlier formats, and when a returning volume cancels its replacement.
+From format 11 on, a new node asks for a *takeover* while it is still a learner. That is one entry which puts it on the
+ring, and makes the replaced members leave. A node that is on the ring already asks for a plain removal instead. That
+happens in earlier formats, and when a node whose disk volume has returned cancels its own replacement.
 """
 
 from typing import Protocol
@@ -38,7 +39,9 @@ class RemovalRequests(Protocol):
         """Ask for the removal of a node as `removeNode` does, and return the response code."""
 
     async def take_over(self) -> None:
-        """Ask once that this node takes the place of its predecessors."""
+        """Ask the meta leader, in a single attempt, to put this node on the ring in place of the members that it
+        replaces.
+        """
 
 
 class Predecessors:
@@ -83,7 +86,10 @@ class Predecessors:
         return RETRY_MS
 
     async def _take_over(self) -> int:
-        """Ask for the takeover once this node has caught up as a learner. Return the pause until the next call."""
+        """Ask to take the place of the replaced members on the ring, once this node has caught up as a learner.
+
+        Return the pause in ms until the next call.
+        """
         state, me = self._cluster.state, self._context.me.identifier
         roster = state.roster
         if not self._is_current or roster is None or me not in roster.membership.learners:
@@ -108,7 +114,9 @@ class Predecessors:
 
     @property
     def _may_ask(self) -> bool:
-        """True if this node may ask for a plain removal. Only a node that stays can take the place of another."""
+        """True if this node may ask for the removal of a member that it replaces. It must be up to date, on the ring,
+        and not leaving.
+        """
         roster = self._cluster.state.roster
         return self._is_current and roster is not None and self._context.me.identifier in roster.staying
 
@@ -121,9 +129,10 @@ class Predecessors:
         ]
 
     def _is_predecessor(self, node: Node) -> bool:
-        """Return True if this node replaces the other one.
+        """Return True if this node replaces `node`.
 
-        Another member at this address cannot be running. It may also be a later one, from a start without the volume.
+        That includes any other member at this node's address, because it cannot be running. Such a member may even be
+        newer than this node, if it came from a start while the disk volume was not mounted.
         """
         me, options = self._context.me, self._options
         if node == me or not (options.is_auto or options.removes_replaced):

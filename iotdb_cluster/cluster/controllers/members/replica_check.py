@@ -28,9 +28,9 @@ class _Round:
 
 
 def _agrees(answer: CommittedHistory, own: CommittedHistory, opposing: list[CommittedHistory]) -> bool:
-    """Return True if another node's committed history supports this member's own.
+    """Return True if another node's history of committed entries (`answer`) supports this member's history (`own`).
 
-    A history that is too short to tell this member's side from the `opposing` ones does not count.
+    A history that is too short to tell `own` from the `opposing` histories does not count.
     """
     if own.contradicts(answer):
         return False
@@ -40,7 +40,8 @@ def _agrees(answer: CommittedHistory, own: CommittedHistory, opposing: list[Comm
 def _group_size(member: RaftMember, witnesses: Collection[NodeId], *, has_ended: bool) -> int:
     """Return the number of voters from which the majority of a group is computed.
 
-    The witnesses of an ended group are all nodes, so its last membership counts instead.
+    That is the number of `witnesses`, the nodes that are asked for their history. For a group that has ended, all nodes
+    are asked, so the voters of its last membership count instead.
     """
     membership = member.raft.membership
     return len(membership.voters if has_ended and membership is not None else witnesses)
@@ -62,7 +63,8 @@ class ReplicaCheck:
         self.disputed -= {group}
 
     def allows(self, member: RaftMember, witnesses: Collection[NodeId], *, has_ended: bool) -> bool:
-        """Return True if the replica may be dropped, because one of `witnesses` has committed all that it has.
+        """Return True if the replica may be dropped, because one of the nodes `witnesses` has committed all that it has
+        committed.
 
         Call this method in every turn until it returns True.
 

@@ -34,8 +34,8 @@ def is_missing(roster: Roster, record: GroupRecord, node: NodeId, *, had_one: bo
 
     `had_one` says that the node was a member before.
 
-    An initial member must make its replica even if the ring has replaced it already. Until its successor is reported,
-    the group may have no majority without it.
+    An initial member must make its replica even if the ring has replaced it already. Until the meta log records the
+    member that replaces it, the group may have no majority without it.
     """
     is_counted_on = node in record.initial_members and node in record.members and not had_one
     return is_counted_on or belongs(roster, record, node)
@@ -45,8 +45,8 @@ def may_drop(roster: Roster, header: NodeId, raft: Raft) -> bool:
     """Return True if this node may drop its replica of a group, because no majority can depend on it any more.
 
     That is so if the group has ended. It is also so if this node is neither on the group's part of the ring, nor among
-    the reported members, nor in a later membership in its own log. A voter's log always has the membership that made it
-    a voter.
+    the members that the meta log records, nor in a later membership in its own log. A voter's log always has the
+    membership that made it a voter.
     """
     record = roster.group(header)
     if record is None:
@@ -144,7 +144,11 @@ class ReplicaController:
         return ContextChanged(meta.raft.last_id, meta.applied, meta.state.tombstones, targets_may_decline)
 
     def _make(self, record: GroupRecord) -> None:
-        """Create a replica. Only an initial member that never had one starts with the group's bootstrap entry."""
+        """Create this node's replica of a data group.
+
+        It starts with the group's bootstrap entry only if this node is an initial member that never had a replica.
+        Otherwise it is empty.
+        """
         context = self._context
         group = GroupId(record.header.identifier)
         is_initial_member = (

@@ -24,10 +24,10 @@ Groups end up a little above their limit, and a node of the same size must still
 """
 
 FEW_BYTES = 64 * 1024
-"""A step that brings at most this many bytes of series to a node never waits."""
+"""The memory for series up to which a new replica or a move is added to a node without any check of its limit."""
 
 UNKNOWN_WAIT_MS = 5_000
-"""How long a step waits for the memory figures of a node or group. Those of a dead node never come."""
+"""How long a new replica or a move waits for the memory figures of a node or group. Those of a dead node never come."""
 
 
 class SeriesFit:
@@ -80,7 +80,9 @@ class SeriesFit:
         return member.store.schema.series_bytes <= FEW_BYTES or self._fits(roster, node)
 
     def admits_move(self, move: Move) -> bool:
-        """Return True if the receiving nodes have enough memory for a move's series, so that it may be fenced."""
+        """Return True if the receiving nodes have enough memory for a move's series, so that its last phase may
+        begin.
+        """
         roster = self._cluster.state.roster
         assert roster is not None, "a cluster with moves has a roster"
         size_bytes = self._most_bytes_of(roster, move)
@@ -147,7 +149,7 @@ def _wanted_groups(roster: Roster, node: NodeId) -> set[NodeId]:
 def _gaining_nodes(roster: Roster, move: Move) -> frozenset[NodeId]:
     """Return the nodes that are in the target group of a move, but not in its source group.
 
-    A node in both groups has the series twice only until the release.
+    A node in both groups has the series twice only until the source has dropped its copy.
     """
     return _members_of(roster, move.target) - _members_of(roster, move.source)
 

@@ -30,14 +30,20 @@ from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import GroupId, NodeId
 
 RELEASE_WAIT_MS = 2 * INSTALL_WAIT_MS
-"""How long the source group of a flipped move waits for the target group to report the end of the move."""
+"""How long the source group of a move keeps its data after the target has become the owner of the slots.
+
+The wait ends earlier when the target reports the end of the move.
+"""
 
 
 class MoveController:
-    """Proposes the next step of each move in the groups that this node leads, and reports the applied steps.
+    """Proposes the next step of each slot move in the groups that this node leads, and reports the applied steps.
 
-    `due_steps` and `due_reports` decide that by applied entries alone, so a new leader continues where the last one
-    stopped. This class only delays some of them. No delay is needed for safety:
+    The target first copies the *bulk* of the files. A *fence* then stops writes at the source, an *install* adds the
+    files to the target's store, and the *release* drops the source's copy.
+
+    `due_steps` and `due_reports` find the next steps and reports from applied entries alone, so a new leader continues
+    where the last one stopped. This class only delays some of them. No delay is needed for safety:
 
     - An install waits for its files.
     - The fence waits for the members of the target that are still copying the bulk, or whose source is still splitting
@@ -55,7 +61,9 @@ class MoveController:
         self._reachability = reachability
         self._repeats = RepeatLimit(context.settings.election_timeout_max_ms)
         self._release_at_ms: dict[int, int] = {}
-        """For each flipped move whose release step is being delayed, the time at which the delay ends."""
+        """By move, the time until which the source delays dropping its copy, although the target owns the slots
+        already.
+        """
 
     def check_data_group(self, meta: MetaGroupMember, member: DataGroupMember, now_ms: int) -> None:
         group, book = member.group, meta.state.moves
@@ -87,8 +95,8 @@ class MoveController:
     def _may_fence(self, state: MetaState, member: DataGroupMember, move: Move, now_ms: int) -> bool:
         """Return True if the source group may now block writes to the moving slots.
 
-        That requires that a majority of the target has the bulk (the initial copy), that no other member is still
-        copying it or waiting for a split, and that all members have memory for the move's series.
+        That is so once a majority of the target has the bulk (the initial copy), no other member is still copying it or
+        waiting for a split, and all members have memory for the move's series.
         """
         if not self._copies.is_copied(member, move.number) or not self._reachability.series_fit.admits_move(move):
             return False
@@ -101,7 +109,7 @@ class MoveController:
         return not any(self._reachability.is_splitting(node, now_ms) for node in awaited)
 
     def _install(self, member: DataGroupMember, move: Move) -> GroupStep | None:
-        """Return the install step of a move, or None while it must wait.
+        """Return the entry that adds a move's files to the target's store (the install), or None while it must wait.
 
         The move's files must be durable on this node. Any copy from an earlier move must have been dropped, because an
         install only adds data. An install that is already in the log is not repeated: it is large, and a follower would
@@ -114,7 +122,8 @@ class MoveController:
         return self._copies.install_of(move.number)
 
     def _awaits_target(self, state: MetaState, move: Move, now_ms: int) -> bool:
-        """Return True while the source delays its release, because the target has not reported the end of the move.
+        """Return True while the source delays dropping the moved data, because the target has not reported the end of
+        the move.
 
         Before format 9, a late member of the target pulls from its leader, and needs nothing of the source.
         """
@@ -133,9 +142,10 @@ class MoveController:
 
 
 def _due_adoption(state: MetaState, member: DataGroupMember) -> Adoption | None:
-    """Return the adoption of the sharded databases that a group does not know yet, or None if it knows all.
+    """Return the entry that tells a data group of the sharded databases that it does not know yet, or None if it knows
+    all.
 
-    The adoption lists the slots of these databases that the group owns.
+    The entry (an *adoption*) lists the slots of these databases that the group owns.
     """
     table, known = state.table, member.slots.states.slot_map
     if table is None or not (new := table.slot_map.spread[len(known.spread) :]):

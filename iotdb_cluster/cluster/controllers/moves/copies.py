@@ -30,11 +30,16 @@ from iotdb_cluster.storage.timeseries.jobs.move_content import MoveContent
 from iotdb_cluster.types.identity import GroupId, NodeId, Slot
 
 ASK_AGAIN_MS = 1_000
-"""The interval at which a leader asks the remaining members for their initial copy, once a majority has it."""
+"""The interval at which a target's leader asks the remaining members whether they have a move's initial copy.
+
+It applies once a majority has that copy.
+"""
 
 IDLE_POLL_MIN_MS = 10
 BUSY_POLL_MS = 20
-"""The polling interval while slots move. It is short, because a fence blocks writes until the last copy ends."""
+"""The polling interval while slots move. It is short, because writes to the slots are blocked until the last copy
+ends.
+"""
 
 
 class CopyController:
@@ -71,7 +76,7 @@ class CopyController:
         self._wanted_installs: dict[int, tuple[GroupId, GroupStep]] = {}
         """The install entries whose files this node must pull, with their groups, by the move's number.
 
-        Each is attempted once. A leader that still needs the entry accepted sends it again.
+        Each is attempted once. If the attempt fails, the leader sends the entry again, which causes the next one.
         """
         self._pulling: set[int] = set()
         """Moves whose files are being pulled: one, or two while an urgent move interrupts another one."""
@@ -104,7 +109,7 @@ class CopyController:
         return sum(progress.new_bytes for progress in self.progress.copy().values())
 
     def is_fetching_rest(self) -> bool:
-        """Return True during the first attempt to fetch a move's last files from the node that gave the bulk.
+        """Return True during the first attempt to fetch a move's last files from the node that gave the initial copy.
 
         Aborting the move could not shorten that work.
         """
@@ -114,7 +119,9 @@ class CopyController:
         return any(progress.waits_for_room for progress in self.progress.copy().values())
 
     def install_of(self, move: int) -> GroupStep | None:
-        """Return the install step of a move, or None until all its content up to the fence is durable here."""
+        """Return the entry that adds a move's files to the store, or None until all points of the move are durable
+        here.
+        """
         progress = self.progress.get(move)
         if progress is None or progress.replica is None:
             return None
@@ -160,7 +167,10 @@ class CopyController:
         return progress
 
     def _incoming(self) -> list[tuple[MoveRecord, DataGroupMember]]:
-        """Return the undecided moves into this node's groups whose install is neither in the local log nor applied."""
+        """Return the moves into this node's groups whose files it must still copy, each with its target replica.
+
+        These are neither completed nor aborted, and their install entry is neither in the local log nor applied.
+        """
         incoming = []
         for record in self._cluster.state.moves.records:
             member = self._groups.get(record.move.target)
@@ -174,7 +184,9 @@ class CopyController:
         return incoming
 
     async def _copy_urgent(self) -> None:
-        """Copy urgent files: those of install entries, and those that a fenced move still lacks."""
+        """Copy the files for which others wait: those of received install entries, and the last ones of moves that
+        block writes.
+        """
         for number in sorted(self._wanted_installs):
             # A pull below calls this method again, which may take the later ones.
             if number in self._wanted_installs and number not in self._pulling:
@@ -188,8 +200,8 @@ class CopyController:
     async def _yield_to_urgent(self, move: int, is_for_install: bool) -> None:
         """Interrupt a slow copy to copy urgent files first.
 
-        Raises `Busy` if the interrupted bulk copy should not continue, because its move is now fenced, decided or
-        urgent.
+        Raises `Busy` if the interrupted initial copy should not continue, because its move now blocks writes, is
+        completed or aborted, or has sent its install entry.
         """
         await self._copy_urgent()
         if is_for_install:
@@ -265,10 +277,11 @@ class CopyController:
         progress.note_all(source.node, install)
 
     async def _copy_for_install(self, group: GroupId, step: GroupStep) -> None:
-        """Copy the files for an install entry.
+        """Copy the files that this member needs before it can accept a move's install entry from its leader.
 
-        A member with the bulk needs few files, and the leader may be waiting for it. A member without the bulk needs
-        all files, but usually nobody waits for it: a fence only needs a majority with the bulk.
+        A member with the initial copy needs few files, and gets them at full speed, because the leader may be waiting
+        for it. Any other member needs all files, and is rate-limited: a majority has the initial copy, so usually
+        nobody waits for it.
         """
         member = self._groups.get(group)
         if member is None or staged_content(member.store, step) is not None:
@@ -318,7 +331,11 @@ class CopyController:
 
 
 def _after_lost_file(fetch: Fetch, slots: Sequence[Slot], error: Exception) -> Exception:
-    """Remove the damaged files of an offer, so that they are pulled again. Return the error to raise."""
+    """Handle a missing or corrupt file during a move's copy, and return the error to raise.
+
+    Damaged staged files are removed, so that they are pulled again. If the store uses them already, `error` is raised
+    at once.
+    """
     member, move, states = fetch.member, fetch.move, fetch.member.slots.states
     if member.is_closed or states.has_passed(move, slots):
         # The background deletes staged files when a move ends, or with the replica.

@@ -19,15 +19,19 @@ from iotdb_cluster.types.identity import Node, NodeId
 log = structlog.get_logger()
 
 LAST_ROUND_BYTES = 16 * MIB
-"""A round of the bulk that fetches at most this many bytes is the last one, because little is written during it."""
+"""The size up to which a round of a move's initial copy is the last one, because little is written during such a
+round.
+"""
 
 REFRESH_MS = 60_000
-"""The interval at which a member that has the bulk fetches the newest files while it waits for the others."""
+"""The interval at which a member with a move's initial copy fetches the newest files, while it waits for the other
+members.
+"""
 
 WARN_AFTER_MS = 10_000
 """How long a copy must keep failing before a warning is logged.
 
-Short refusals occur in every move, for example until the source has applied the fence.
+Short refusals occur in every move, for example until the source has applied the entry that stops its writes.
 """
 
 WARN_AGAIN_MS = 60_000
@@ -43,7 +47,7 @@ class CopyStage(Enum):
     HAS_BULK = "has the bulk"
     """The initial copy is complete. Only the last files are missing, so the source may stop its writes."""
     HAS_ALL = "has all"
-    """All content up to the fence is durable on this node."""
+    """All points that the source took before it stopped its writes are durable on this node."""
 
 
 class CopyActivity(Enum):
@@ -54,7 +58,9 @@ class CopyActivity(Enum):
 
 @dataclass(frozen=True, slots=True)
 class PlannedOffer:
-    """A source's paged offer, together with the staged files that were chosen to hold exactly its points."""
+    """The list of files that a move's source has offered, and the local set of files that holds exactly the same
+    points.
+    """
 
     offer: RemoteHistory
     content: MoveContent
@@ -91,8 +97,9 @@ class CopyProgress:
 
     Only the copying thread changes it, and any thread may read it.
 
-    The bulk is copied in *rounds*, because the source writes and merges files meanwhile. Each round fetches what has
-    changed since the one before. So writers wait only for the last files, however long the first round took.
+    The initial copy (the *bulk*) is made in *rounds*, because the source writes and merges files meanwhile. Each round
+    fetches what has changed since the one before. So writers wait only for the last files, however long the first round
+    took.
     """
 
     replica: DataGroupMember | None = None
@@ -106,9 +113,9 @@ class CopyProgress:
     ask_at_ms: int = 0
     bulk_retries: RetryBackoff = field(default_factory=RetryBackoff)
     member_retries: RetryBackoff = field(default_factory=RetryBackoff)
-    """The backoff for asking the other members of the target whether they have the bulk."""
+    """The backoff for asking the other members of the target whether they have the initial copy."""
     rest_retries: RetryBackoff = field(default_factory=RetryBackoff)
-    """The backoff for fetching the last files after the fence."""
+    """The backoff for fetching the last files, after the source has stopped its writes."""
 
     source: Node | None = None
     """The node that supplied the initial copy (the bulk), unless a later file from it was damaged."""
@@ -125,7 +132,7 @@ class CopyProgress:
     """When this node first asked for the move's last files, after the source had stopped its writes."""
     has_begun_rest: bool = False
     is_fetching_rest: bool = False
-    """True during the first attempt to fetch the last files, if they come from the node that gave the bulk."""
+    """True during the first attempt to fetch the last files, if they come from the node that gave the initial copy."""
     last_copied: PlannedOffer | None = None
     """The last offer of a source whose planned files have all arrived."""
     last_round_bytes: int | None = None
@@ -160,9 +167,10 @@ class CopyProgress:
         return self.stage is CopyStage.NEEDS_BULK
 
     def note_round(self, source: Node, now_ms: int) -> None:
-        """Record a completed round of the bulk copy.
+        """Record a completed round of a move's initial copy (the bulk).
 
-        The member has the bulk if the round was short, or if the rounds no longer get shorter.
+        The initial copy counts as complete if the round fetched little, or more than half as much as the round
+        before.
         """
         fetched_bytes = self.pulled_bytes - self.started_bytes + self.round_compared_bytes
         self.round_compared_bytes = 0
@@ -187,7 +195,7 @@ class CopyProgress:
         self._note_gain(gain)
 
     def note_comparison(self, period: Period) -> None:
-        """Count the comparison of a period's files as progress, once per file.
+        """Count the reading of local files for a comparison with the source's as progress of the move, once per file.
 
         Otherwise a move would be aborted during a long comparison.
         """

@@ -1,6 +1,7 @@
 """Deletes the staged files of moves whose last step a replica did not apply itself.
 
-OPEN and DISCARD delete the staged files of their move. But a replica may get that step inside a snapshot.
+The last steps of a move, OPEN and DISCARD, delete the staged files of their move. But a replica may get that step
+inside a snapshot.
 """
 
 from functools import partial
@@ -18,7 +19,7 @@ from iotdb_cluster.types.identity import LogIndex
 log = structlog.get_logger()
 
 READ_INDEX_TIMEOUT_MS = 250
-"""The timeout for getting a read index. It is short, because a fenced move may need this thread."""
+"""The timeout for getting a read index. It is short, because a move that blocks writes may need this thread."""
 
 READ_INDEX_INTERVAL_MS = 1_000
 

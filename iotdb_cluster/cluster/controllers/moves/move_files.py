@@ -36,7 +36,9 @@ class Pace(Enum):
     BULK = "bulk"
     """The copy is limited by `mb_per_second`, and urgent copies interrupt it."""
     LATE = "late"
-    """Like `BULK`, but the copy continues when the move is fenced, because an install entry needs these files."""
+    """Like `BULK`, but the copy continues after the source has stopped its writes, because an install entry needs these
+    files.
+    """
     AT_ONCE = "at once"
     """The copy has no rate limit, because writes are blocked until this last copy ends."""
 
@@ -82,7 +84,10 @@ class MoveCopier:
         return min(self._settings.call_timeout_ms, self._context.settings.connection_time_out_ms)
 
     async def planned(self, fetch: Fetch) -> Fetch:
-        """Return `fetch` with the files chosen for a paged offer. Any other offer already names its files."""
+        """Return `fetch` with the files to keep and to fetch, if the source lists its files in pages.
+
+        An offer from before format 9 names all files itself, so `fetch` is returned unchanged.
+        """
         if fetch.source.history is None:
             return fetch
         store = fetch.member.store
@@ -156,7 +161,8 @@ class MoveCopier:
         return linked_bytes
 
     async def _prepare_others(self, fetch: Fetch) -> None:
-        """Verify the staged files that are suspect or not yet prepared, such as those from before a restart.
+        """Verify the staged files that a comparison found damaged, or that the store has not read yet, as after a
+        restart.
 
         That may take minutes, so urgent copies may interrupt it.
         """

@@ -24,11 +24,13 @@ from iotdb_cluster.types.periods import Checksum
 
 
 class MovePlan:
-    """Decides which files of a source's paged offer must be fetched, given the files already staged for the move.
+    """Decides which of the files that a move's source offers must be fetched, given the files already staged for the
+    move.
 
     The staged files may have come from any source.
 
-    With `is_local`, the offered files are on this node's disk. Linking them is cheaper than reading any period.
+    With `is_local`, the offered files are on this node's disk. Linking them is cheaper than reading staged files to
+    compare them.
     """
 
     def __init__(
@@ -47,7 +49,7 @@ class MovePlan:
     async def applied_to(
         self, source: MoveSource, earlier: EarlierFiles, give_way: Callable[[], Awaitable[None]]
     ) -> MoveSource:
-        """Return `source` with the files that together hold its points.
+        """Plan the copy, and return `source` with a set of files that holds exactly its points.
 
         Files that are already here get an empty path.
         """
@@ -65,7 +67,9 @@ class MovePlan:
         return replace(source, content=content, paths=paths, helper_nodes=helper_nodes)
 
     def damaged_in(self, content: MoveContent) -> tuple[DataFile, ...]:
-        """The files of a planned content whose staged copies the comparison has found damaged."""
+        """Return the files of `content` whose staged copies turned out to be damaged when they were read for a
+        comparison.
+        """
         return tuple(file for file in content.files if file.directory_path in self._checksums[file.database].damaged)
 
     def _with_earlier_files(self, earlier: EarlierFiles) -> dict[str, list[Holding]]:
@@ -127,7 +131,7 @@ class MovePlan:
         return checksum
 
     def _remember_checksums(self, plan: CopyPlan) -> None:
-        """Save the checksums of the planned periods, so that their files need not be read if the source changes."""
+        """Save the known checksums of the planned files, so that these files need not be read if the source changes."""
         for path, periods in plan.periods.items():
             for period, checksum in periods:
                 if checksum is not None:
@@ -142,9 +146,10 @@ def _without(content: MoveContent, files: Container[DataFile]) -> MoveContent:
 
 
 def _last_border(database: DatabaseContent, marked: Mapping[str, Sequence[int]]) -> int | None:
-    """Return the latest marked time that lies inside no staged file, or None if there is none.
+    """Return the latest timestamp in `marked` that lies inside no staged file of a database, or None.
 
-    Files from another replica may have other boundaries than those of the present source.
+    Up to these timestamps, the source offers the same files as last time. But staged files from another replica may
+    have other boundaries than those of the present source.
     """
     for time in sorted(marked.get(database.path, ()), reverse=True)[:MARK_MAX_COUNT]:
         if not any(file.min_time <= time < file.max_time for file in database.files):

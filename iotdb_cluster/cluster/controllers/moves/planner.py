@@ -34,18 +34,24 @@ from iotdb_cluster.types.identity import META_GROUP, GroupId, NodeId
 log = structlog.get_logger()
 
 LEAST_BYTES_PER_MS = 1_000
-"""The assumed speed of splitting files (1 MB/s), from which a move gets extra time before its first bytes."""
+"""The assumed speed of splitting files (1 MB/s). A move may show no progress for as long as a split at this speed
+takes.
+"""
 
 LEAST_FENCE_MS = 5_000
 FENCE_ELECTIONS = 3
-"""The minimum time that a fence may last, in election timeouts, however short the write deadline is.
+"""The least time for which a move may block writes without progress, in election timeouts, however short the write
+deadline is.
 
 `LEAST_FENCE_MS` is a second minimum, in milliseconds.
 """
 
 
 class Stage(NamedTuple):
-    """The phase of an undecided move (bulk copy or fence), and when this leader saw it begin and last advance."""
+    """The phase of a running move, and when this leader saw it begin and last advance.
+
+    `is_copied` is False during the initial copy, and True once the source may block writes for the last copy.
+    """
 
     is_copied: bool
     begun_at_ms: int
@@ -70,8 +76,8 @@ class DueMoves(NamedTuple):
 class MovePlanner:
     """Plans which group should own each slot, starts the necessary moves, and aborts stuck or useless moves.
 
-    It looks only at applied entries, so a new leader of the meta group continues where the last one stopped.
-    Without settings it starts no move.
+    It looks only at applied entries, so a new leader of the meta group continues where the last one stopped. Without
+    `settings` it starts no move.
     """
 
     def __init__(self, context: Context, reachability: Reachability, settings: MoveSettings | None) -> None:
@@ -82,7 +88,9 @@ class MovePlanner:
         self._stages: dict[int, Stage] = {}
         """The stage of each undecided move, by the move's number."""
         self._ended_fences: dict[tuple[GroupId, GroupId], set[int]] = {}
-        """The moves of the present rebalancing that this leader has aborted after their fence, by source and target."""
+        """By source and target, the moves of the present rebalancing that this leader has aborted because they blocked
+        writes too long.
+        """
         self._planned_for: PlanInputs | None = None
         self._plan = DueMoves()
         self._logged_round: int | None = None
@@ -205,9 +213,10 @@ class MovePlanner:
         return 1_000 * (self._settings or MoveSettings()).timeout_s
 
     def _bulk_timeout_ms(self, record: MoveRecord, placement: Placement) -> int:
-        """Return how long the bulk copy may show no progress before its move is aborted.
+        """Return how long a move's initial copy may show no progress before the move is aborted.
 
-        Larger databases get longer, because a split shows no progress while it waits, or on an earlier release.
+        Larger databases get longer, because the source must first split their files. A split reports no progress while
+        it waits for other jobs, or if it runs on an earlier release.
         """
         # The whole database counts, because all of its files are divided before any of its buckets is copied.
         slots = set(record.move.slots)

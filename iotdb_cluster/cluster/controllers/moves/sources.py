@@ -1,4 +1,7 @@
-"""Chooses the node from which a member of a move's target gets the files, and asks it for an offer."""
+"""Chooses the node from which a member of a move's target gets the files, and asks that node to offer them.
+
+An *offer* is a list of files that the node keeps on its disk, and lets others read, for a while.
+"""
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
@@ -30,9 +33,9 @@ ASK_TIMEOUT_MS = 500
 """The timeout for asking another member whether it has its copy. The request is repeated later."""
 
 SAME_SOURCE_MS = 1_000
-"""How long a member asks only the node that gave it the bulk, after the fence has stopped the writes.
+"""How long a member asks only the node that gave it the initial copy, once the move has stopped the writes.
 
-That node may not have applied the fence yet.
+That node may not have applied the entry that stops them yet.
 """
 
 COPY_BYTES_PER_MS = 64 * MIB // 1_000
@@ -101,7 +104,7 @@ class SourceChooser:
         return await self._first_offer(record, nodes, partial(self._waits_for_bulk, record, progress), fenced=False)
 
     async def for_rest(self, record: MoveRecord, progress: CopyProgress) -> MoveSource:
-        """Return an offer of the move's files as they are after the fence."""
+        """Return a source's offer of the move's files as they are after it has stopped its writes."""
         preferred = self._preferred(record, progress)
         if self._is_patient(progress, preferred) and preferred is not None:
             nodes = [preferred]
@@ -133,7 +136,7 @@ class SourceChooser:
     async def check_bulk_at(self, node: Node, record: MoveRecord) -> None:
         """Raise `RequestError` unless `node`, another member of the target group, has the move's initial copy.
 
-        The timeout is short, because a fenced move may need this thread.
+        The timeout is short, because a move that blocks writes may need this thread.
         """
         await self._ask(
             node, record.move.target, record.move.number, ASK_TIMEOUT_MS, is_paged=self.may_choose_own_files
@@ -245,9 +248,10 @@ class SourceChooser:
         return MoveSource(node, is_local, group, content, offered.paths)
 
     async def _list_periods(self, node: Node, request: bytes) -> bytes:
-        """Ask `node` for a page of its list of periods.
+        """Ask `node` for a page of the list of its offered files, by time range and with checksums.
 
-        If a checksum takes longer than the call's timeout, the source still saves it, so a later attempt gets further.
+        If a checksum takes longer than the call's timeout, the source still saves it, so a later attempt gets
+        further.
         """
         if self._is_me(node):
             return self._offered_files.list_periods(request)

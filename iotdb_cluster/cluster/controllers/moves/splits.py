@@ -1,6 +1,7 @@
 """Detects that this node is splitting files for a move (docs/internals/moves.md, "Splits").
 
-A split is progress, although no bytes are copied during it.
+A *split* rewrites files so that the moving buckets have files of their own. It is progress, although no bytes are
+copied during it.
 """
 
 from enum import Enum
@@ -13,7 +14,7 @@ from iotdb_cluster.storage.slots.moves import MoveRecord
 PAUSE_MAX_MS = 10_000
 """How long a split still counts as running after its last job.
 
-Flushes and the fences of other moves interrupt a split.
+Flushes, and other moves that block writes, interrupt a split.
 """
 
 
@@ -25,7 +26,9 @@ class SplitState(Enum):
 
 
 def split_state(groups: DataGroups, record: MoveRecord) -> SplitState:
-    """Return whether this node's replica of the source group is splitting files for a move, or lacks space for that."""
+    """Return the state of the rewriting that gives a move's buckets files of their own, in this node's replica of the
+    source.
+    """
     source = groups.get(record.move.source)
     if source is None or record.decision is not None or not source.store.files.has_splits:
         return SplitState.IDLE

@@ -1,4 +1,5 @@
-"""Gets an offer from this replica and one from a peer, both as of the same log entry.
+"""Gets an *offer* (a pinned view of a replica's files) from this replica and one from a peer, both as of the same log
+entry.
 
 While a time range is being written, it differs between any two log indexes. So this replica holds committed entries
 back, asks the peer to flush and make an offer, applies exactly up to the entry of that offer, and then flushes too.
@@ -22,18 +23,27 @@ from iotdb_cluster.types.unknown_ranges import UnknownRange
 log = structlog.get_logger()
 
 HOLD_MS = 10_000
-"""The longest time for which a replica holds committed entries back. Usually it needs only two small flushes."""
+"""The longest time for which a replica delays applying committed entries, in order to flush at the same entry as a
+peer.
+
+Usually it waits only for two small flushes.
+"""
 
 AskHelper = Callable[[LogIndex, int], Awaitable[RemoteHistory]]
-"""Gets a peer's offer that reaches at least the given entry, within a timeout in milliseconds."""
+"""A function that gets a view of a peer's files which covers at least the given log index, within a timeout in
+milliseconds.
+"""
 
 UnknownRangesOf = Callable[[Manifest], Iterable[UnknownRange]]
-"""Returns the time ranges that the offer of a snapshot of this replica names as unknown."""
+"""A function that returns the time ranges of a local manifest that should be taken from another replica."""
 
 
 @contextmanager
 def own_offer(member: DataGroupMember, unknown_of: UnknownRangesOf) -> Iterator[RemoteHistory]:
-    """Describe the flushed content of this replica as an offer. Its files stay on the disk until the body ends."""
+    """Yield a view of this replica's data files in the form in which peers offer theirs.
+
+    The files stay on the disk until the body of the `with` ends.
+    """
     store = member.store
     history, snapshot = store.history, store.snapshots.take()
     try:
@@ -48,7 +58,9 @@ def own_offer(member: DataGroupMember, unknown_of: UnknownRangesOf) -> Iterator[
 
 
 async def has_flushed_both(member: DataGroupMember, ask: AskHelper) -> bool:
-    """Flush both replicas, so that their next flushes are short. Return False if one lags, or cannot flush."""
+    """Flush this replica and the peer behind `ask`, so that their next flushes are short. Return False if one lags, or
+    cannot flush.
+    """
     timeout_ms = member.context.settings.connection_time_out_ms
     try:
         helper = await ask(member.applied.index, timeout_ms)
@@ -63,9 +75,11 @@ async def has_flushed_both(member: DataGroupMember, ask: AskHelper) -> bool:
 async def offers_at_one_entry(
     member: DataGroupMember, ask: AskHelper, unknown_of: UnknownRangesOf, pins: ExitStack
 ) -> tuple[RemoteHistory, RemoteHistory]:
-    """Return the offer of this replica and that of the peer. `pins` keeps the files of the first one.
+    """Flush this replica and a peer at the same log entry, and return a view of the files of each, this replica's
+    first.
 
-    The replica still votes and acknowledges meanwhile, but if it leads, its writers wait.
+    `pins` keeps this replica's files on the disk. The replica still votes and acknowledges meanwhile, but it applies no
+    later entries. So if it leads, its writers wait.
     """
     runtime = member.context.runtime
     deadline = Deadline.after(member.context.clock, HOLD_MS)

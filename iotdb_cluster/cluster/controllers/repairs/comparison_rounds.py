@@ -1,4 +1,6 @@
-"""Compares one replica with all other voters, and saves what follows from that."""
+"""Compares the checksums of one replica with those of all other voters, and saves where they differ and who is
+outvoted.
+"""
 
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
@@ -30,7 +32,10 @@ class _Reach(NamedTuple):
 
 
 class ComparisonRounds:
-    """Compares one replica with the other voters of its group, and keeps its verdict up to date.
+    """Compares one replica with the other voters of its group, and keeps its *verdict* up to date.
+
+    The verdict lists the time ranges in which the replica differs from each peer, and those in which a majority is
+    against it.
 
     A difference stays in the verdict until a comparison with the same peer finds that time range equal.
     """
@@ -39,12 +44,17 @@ class ComparisonRounds:
         self._member = member
         self._disputes = member.store.history.disputes
         self._reaches: dict[tuple[NodeId, str], _Reach] = {}
-        """By peer and database."""
+        """How far the last comparison got, by peer and database."""
         self._least_reach: _Reach | None = None
-        """That of all peers and databases together, after the last round in which none was missing."""
+        """The oldest and least complete result over all peers and databases, as of the last round in which no
+        comparison failed.
+        """
 
     def report(self) -> ComparisonReport | None:
-        """Return the age and the reach of the last complete round, or None before the first. For any thread."""
+        """Return how old the last complete comparison with all peers is, and up to which timestamp it found them equal.
+
+        Return None before the first one. Any thread may call it.
+        """
         reach = self._least_reach
         if reach is None:
             return None
@@ -160,9 +170,9 @@ def _new_in(spans: Sequence[MarkedSpan], earlier: Sequence[MarkedSpan]) -> list[
 def _newly_endangered(
     verdict: Verdict, before: Verdict, comparisons: dict[NodeId, Comparison], peer_count: int
 ) -> list[MarkedSpan]:
-    """Return the time ranges in which this replica may have become the only one on its side.
+    """Return the time ranges in which this replica may have become the only one with its version of the points.
 
-    A peer that did not respond does not count, because it may never return.
+    A peer that did not respond does not count as agreeing, because it may never return.
     """
     new = _new_in(verdict.times, before.times)
     unconfirmed = [span for span in new if not majority_confirms(span, comparisons, peer_count)]

@@ -28,10 +28,10 @@ from iotdb_cluster.types.status.report import SnapshotReport
 from iotdb_cluster.types.unknown_ranges import UnknownCause, UnknownRange
 
 PAGE_MS = 2_000
-"""A page of digests begins no further scan after this time."""
+"""The time after which a response with digests of series starts no more scans, and is sent as it is."""
 
 LISTED_DIFFERENCES = 256
-"""For each peer and database. Later ones are listed when these have ended."""
+"""The most differences that are listed for each peer and database. Later ones are listed when these are resolved."""
 
 ReplaceRange = Callable[[DataGroupMember, NodeId, UnknownRange], Pending[None]]
 
@@ -75,7 +75,8 @@ class DisputeRequests:
         return await _read(member, request, deadline)
 
     def _begin_replacement(self, member: DataGroupMember, request: DisputeRequest) -> None:
-        """Start to replace a disputed time range by that of the chosen node.
+        """Start to replace this replica's points in a disputed time range by those of the node that a person has
+        chosen.
 
         A repeated request starts nothing while the first one runs.
         """

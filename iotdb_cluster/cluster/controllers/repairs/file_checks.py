@@ -40,11 +40,11 @@ log = structlog.get_logger()
 POSITION_FILE = "check_position"
 
 SAVE_MS = 60_000
-"""How often a pass saves its position. A shorter pass saves nothing."""
+"""The interval at which a check of all data files saves its position. A check that ends sooner saves nothing."""
 
 
 class _Position(NamedTuple):
-    """The place of a file in the order of a pass.
+    """The place of a data file in the order in which all files are checked.
 
     It uses the file's first timestamp, because merges change the names of files, but hardly their time ranges.
     """
@@ -57,7 +57,8 @@ class _Position(NamedTuple):
 def checked_blocks(context: Context, groups: DataGroups) -> Iterator[bool]:
     """Check all data files of the node once, in small steps.
 
-    Yield True after each step, and while the next one waits for background time. The stores record any damage.
+    Yield True after each step, and also while the node's budget for background work allows no step. The stores record
+    any damage.
     """
     steps = _steps_of_pass(context, groups)
     while True:
@@ -90,9 +91,9 @@ def _steps_of_pass(context: Context, groups: DataGroups) -> Iterator[bool]:
 
 
 def checking_steps(disk: Disk, store: GroupStore, path: str) -> Iterator[None]:
-    """Test a whole file of a store: its bytes, and its content unless that has passed before.
+    """Check one data file of a store, and yield after each small step. The store records any damage.
 
-    The store notes the damage.
+    It verifies the checksums of the bytes. It also decodes the content, unless that has succeeded before.
     """
     yield from store.health.check_file(path)
     file = store.files.data_file(path)
@@ -117,7 +118,9 @@ def checking_steps(disk: Disk, store: GroupStore, path: str) -> Iterator[None]:
 def miswritten_in(
     disk: Disk, tested: TestedFiles, fetched: Iterable[tuple[DataFile, str]], *, only_footers: bool
 ) -> list[DataFile]:
-    """Test the files that a repair has fetched, each with its path. Remove and return the miswritten ones.
+    """Test the files that a repair has fetched, each with its path. Remove and return those that were written wrongly.
+
+    Such a file matches its checksums, but its content is invalid.
 
     Replicas that have all made the same mistake would otherwise exchange their files for ever.
     """
@@ -139,9 +142,10 @@ def miswritten_in(
 
 
 def replace_if_missing(member: DataGroupMember, path: str) -> None:
-    """In a turn, put an empty file in the place of a missing one. It is just as damaged.
+    """Put an empty file in the place of a missing data file. It still counts as damaged. Call this in a turn.
 
-    A missing file beside the leftover of a job would make the next start take the catalog for an outdated one.
+    Otherwise, if an unfinished job had also left an unlisted file, the next start would conclude that the list of files
+    (the catalog) is outdated.
     """
     disk, full_path = member.context.disk, f"{member.store.history.directory}/{path}"
     is_needed = not member.is_closed and member.store.files.data_file(path) is not None
@@ -161,7 +165,7 @@ def _load_position(context: Context) -> _Position | None:
 
 
 def _save_position(context: Context, position: _Position) -> None:
-    """Save how far the pass has got.
+    """Save how far the check of all data files has got.
 
     A nearly full disk keeps the old position, because a failed write would stop the node.
     """

@@ -60,7 +60,9 @@ class FileRebuilds:
         return StagedCopy(manifest, {file.directory_path: self._staging.path_of(file) for file in written})
 
     async def _fetch(self, rebuild: Rebuild, written: Sequence[DataFile]) -> tuple[DataFile, ...]:
-        """Fetch the helper's files that one rebuild needs, and return them under their local names."""
+        """Fetch the other replica's files from which one damaged file is written again, and return them under their
+        local names.
+        """
         context, staging = self._context, self._staging
         inputs = tuple(replace(file, name=staged_name(file)) for file in rebuild.inputs)
         staging.remove_all_but([*inputs, *written])

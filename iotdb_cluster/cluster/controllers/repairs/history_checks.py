@@ -1,4 +1,7 @@
-"""Gives settled history its checksums in the background, and compares them with those of the other replicas.
+"""Computes the checksums of history that no longer changes, in the background, and compares them with those of other
+replicas.
+
+Each *period*, which is a set of data files with overlapping time ranges, has one checksum.
 
 A copy computes a checksum that it needs and lacks. So nothing depends on this work but the speed of a later copy, and
 the time until replicas that differ show in `status` (docs/internals/storage.md, "Periods and their checksums").
@@ -27,22 +30,29 @@ from iotdb_cluster.types.status.report import ComparisonReport, DifferenceReport
 log = structlog.get_logger()
 
 ROUND_MS = 300_000
-"""A period gets its checksum one to two rounds after its files have last changed."""
+"""The interval between two searches for missing checksums. Files get theirs one to two intervals after their last
+change.
+"""
 
 STEP_MS = 250
-"""A step begins no further period after this time, so that repairs need not wait."""
+"""The time after which a step starts no more checksums, so that repairs, which use the same thread, need not wait."""
 
 FIRST_COMPARISON_MS = 900_000
-"""The time from a start to the first comparison, and from one that has found a difference or has failed to the next."""
+"""The time from a node's start to the first comparison of its replicas with their peers.
+
+It is also the pause after a comparison that has failed, or has found a difference.
+"""
 
 COMPARE_AGAIN_MS = 6 * 3_600_000
 
 KEYS_PER_FILE = 8
-"""With more saved checksums than this for each data file, most of them belong to files that are gone."""
+"""The number of saved checksums per data file above which the outdated ones are removed. Most then belong to deleted
+files.
+"""
 
 
 class _Stopped(Exception):
-    """Ends the reading of a period, because the node is stopping or has closed the replica."""
+    """Ends the computation of a checksum, because the node is stopping or has closed the replica."""
 
 
 @dataclass(slots=True)
@@ -55,8 +65,9 @@ class _Replica:
 class HistoryChecks:
     """Computes missing checksums in the background, and schedules the comparisons of each replica.
 
-    The repair thread calls `step`. No period is read before format 9. A group's only replica reads its periods from
-    format 10 on, so that its backups can recognize them in tiles.
+    The repair thread calls `step`. No checksum is computed before format 9. A group's only replica computes them from
+    format 10 on, so that backups can recognize unchanged points after the files were rewritten in the order of series
+    (as tiles).
     """
 
     def __init__(self, context: Context, groups: DataGroups) -> None:
@@ -64,10 +75,15 @@ class HistoryChecks:
         self._groups = groups
         self._replicas: dict[DataGroupMember, _Replica] = {}
         self._unread: deque[tuple[DataGroupMember, str]] = deque()
-        """The databases that the present round has not finished, in the order of their turns."""
+        """The databases in which the present round has yet to look for missing checksums, in the order in which they
+        are served.
+        """
         self._round_at_ms = 0
         self.undecided_disputes = 0
-        """As of the last step, so that a report need not wait for the disk."""
+        """The number of notes about disputes that ended without a person's choice.
+
+        It is counted at each step, so that a status report need not wait for the disk.
+        """
 
     def reports(self) -> tuple[DifferenceReport, ...]:
         """Return the known differences of all replicas on this node. For any thread."""
@@ -81,7 +97,7 @@ class HistoryChecks:
 
     @property
     def is_reading(self) -> bool:
-        """True while the present round has periods left, so that the next step should follow soon."""
+        """True while the present round may have more checksums to compute, so that the next step should follow soon."""
         return bool(self._unread)
 
     async def step(self, is_stopping: Callable[[], bool]) -> None:

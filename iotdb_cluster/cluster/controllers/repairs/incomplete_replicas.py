@@ -1,7 +1,8 @@
 """Asks for the snapshots that incomplete replicas wait for (docs/internals/consensus.md, "Incomplete replicas").
 
-A leader sends one by itself only if its log lacks entries for a follower. Another leader may still have them all. And
-one that has restarted cannot commit without this replica, so its files may never reach the awaited entry.
+A replica is *incomplete* while it has installed only some steps of a snapshot. A leader sends a snapshot by itself only
+if its log lacks entries for a follower, but a new leader may still have them all. And a leader that has restarted
+cannot commit without this replica, so its files may never reach the awaited entry unless it is asked.
 """
 
 from dataclasses import dataclass
@@ -20,7 +21,9 @@ from iotdb_cluster.types.identity import EntryId, GroupId, Node
 log = structlog.get_logger()
 
 ASK_AGAIN_MS = 1_000
-"""The pause after a leader's offer has not helped. It doubles each time, because each offer pins files there."""
+"""The pause after a request for a snapshot has failed. It doubles each time, because each request pins files at the
+leader.
+"""
 
 ASK_AGAIN_MAX_MS = 60_000
 

@@ -41,18 +41,22 @@ class RangeOffers:
     helper: RemoteHistory
     served: set[UnknownRange]
     unproved: set[UnknownRange]
-    """The helper may have these, but at another index."""
+    """The wanted ranges that the helper may have intact, but at a log index at which their points may be different."""
     rebuilds: list[Rebuild]
-    """For the served ranges of which only the damaged file is replaced. They go first, and the others next time."""
+    """The plans to write single damaged files again, instead of replacing their whole time ranges.
+
+    If there are any, this attempt carries out only these, and the other served ranges follow in the next one.
+    """
 
     @property
     def refused(self) -> set[UnknownRange]:
-        """The wanted ranges that the helper cannot vouch for either."""
+        """The wanted time ranges in which the helper (the other replica) is damaged or outvoted, too."""
         return set(self.own.unknown) - self.served - self.unproved
 
 
 class RangeOfferMaker:
-    """Gets the offers of this replica and of one helper, and finds out which ranges the helper can serve.
+    """Gets views (offers) of the files of this replica and of one peer, the *helper*, and finds the time ranges that
+    the helper can repair.
 
     `wanted` returns the ranges to replace, given a snapshot of this replica's store.
     """
@@ -75,11 +79,12 @@ class RangeOfferMaker:
 
     @asynccontextmanager
     async def offers(self) -> AsyncIterator[RangeOffers]:
-        """Provide both offers.
+        """Yield the views of this replica's files and the helper's, with the time ranges that the helper can serve.
 
-        If the helper serves a range, the files of the own offer and the log after it stay until the body ends.
+        If it serves any, the local files and the log after them stay until the body of the `async with` ends.
 
-        A range that nobody has is asked for again and again, so the first look causes no flush and stops no merge.
+        A range that no replica has is asked for again and again. So the first look at the helper causes no flush and
+        stops no merge.
         """
         helper = await self._ask(0, self._context.settings.snapshot_timeout_ms)
         with own_offer(self._member, self._wanted) as own:
@@ -110,10 +115,11 @@ class RangeOfferMaker:
             self._member.log_keeper.needed_from = None
 
     async def _compared(self, own: RemoteHistory, helper: RemoteHistory) -> RangeOffers:
-        """Work out which ranges the helper serves, and which files to rebuild singly.
+        """Work out which time ranges the other replica (`helper`) serves, and which damaged files to write again one by
+        one.
 
-        A tile is always rebuilt if possible, because its period is large. Any other file is rebuilt only if the helper
-        cannot serve its whole range.
+        A tile (a file of history that is sorted by series) is always written again if possible, because many other
+        files share its time range. Any other file is written again only if the helper cannot serve its whole range.
         """
         range_sources = RangeSources(own, [at_hand(helper)])
         served = set(own.unknown)
@@ -138,10 +144,11 @@ class RangeOfferMaker:
         return checksums.stored_in(file) if self._tries_twins else None
 
     def _rebuildable(self, own: RemoteHistory) -> Iterator[tuple[UnknownRange, DataFile]]:
-        """Yield the decayed files that may be rebuilt singly, each with its range.
+        """Yield the files whose bytes no longer match their checksums, and that may be written again one by one, each
+        with its range.
 
-        An invalid file is left out, because its bounds may be wrong. So is a file in a disputed range, because the
-        rebuilt file would overwrite this side of the dispute.
+        A file that was written wrongly is left out, because its recorded bounds may be wrong. So is a file in a range
+        in which replicas disagree, because the new file would overwrite this replica's version of the points.
         """
         store = self._member.store
         files = {file.digest: file for file in filter(None, map(store.files.data_file, store.health.damaged_paths))}

@@ -26,15 +26,22 @@ class RangeSearch:
     def __init__(self) -> None:
         self.reports: tuple[UnavailableReport, ...] = ()
         self.may_rebuild = True
-        """False once a rebuilt file has failed its proof. Whole ranges need no job."""
+        """False once a file that was written again has failed its verification. The repair then only copies whole time
+        ranges.
+        """
         self.without_twins: set[NodeId] = set()
-        """The members whose tile had the bounds of a damaged one, but other points."""
+        """The members that had a file with the same series, time range and row count as a damaged local one, but other
+        points.
+        """
         self._served: set[UnknownRange] = set()
         self._refused: dict[NodeId, set[UnknownRange]] = {}
         self._with_invalid: set[NodeId] = set()
         self._given_up: dict[NodeId, set[UnknownRange]] = {}
         self._unusable: dict[bytes, UnknownRange] = {}
-        """By their digests, the files that were fetched in vain. Their members may not notice that for weeks."""
+        """The time ranges of fetched files that turned out to be unusable, by the files' digests.
+
+        The members that hold these files may not notice the damage for weeks.
+        """
 
     def note_offers(self, source: NodeId, offers: RangeOffers) -> None:
         self._served |= offers.served
@@ -47,7 +54,9 @@ class RangeSearch:
         self._unusable[file.digest] = UnknownRange(file.database, file.min_time, file.max_time, cause, file.digest)
 
     async def with_unusable(self, offer: RemoteHistory) -> RemoteHistory:
-        """Return the offer with an unknown range for each of its files that was fetched before and proved unusable."""
+        """Return a member's offer in which the time ranges of files that earlier fetches found unusable are marked as
+        not to be copied.
+        """
         unknown = list(offer.unknown)
         for digest, times in self._unusable.items():
             listed = await offer.periods(times.database, last=times.first) if offer.database(times.database) else []
@@ -57,11 +66,17 @@ class RangeSearch:
         return replace(offer, unknown=tuple(unknown))
 
     def may_serve_invalid(self, source: NodeId) -> bool:
-        """True if invalid files may be all that has kept a member from serving a range which nobody else serves."""
+        """Tell whether it is worth accepting wrongly written (invalid) files from the member `source`, as a last
+        resort.
+
+        That is so if it has such files, and has refused a time range that is corrupt here and that no other member
+        serves.
+        """
         return source in self._with_invalid and bool(self.decayed_and_unserved(self._refused[source]))
 
     def given_up_by(self, source: NodeId, others: Sequence[NodeId]) -> set[UnknownRange]:
-        """Return the damaged ranges that all other members have refused, and in which `source` has given up a file.
+        """Return the damaged time ranges that all other members have refused, and in which `source` has recorded a file
+        as lost.
 
         Replicas that did not know of their damage yet may have outvoted `source` for lacking these rows. Their votes
         must not block the repair once none of them can serve the rows either.
@@ -100,6 +115,8 @@ class RangeSearch:
 
 
 def _is_given_up(damaged: UnknownRange, offers: RangeOffers) -> bool:
-    """Return True if the helper has a file loss in a damaged range, and this replica has no record of it yet."""
+    """Return True if the other replica has recorded a lost file in a damaged time range, and this replica has no such
+    record yet.
+    """
     ours, theirs = offers.own.database(damaged.database), offers.helper.database(damaged.database)
     return ours is not None and theirs is not None and any(overlaps(damaged, span) for span in theirs.lost_since(ours))

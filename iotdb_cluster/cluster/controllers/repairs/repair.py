@@ -76,16 +76,21 @@ log = structlog.get_logger()
 PULLED_DIRECTORY = "repair"
 
 BLOCK_PAUSE_MS = 30
-"""The least pause between two steps of the checks. `BackgroundTime` decides whether the next one is due then."""
+"""The least pause between two steps of the background checks of files. `BackgroundTime` decides whether the next one is
+due.
+"""
 
 CHECK_AGAIN_MS = 30 * 24 * 3_600_000
 """How often all data files are read. Disks lose sectors that nobody reads for years."""
 
 START_FILES_AGAIN_MS = 3_600_000
-"""How often the other files are read. They are small, and memory can replace them only until the next start."""
+"""The interval between checks of the files that only a start reads, such as manifests and the log.
+
+They are small, and a damaged one can be written again from memory only until the node stops.
+"""
 
 LAST_CHECK_MS = 500
-"""How long a stopping node may check these files, and write them again."""
+"""How long a stopping node may check the files that only a start reads, and write damaged ones again."""
 
 REPAIR_AGAIN_MS = 500
 """The pause after a repair has failed. It doubles each time, up to `REPAIR_MAX_MS`."""
@@ -119,7 +124,10 @@ class DamagedGroup:
 
 
 class _Choice(NamedTuple):
-    """A person's wish for the points that `source` has in a time range, whose cause is OUTVOTED."""
+    """A person's request to replace this replica's points in a time range by those of the node `source`.
+
+    `times` has the cause OUTVOTED.
+    """
 
     group: GroupId
     source: NodeId
@@ -151,7 +159,9 @@ class RepairController:
         start_files: StartFiles,
         post_context: Callable[[], None],
     ) -> None:
-        """Create the controller. `post_context` tells all data groups what their votes depend on."""
+        """Create the controller. `post_context` tells all data groups the position of the meta log and the removed
+        nodes.
+        """
         self._post_context = post_context
         self._context = context
         self._groups = groups
@@ -259,7 +269,11 @@ class RepairController:
                 self._damaged[group].retry_at_ms = 0
 
     async def _examine(self, member: DataGroupMember, path: str, others: Sequence[NodeId]) -> None:
-        """Log a damaged file, and verify its checksums, so that the store knows whether it is decayed or invalid."""
+        """Log a damaged file, and verify its checksums, so that the store knows the kind of damage.
+
+        A *decayed* file no longer matches its checksums. An *invalid* one matches them, but was written wrongly. A
+        missing file is replaced by an empty one.
+        """
         damage = str(member.store.health.damage_of(path))
         if others:
             log.error("data_group_damaged", group=member.group, damage=damage, pulled_from=others)
@@ -295,10 +309,10 @@ class RepairController:
         self._context.disk.remove_directory(f"{PULLED_DIRECTORY}/{group}")
 
     async def _ask_each_member(self, group: GroupId, damaged: DamagedGroup, end: Pending[None]) -> None:
-        """Ask each other member for the damaged ranges that it can serve.
+        """Ask each other member for the damaged time ranges that it can serve, and repair these.
 
-        There are two last resorts for a range that nobody serves: invalid files, and then a member that is outvoted
-        where it has given up a file.
+        There are two last resorts for a range that nobody serves. First, files are accepted that match their checksums
+        but have invalid content. Then a member is accepted that is outvoted where it has recorded a file as lost.
         """
         if damaged.recovered is not None:
             others = self._other_voters(log_of(damaged.recovered).membership)
@@ -325,9 +339,11 @@ class RepairController:
         damaged.search.end_round(self._groups.serving(group), others)
 
     def _open_damaged_store(self, group: GroupId, damaged: DamagedGroup, end: Pending[None]) -> None:
-        """Open the files of a replica that could not start, once for all attempts. Raise `_Stopped`.
+        """Open the files of a replica that could not start, once for all attempts. Raise `_Stopped` if the node stops
+        meanwhile.
 
-        Without a catalog, that reads all files. An offer would end meanwhile, so this comes first.
+        If its list of files (the catalog) is lost, that reads all files. Another member's offer of files would expire
+        during that time, so this comes before asking for one.
         """
         if damaged.recovered is None or damaged.store is not None or damaged.damaged_store is not None:
             return
@@ -346,7 +362,10 @@ class RepairController:
     async def _repair(
         self, source: Node, group: GroupId, accepted: UnknownCause | None, others: Sequence[NodeId]
     ) -> None:
-        """Repair what one of the `others` can serve, including its unknown ranges of the `accepted` cause."""
+        """Repair the damaged time ranges that `source`, one of the `others`, can serve.
+
+        Ranges that `source` itself marks as unreliable are taken only if their cause is the `accepted` one.
+        """
         takes_invalid = accepted is UnknownCause.INVALID
         member, search = self._groups.get(group), self._damaged[group].search
         if member is None:
@@ -429,9 +448,10 @@ class RepairController:
         search: RangeSearch,
         accepted: UnknownCause | None,
     ) -> RangeOfferMaker:
-        """Check the source, and prepare to get its offers.
+        """Check that `source` has lost no committed entries, and return the object that finds the time ranges which it
+        can repair.
 
-        The source also serves its unknown ranges of the `accepted` cause.
+        Ranges that `source` itself marks as unreliable are taken only if their cause is the `accepted` one.
         """
         context, group = self._context, member.group
 
@@ -449,7 +469,9 @@ class RepairController:
     async def _take_ranges(
         self, member: DataGroupMember, offers: RangeOffers, search: RangeSearch, *, takes_invalid: bool
     ) -> None:
-        """Fetch and test the helper's files, install them, and put the replica into use again."""
+        """Fetch and test the other replica's files for the ranges that it serves, install them, and put the replica
+        into use again.
+        """
         group, store = member.group, member.store
         check = partial(self._check_fetched, store, search, takes_invalid=takes_invalid)
         if offers.rebuilds:
@@ -481,14 +503,18 @@ class RepairController:
     async def _install(self, member: DataGroupMember, copy: StagedCopy) -> None:
         """Close the replica, and install the copy.
 
-        The store goes back to the entry of its own offer, and the reopened replica applies the log from there.
+        The store goes back to the log entry as of which the repair was planned, and the reopened replica applies the
+        log from there.
         """
         await self._context.runtime.run_in_turn(lambda: self._maker.hooks.require_format(copy.manifest.format))
         await self._close_replica(member, copy)
         member.store.jobs.install(copy.manifest, copy.staged)
 
     def _keep_replaced(self, store: GroupStore, copy: StagedCopy) -> None:
-        """Keep all files that a copy replaces in `damaged`. They may have rows that the fetched invalid files lack."""
+        """Keep all files that a copy replaces in the directory `damaged`.
+
+        The copy brings wrongly written files as a last resort, and these may lack rows that the replaced files have.
+        """
         disk = self._context.disk
         space_limit = SpaceLimit(disk, copy_floor_bytes(self._context))
         for path in sorted({file.directory_path for file in store.files.data_files()}.difference(copy.manifest.paths)):
@@ -530,7 +556,10 @@ class RepairController:
         return offer
 
     async def _check_source(self, source: Node, group: GroupId) -> None:
-        """Raise a `RequestError` if the source has lost committed entries. Its files would replace them in this log."""
+        """Raise a `RequestError` if the source does not respond, or has committed other entries than this replica.
+
+        Its files would then replace the effects of entries that this replica has committed.
+        """
         context = self._context
         if not supports(context.runtime.journal.format, Feature.LOG_CHECKS):
             return
@@ -609,7 +638,10 @@ class RepairController:
 
 
 def _find_all_damage(store: GroupStore, end: Pending[None]) -> None:
-    """Read all files of a store that is damaged again. Otherwise each damaged file would close its replica once."""
+    """Check all files of a store in which new damage has appeared after a repair.
+
+    Otherwise the damaged files would be found one by one, and the replica would be closed for the repair of each.
+    """
     for file in store.files.data_files():
         for _ in store.health.check_file(file.directory_path):
             if end.done:
@@ -619,6 +651,7 @@ def _find_all_damage(store: GroupStore, end: Pending[None]) -> None:
 def _needed_index(recovered: RecoveredGroup) -> LogIndex:
     """Return the log index that the fetched files must cover.
 
-    The damaged file may be a staged file of a move, which no repair fetches. So no install in the log may be replayed.
+    The damaged file may be a staged file of a move, which no repair fetches. So the files must cover every entry of the
+    log that installs a move, which then need not be applied again.
     """
     return max(recovered.snapshot.index, last_install(recovered.entries))

@@ -21,17 +21,22 @@ from iotdb_cluster.types.status.report import StartFileReport
 log = structlog.get_logger()
 
 REPORTED_MS = 7 * 24 * 3_600_000
-"""How long `status` warns of a file that was written again. Its disk may damage a data file next."""
+"""How long `status` warns of a damaged file that was written again from memory. Its disk may damage a data file
+next.
+"""
 
 REPORTED_MAX = 16
 
 
 Rewrite = Callable[[], bool]
-"""Writes a file again, or begins to, in a turn. It returns true once the damaged file no longer counts."""
+"""A function that writes a damaged file again, or begins to, in a turn. It returns True once the damaged file is out of
+use.
+"""
 
 
 class StartFiles:
-    """Checks the files that only a start reads, and rewrites the damaged ones.
+    """Checks the files that a node reads only at its start, such as the log and the manifests, and rewrites damaged
+    ones from memory.
 
     One thread checks them outside of turns, because a bad sector can block a read for seconds.
     """
@@ -46,7 +51,9 @@ class StartFiles:
         self._rewritten_at_ms: dict[str, int] = {}
 
     def reports(self) -> tuple[StartFileReport, ...]:
-        """The files that wait to be written again, and those that were recently. For any thread."""
+        """Return the damaged files that wait to be written again, and those that were written again recently. For any
+        thread.
+        """
         now_ms = self._context.clock.now_ms()
         of_stores = [damage.path for member in self._groups for damage in member.store.health.catalog.damage]
         waiting = [StartFileReport(path, None) for path in (*self._waiting, *of_stores)]

@@ -1,8 +1,9 @@
 """Compares the whole periods that `resolve --take` replaces (docs/internals/storage.md, "Resolving a dispute").
 
-A routine comparison stops at the first row in memory, but a copy can only replace whole periods. So a choice needs a
-comparison of whole periods twice: to keep it from changing points that nobody was shown, and to find the replicas equal
-afterwards, although late rows keep arriving. It reads two offers, whose files do not change while writes go on.
+A *period* is a set of data files with overlapping time ranges. A routine comparison stops at the first row in memory,
+but a copy can only replace whole periods. So a person's choice of one replica needs a comparison of whole periods
+twice: to keep it from changing points that nobody was shown, and to find the replicas equal afterwards, although late
+rows keep arriving. It reads two offers, whose files do not change while writes go on.
 """
 
 from collections.abc import Sequence
@@ -28,7 +29,11 @@ log = structlog.get_logger()
 async def compare_whole_periods(
     peer: Node, member: DataGroupMember, database: str, spans: Sequence[MarkedSpan]
 ) -> Comparison:
-    """Flush both replicas at one entry, and compare all periods that overlap `spans`. Raise `RequestError`."""
+    """Flush this replica and `peer` at the same log entry, and compare the checksums of their files around `spans`.
+
+    It compares each whole set of overlapping files (a period) that reaches into a span. Raise `RequestError` if that is
+    not possible now.
+    """
     peers, history = member.context.peers, member.store.history
     received: list[RemoteHistory] = []
 
@@ -54,7 +59,10 @@ async def compare_whole_periods(
 
 
 async def _withdraw(offers: Sequence[RemoteHistory], database: str) -> None:
-    """End a peer's offers, so that it can delete and order their files. An offer that is not ended expires."""
+    """Tell a peer that its offered files are no longer needed, so that it can delete or rewrite them.
+
+    A failure is ignored, because an offer also expires by itself.
+    """
     for offer in offers:
         try:
             await offer.get_page(offer.withdrawal(database))
@@ -65,10 +73,10 @@ async def _withdraw(offers: Sequence[RemoteHistory], database: str) -> None:
 async def check_choice(
     member: DataGroupMember, offers: RangeOffers, chosen: UnknownRange, shown: Sequence[Difference]
 ) -> None:
-    """Raise `Busy` unless replacing the chosen range changes exactly the points of the `shown` differences.
+    """Raise `Busy` unless replacing the `chosen` time range changes exactly the points of the `shown` differences.
 
-    A flush or a compaction may have extended its periods since the last comparison. Periods with a damaged file cannot
-    be compared. They are replaced as in any repair.
+    A copy replaces whole sets of overlapping files, and a flush or a compaction may have extended these since the last
+    comparison. Sets with a damaged file cannot be compared. They are replaced as in any repair.
     """
     damaged = list(member.store.history.damaged_ranges(member.store.files.data_files()))
     span = MarkedSpan(chosen.first, chosen.last)
@@ -85,7 +93,10 @@ async def _compare_offers(
     spans: Sequence[MarkedSpan],
     unknown: Sequence[UnknownRange],
 ) -> Comparison:
-    """Compare the periods that overlap `spans`, and skip those that overlap a damaged range among `unknown`."""
+    """Compare two replicas' checksums of the sets of overlapping files that reach into `spans`.
+
+    A set that overlaps a damaged range among `unknown` is reported as skipped.
+    """
     damaged = [each for each in unknown if each.database == database and each.cause is not UnknownCause.OUTVOTED]
     pairs = overlapping(list(pair_up(await own.periods(database), await other.periods(database))), spans)
     ranges = [MarkedSpan(pair.first, pair.last) for pair in pairs]

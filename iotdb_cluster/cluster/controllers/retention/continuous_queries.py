@@ -1,8 +1,8 @@
 """Runs continuous queries (docs/internals/retention.md, "Continuous queries").
 
-The leader of a data group reports the changed times of its databases to the meta group. The leader of the meta
-group computes the windows at these times. Each step may be repeated, and a backlog forgets only finished work.
-The agreed time of the cluster decides which windows are due, never the clock of one node.
+The leader of a data group reports the changed times of its databases to the meta group. The leader of the meta group
+computes the windows at these times. Each step may be repeated, and a backlog forgets only finished work. The median
+time of the nodes' clocks decides which windows are due, never the clock of one node.
 """
 
 from collections.abc import Awaitable, Callable
@@ -49,7 +49,9 @@ CHECK_MS = 1_000
 """How often a node looks for changed times and due windows."""
 
 GRACE_MS = 2 * CHECK_MS
-"""How long a due window waits for the reports of its points, which would otherwise cause a second computation."""
+"""How long a due window waits for the data groups to report its changed points. A later report would cause a second
+computation.
+"""
 
 ROOM_RETRY_MS = 10_000
 """The shortest pause between two attempts to store results that the limit on series has refused."""
@@ -65,7 +67,9 @@ class RunResult(NamedTuple):
     warning: str = ""
     notes: RunNotes = RunNotes()
     deferred_from: int = NOTHING_DEFERRED
-    """The time from which the run has left out the results of empty windows, because they may not have ended yet."""
+    """The timestamp from which this computation has written no results for empty windows, because they may not have
+    ended yet.
+    """
     trusted_until: int = ALL_TIMES.first
     """The time before which all windows have certainly ended. The sources' points may confirm more than the clock."""
     refused: WaitingResults | None = None
@@ -84,7 +88,8 @@ class ContinuousQueryController:
     """Decides which step each continuous query takes next, and enters its outcome into the meta log.
 
     `compute` does the reading and writing. A query takes one step in each round: it adopts newer rules of its time
-    zone, or tries the results that wait for room, or computes its oldest pending windows. `run_retention` drives `run`.
+    zone, or retries the results that the memory limit on series has refused, or computes its oldest pending windows.
+    `run_retention` drives `run`.
     """
 
     def __init__(
@@ -151,7 +156,7 @@ class ContinuousQueryController:
     async def _report(self, member: DataGroupMember, path: str) -> None:
         """Report a database's changed time ranges to the meta group, once they affect a window that is due.
 
-        So most writes need no log entry.
+        Because it waits for that, most writes cause no additional log entry.
 
         The sender of a pipe collects the changes itself. While it is away, they are reported before they expire.
         """
@@ -183,7 +188,8 @@ class ContinuousQueryController:
     async def _report_lost_files(self, member: DataGroupMember, path: str) -> None:
         """Report the time ranges of a database's lost files to the meta group.
 
-        They are reported before the changes, because a DELETE clears only those incomplete ranges that are recorded.
+        The meta group records them as possibly incomplete. A later DELETE of such a range clears that record, so the
+        record must be there before the DELETE is reported among the changes.
         """
         for loss in member.store.reads.losses_of(path):
             state = self._cluster.state
@@ -285,7 +291,10 @@ class ContinuousQueryController:
         return self._step(query, until, result.warning, result, takes=takes)
 
     def _awaits_expired_results(self, query: ContinuousQuery) -> bool:
-        """Return True while an upstream query rewrites expired results, which would look lost until then."""
+        """Return True while a query that feeds this one is still computing results again that have expired.
+
+        Until it is done, these results would look lost to this query.
+        """
         state = self._cluster.state
         queries, now = state.continuous_queries, state.precision.from_ns(self._agreed_clock.estimate_ns())
         pending = PendingWindows(queries, state.precision, now)
@@ -314,7 +323,11 @@ class ContinuousQueryController:
         return ContinuousQueryAdvanced(*query.step, until, takes, error, notes, deferred_from, waiting)
 
     def _release(self, query: ContinuousQuery, trusted_until: int) -> tuple[list[MarkedSpan], int]:
-        """Return the deferred windows that have certainly ended by now, and the start of those that stay deferred."""
+        """Return the time ranges of the deferred windows that have certainly ended by now, and the start of those that
+        stay deferred.
+
+        A window is *deferred* if it was empty, and got no result because the clock may have been ahead.
+        """
         if query.deferred_from == NOTHING_DEFERRED:
             return [], NOTHING_DEFERRED
         precision = self._cluster.state.precision

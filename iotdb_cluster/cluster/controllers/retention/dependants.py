@@ -19,7 +19,9 @@ class Dependants(NamedTuple):
     readers: tuple[ContinuousQuery, ...]
     """The queries that read the series themselves."""
     followers: tuple[ContinuousQuery, ...]
-    """The readers, and all queries that read their results, directly or through other queries."""
+    """The queries that read the series, and all queries that read the results of these, directly or through other
+    queries.
+    """
     writers: tuple[ContinuousQuery, ...]
     """The queries that write their results to the series."""
     senders: tuple[Pipe, ...]

@@ -48,7 +48,7 @@ def expired_until(wall_ns: int, ttl_ms: int, precision: Precision) -> int:
 
 
 def expiry_of(state: MetaState, wall_ns: int) -> dict[str, int]:
-    """Return the last expired timestamp for each device or pattern that has a TTL."""
+    """Return the last expired timestamp at the wall-clock time `wall_ns`, for each device or pattern that has a TTL."""
     return {rule: expired_until(wall_ns, ttl_ms, state.precision) for rule, ttl_ms in state.ttl_rules.items()}
 
 
@@ -73,7 +73,9 @@ def has_ttl(state: MetaState, database: str) -> bool:
 
 
 def has_points_at_stake(state: MetaState, groups: DataGroups, base: TimeBase) -> bool:
-    """True if this node may have points that have expired by the clock, but not by the trusted time."""
+    """Tell whether this node may have points that would expire by the clock's reading, but not by the time without its
+    jumps.
+    """
     by_clock = expiry_of(state, base.clock_ms * 1_000_000)
     by_trusted_time = expiry_of(state, base.trusted_ms * 1_000_000)
     for member in groups:
@@ -97,7 +99,7 @@ def may_expiry_wait(state: MetaState) -> bool:
 
 
 def is_disk_low(context: Context) -> bool:
-    """True if this node has so little free space that expiry must not wait."""
+    """Tell whether this node has so little free space that expiry must not wait for continuous queries and pipes."""
     return context.disk.free_bytes() < DiskFloors.of_mb(context.settings.disk_reserve_mb).low_bytes
 
 
@@ -140,7 +142,7 @@ class ExpiryController:
     def _expire(self, time_ns: int) -> None:
         """Propose expiry as of the wall-clock time `time_ns` in each group that this node leads.
 
-        A time of 0 only removes limits that are no longer valid.
+        A time of 0 means that no TTL exists. It only removes the expiry times of earlier TTLs.
         """
         meta = self._cluster.member
         if meta is None or not meta.is_up_to_date or (meta.state.ttls and not time_ns):

@@ -27,9 +27,11 @@ from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.ttl_rules import expired_for, includes
 
 _ROUNDS_COUNTED = 3
-"""A gap between two rounds counts as waiting for up to this many intervals. The rest counts as downtime."""
+"""The number of intervals of a gap between two rounds of expiry that count as waiting for a query. The rest counts as
+downtime.
+"""
 _LEAST_INTERVAL_MS = 1_000
-"""The shortest interval between two rounds, whatever `ttl_check_interval_ms` is."""
+"""The least interval between two rounds of expiry that the count of downtime assumes, whatever the setting says."""
 
 
 class _Hold(NamedTuple):
@@ -48,11 +50,14 @@ class _Hold(NamedTuple):
 
 
 class ExpiryHolds:
-    """Computes how far one guarded database may expire, for one state of the meta group and one point in time.
+    """Computes how far a database may expire without deleting points that continuous queries or pipes have yet to read.
 
-    A query holds the points of the devices that it reads, from its first pending window on. If some of its results wait
-    for room, it also holds their devices, from the first such result on. A pipe holds the points of all devices, from
-    its first pending time on, and all points of a device with a series that it leaves out.
+    It is made for one state of the meta group and one point in time.
+
+    A query holds the points of the devices that it reads, from its first pending window on. If the memory limit on
+    series has refused some of its results, it also holds their devices, from the first such result on. A pipe holds the
+    points of all devices, from its first pending time on, and all points of a device with a series that it leaves
+    out.
     """
 
     def __init__(self, state: MetaState, database: str, time_ns: int) -> None:
@@ -79,7 +84,8 @@ class ExpiryHolds:
 
     @property
     def must_know_until(self) -> int:
-        """The time up to which the meta group must know all changes, so that no point is deleted unread.
+        """The timestamp up to which the meta group must have been told of all writes, so that expiry deletes no point
+        unread.
 
         That is the end of the last window that the deletion reaches, and of the interpolated lines that begin in it.
         """
@@ -101,8 +107,9 @@ class ExpiryHolds:
     ) -> ExpiryAllowed:
         """Return the meta log entry that lets as many points expire as possible. Rounds are `interval_ms` apart.
 
-        No point stays longer than `max_wait_s` after it has expired, not counting the time in which no rounds ran.
-        That limit is for queries. A station may be cut off for months, so only a low disk ends the wait for a pipe.
+        No point stays longer than `max_wait_s` after it has expired, not counting the time in which no rounds ran. That
+        limit applies to the wait for continuous queries. A pipe's link may be down for months, so only a low disk ends
+        the wait for a pipe.
         """
         max_wait_s = 0 if is_disk_low else max_wait_s
         holds = self._holds if knows_changes else list(map(self._hold_of_all_times, self._readers))
@@ -126,7 +133,9 @@ class ExpiryHolds:
         return ExpiryAllowed(guard, basis, self._seen(cuts), tuple(losses), ends_guard, pipe_wait)
 
     def first_step(self) -> ExpiryAllowed:
-        """Return the entry that begins to guard the database. It records how far the TTL has expired points so far."""
+        """Return the entry from which on the meta log limits this database's expiry. It records how far points have
+        expired so far.
+        """
         guard = GuardedExpiry(self._database, tuple(sorted(self._by_ttl.items())))
         return ExpiryAllowed(guard, self._state.expiry_basis(self._database))
 
@@ -153,7 +162,8 @@ class ExpiryHolds:
                 yield Loss(query.name, LossCause.EXPIRED_UNREAD, detail, needed_from, reached)
 
     def _pause(self, holds: Sequence[_Hold], interval_ms: int) -> WaitPause:
-        """Return how much of the wait, after this round, does not count because the cluster was down.
+        """Return how much of expiry's wait for continuous queries does not count towards its limit, because the cluster
+        was down.
 
         No query could read the points during that time.
         """
@@ -168,7 +178,9 @@ class ExpiryHolds:
         return WaitPause(self._now, min(length, max([0, *overdue])))
 
     def _holders(self, holds: Sequence[_Hold]) -> list[_Hold]:
-        """Return the holds that keep points which have already expired by their TTL."""
+        """Return those of `holds` (points that a query has yet to read) that include points which have expired by their
+        TTL.
+        """
         return [hold for hold in holds if hold.held_from <= _latest_of(hold.rules, self._by_ttl)]
 
     def _allowed(self, holds: Sequence[_Hold], max_wait: int | None) -> dict[str, int]:
@@ -201,7 +213,11 @@ class ExpiryHolds:
         return held
 
     def _seen(self, cuts: Mapping[str, int]) -> tuple[SeenQuery, ...]:
-        """Return the progress of the queries on which this expiry step relies."""
+        """Return how far each involved continuous query has got, as the basis that the entry for this expiry step
+        records.
+
+        `cuts` has, by query, the last timestamp that the step deletes from its sources.
+        """
         queries = self._state.continuous_queries
         upstream = {other.name: other for query in self._readers for other in queries.upstream_of(query)}
         involved = {query.name: query for query in self._readers} | upstream
@@ -240,6 +256,8 @@ def _rules_within(rules: Sequence[str], database: str) -> list[str]:
 
 
 def _latest_of(rules: Sequence[str], times: Mapping[str, int]) -> int:
-    """Return the latest time in `times` that applies to any device which `rules` cover."""
+    """Return the latest of the expiry `times` (by path or pattern) that applies to any device which the paths and
+    patterns `rules` cover.
+    """
     within = [time for other, time in times.items() if any(includes(rule, other) for rule in rules)]
     return max([LEAST_TIME, *within, *(expired_for(rule, times) for rule in rules)])

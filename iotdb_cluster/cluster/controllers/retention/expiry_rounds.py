@@ -15,7 +15,7 @@ from iotdb_cluster.errors import RequestError
 log = structlog.get_logger()
 
 EARLY_MS = 3_000
-"""The shortest interval between two rounds of a database when they cannot wait for the regular check."""
+"""The shortest interval between two rounds of a database's expiry, if a round is due before the regular check."""
 
 
 class ExpiryRounds:
@@ -36,7 +36,7 @@ class ExpiryRounds:
         self._last_ms: dict[str, int] = {}
 
     async def run_due(self, time_ns: int, after_round: Callable[[], Awaitable[None]]) -> None:
-        """Run a round of expiry for each guarded database that is due.
+        """Run a round of expiry for each database that continuous queries or pipes read, if its round is due.
 
         `time_ns` is an estimate that only helps to choose the moment. A round itself asks the nodes for the time.
         """

@@ -22,7 +22,7 @@ async def run_retention(
     """Run the time keeper, continuous queries and expiry whenever they are due, until `end` is done.
 
     `queries` also expires the databases that continuous queries read, and `expiry` all others. A step of a query or a
-    round of expiry may wait until its timeout, so the other two also run between them.
+    round of expiry may wait until its timeout, so `time_keeper` and `expiry` also run between these steps.
     """
 
     async def between_steps() -> None:

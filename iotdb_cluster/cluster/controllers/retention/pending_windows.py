@@ -75,7 +75,8 @@ class PendingWindows:
     def extra_hold(self, query: ContinuousQuery) -> int:
         """Return how long before `needed_from` the query keeps earlier readings, which `increase` needs across gaps.
 
-        It does so only while it is far behind, as with its history. Otherwise a short TTL would never take effect.
+        It keeps them only while it lags by more than a day, as when it computes old history. Otherwise a short TTL
+        would never take effect.
         """
         extra = query.reach.longest_gap - query.reach.max_gap
         return extra if extra and self.lag_seconds(query) > _FAR_BEHIND_S else 0
@@ -113,9 +114,11 @@ class PendingWindows:
         return self._seconds_since(max(query.created, taken_at, schedule.due_at(window)))
 
     def _first_window(self, query: ContinuousQuery, *, only_due: bool) -> int:
-        """Return the number of the query's first pending window, taking its upstream queries into account.
+        """Return the number of the first window that a query has yet to compute, including those that upstream queries
+        will change.
 
-        With `only_due`, deferred windows do not count, and a query before this one counts only if it is behind.
+        With `only_due`, empty windows that got no result because they may not have ended do not count. An upstream
+        query then counts only if it is behind.
         """
         key = query.name, only_due
         if key not in self._firsts:

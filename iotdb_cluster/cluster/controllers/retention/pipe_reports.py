@@ -53,9 +53,10 @@ def pipe_reports(state: MetaState, time_ns: int) -> tuple[PipeReport, ...]:
 
 
 def old_senders(state: MetaState, old_steps: Mapping[str, int]) -> tuple[str, ...]:
-    """Return the names of the pipes with deletes whose last step came from a sender of an old release.
+    """Return the names of the pipes that replicate deletes, and whose sender process last reported from an old release.
 
-    A step of an upgraded sender ends the warning, through whichever node it comes.
+    `old_steps` has, by pipe, the time of the last such report at this node. A later report of an upgraded sender ends
+    the warning, whichever node receives it.
     """
     with_deletes = (pipe for pipe in state.pipes.outgoing if pipe.options.carries_deletes)
     return tuple(pipe.name for pipe in with_deletes if old_steps.get(pipe.name) == pipe.stepped_at_ms)

@@ -19,7 +19,7 @@ from iotdb_cluster.zone_rules import rules_version, zone_of_format_7
 def has_older_rules(query: ContinuousQuery) -> bool:
     """Return True if this node has newer time zone rules than those that the query has recorded.
 
-    So a leader with old rules never undoes an update.
+    Rules that are merely different do not count, so a leader with old rules never undoes an update.
     """
     return has_rules(query.time_zone) and (query.rules is None or query.rules.version < rules_version())
 

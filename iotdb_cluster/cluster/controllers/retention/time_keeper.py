@@ -22,7 +22,8 @@ from iotdb_cluster.types.precision import LEAST_TIME
 log = structlog.get_logger()
 
 REPLAY_WAIT_MS = 60_000
-"""The longest wait for the data groups to replay their logs before the first time base is taken.
+"""The longest wait for the data groups to replay their logs, before the first reference for clock jumps (time base) is
+taken.
 
 A data group without a majority must not delay the expiry of the others for longer.
 """
@@ -50,12 +51,15 @@ class TimeKeeper:
 
     @property
     def is_ready(self) -> bool:
-        """True once expiry may run: a time base exists against which to check the clock, or there is no TTL."""
+        """True once expiry may run: an earlier reading (the time base) exists against which to check the clock, or
+        there is no TTL.
+        """
         meta = self._cluster.member
         return self._cluster.time_base is not None or (meta is not None and meta.is_up_to_date and not meta.state.ttls)
 
     async def run(self) -> None:
-        """Read the clocks if that is due, and update the time base.
+        """Read the nodes' clocks if that is due, and update the time base, which is the reference for detecting clock
+        jumps.
 
         Until the meta log has a time base, each node that knows of a TTL keeps one in memory.
         """
@@ -80,7 +84,8 @@ class TimeKeeper:
             self._due_at_ms = now_ms + RECORD_INTERVAL_MS
 
     def _awaits_replay(self, now_ms: int) -> bool:
-        """Return True while the first time base must wait for the data groups to replay their logs.
+        """Return True while the first reference for clock jumps (the time base) must wait for the data groups to replay
+        their logs.
 
         It needs the last expiry of the data groups, which may be only in their logs.
         """
@@ -110,9 +115,9 @@ class TimeKeeper:
     def _last_expiry_ms(self, clock_ms: int) -> int:
         """Return the wall-clock time at which points last expired on this node.
 
-        This is the first time base after an upgrade. A database gets no expiry entry while it has nothing to delete. So
-        only the databases count in which the reading `clock_ms` would delete points. If there are none, the reading is
-        trusted.
+        After an upgrade, this is the first reference against which clock jumps are measured. A database gets no expiry
+        entry while it has nothing to delete. So only the databases count in which the reading `clock_ms` would delete
+        points. If there are none, the reading is trusted.
         """
         state = self._cluster.state
         expiry = expiry_of(state, clock_ms * 1_000_000)

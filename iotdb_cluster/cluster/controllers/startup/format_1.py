@@ -1,4 +1,6 @@
-"""Looks at the format of a node's directory before a start changes it."""
+"""Checks a node's directory before a start changes it: is its format too new, and can data of format 1 be converted
+safely?
+"""
 
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress

@@ -62,7 +62,10 @@ def store_directory(header: NodeId) -> str:
 
 
 def last_dropped(snapshot: EntryId) -> LogIndex:
-    """Return the index up to which a data group's files must cover its log, if the log begins after `snapshot`."""
+    """Return the index of the last entry that a data group's log has dropped, if the log begins after `snapshot`.
+
+    The group's files must cover that index. It is 0 if the log lacks only the bootstrap entry.
+    """
     return 0 if snapshot == BOOTSTRAP_ID else snapshot.index
 
 
@@ -114,7 +117,10 @@ class GroupMaker:
         return self._data_member(header, log, hard_state, None)
 
     def joined_data_group(self, header: Node) -> DataGroupMember:
-        """Create an empty replica, which the leader will fill. An earlier replica's mark restores term and vote."""
+        """Create an empty replica, which the leader will fill.
+
+        If this node had a replica of the group before, the record that it left behind restores its term and vote.
+        """
         group = GroupId(header.identifier)
         journal = self.context.runtime.journal
         mark = journal.mark_of(group)
@@ -148,9 +154,9 @@ class GroupMaker:
     def clear_stores(self, manifests: Mapping[str, Manifest], logs: Mapping[GroupId, RecoveredGroup]) -> None:
         """Remove the files that unfinished jobs have left in the stores, before the log is opened.
 
-        This frees disk space, which matters because a flush may have used up the ballast. Opening a store removes these
-        files once it has found the store intact. A damaged store keeps all of its files, and is reported when its group
-        is opened. A store of format 1 is skipped, because opening would convert it.
+        This frees disk space, which matters because a flush may have used up the reserved space (the ballast). Opening
+        a store removes these files once it has found the store intact. A damaged store keeps all of its files, and is
+        reported when its group is opened. A store of format 1 is skipped, because opening would convert it.
         """
         for group, log in sorted(logs.items()):
             directory = store_directory(NodeId(group))
@@ -160,7 +166,9 @@ class GroupMaker:
                     GroupStore.open(self.context.disk, directory, self.store_settings, self.context.submit, at_least)
 
     def _bootstrap_slots(self, header: NodeId) -> Sequence[Slot]:
-        """The slots that the group of this header owned when the cluster was bootstrapped."""
+        """Return the slots that a data group owned when the cluster was bootstrapped. `header` is the node that names
+        the group.
+        """
         bootstrap = self.bootstrap()
         if bootstrap is None or header not in bootstrap.table.identifiers:
             return ()
@@ -196,7 +204,7 @@ class GroupMaker:
         return DataGroupMember(self.context, header, raft, store, self.hooks, bootstrap_slots)
 
     def _drop_covered_installs(self, group: GroupId, log: RaftLog, covered: EntryId) -> None:
-        """Compact the log past the last install entry that the store already covers.
+        """Drop the log's entries up to the last one that installs a slot move and is already covered by the data files.
 
         The files of such an install may be gone after a repair, or after a crash right after a flush.
         """
@@ -251,7 +259,9 @@ def log_of(recovered: RecoveredGroup) -> RaftLog:
 
 
 def committed_in(recovered: RecoveredGroup) -> CommittedHistory:
-    """Return the committed history of a replica that is not open, from its recovered log."""
+    """Return the commit index and the terms of the committed entries of a replica that is not open, from its recovered
+    log.
+    """
     index = max(recovered.commit_index, recovered.snapshot.index)
     return CommittedHistory(history_up_to(log_of(recovered).history, index), index)
 

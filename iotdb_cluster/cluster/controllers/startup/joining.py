@@ -74,7 +74,8 @@ class Joiner:
         self._said: dict[tuple[str, int], str] = {}
 
     async def run(self, end: Pending[None]) -> None:
-        """Ask to be added until the node is on the ring, must ask for its takeover, or is removed, or until `end`.
+        """Ask to be added until the node is on the ring, is registered as a member's replacement, or is removed, or
+        until `end` is done.
 
         Raises `StartRefused` if all seed nodes refuse it.
         """

@@ -20,7 +20,8 @@ class StartOptions:
     removes_replaced: bool = False
     """If True, the node asks for the removal of the member that it `replaces`, and of any other at its address."""
     is_auto: bool = False
-    """If True, the node chooses between bootstrapping and joining, and asks for the removal of its predecessors.
+    """If True, the node chooses between bootstrapping and joining, and asks for the removal of the members that it
+    replaces.
 
     Its process also keeps running after the node is removed.
     """
