@@ -49,7 +49,7 @@ _CallsBySource = Mapping[str, Sequence[WeightedCall]]
 
 
 class _Counter(NamedTuple):
-    """A call of `increase` on one source, and the target that gets its results."""
+    """A call of `increase` on one source series, and the output series (the target) that gets its results."""
 
     target: Target
     call: WeightedCall
@@ -58,7 +58,8 @@ class _Counter(NamedTuple):
 class RunCounters:
     """Finds the counter increases that one run of a continuous query cannot compute, and protects their stored results.
 
-    `known` has the sources and the targets of the run, by path.
+    A run is one computation of some consecutive windows. An increase is unknown if the counter's previous reading has
+    expired. `known` has the series that the query reads and writes, by path.
     """
 
     def __init__(
@@ -79,13 +80,16 @@ class RunCounters:
         self._start = self._schedule.start_of(windows.start)
         self._end = self._schedule.end_of(max(windows.start, windows.stop - 1))
         self._unknown_rises: dict[LossCause, dict[str, tuple[int, int]]] = {}
-        """The first and the last time of the rises that may depend on an expired reading, by source."""
+        """By loss cause and source series: the first and last time of the counter increases that are in doubt.
+
+        These increases may depend on a reading that has expired.
+        """
 
     async def extend_cuts(self, bound: BoundQuery, targets: Sequence[Target]) -> list[Target]:
-        """Return the targets, with a later cut for each one whose base (the last reading before the run) may have
-        expired.
+        """Return the targets (output series), with more results frozen where a counter's previous reading may be gone.
 
-        Stored results up to the cut are frozen. Call this after the results were computed.
+        A target's `cut` is the time up to which its stored results are frozen. The cut is moved later if the counter's
+        last reading before the windows of this run may have expired. Call this after the results were computed.
         """
         calls = _increase_calls(bound)
         if not calls:
@@ -100,10 +104,11 @@ class RunCounters:
         ]
 
     async def distant_readings(self, targets: Sequence[Target]) -> list[MarkedSpan]:
-        """Return the time range of the next results after late counter readings, if the backlog may not reach that far.
+        """Return the time range of the next results after late counter readings, if those results are far away.
 
-        These results do not change. But a run has to see their windows, in order to report the rise that they now leave
-        out.
+        A late reading makes the query recompute only the next `rise_gap` of time, which is the longest gap that
+        `increase` bridges. Results beyond that do not change. But a run still has to visit their windows, in order to
+        report the increase that they now leave out.
         """
         rise_gap = self._query.reach.rise_gap
         if not rise_gap or self._start + rise_gap >= self._query.never_computed_from:
@@ -116,9 +121,10 @@ class RunCounters:
         return [MarkedSpan(min(distant), max(distant))]
 
     def losses(self, cluster_format: int) -> Iterator[Loss]:
-        """Yield a loss record for each assumption that the run has made, and for the rises that it could not compute.
+        """Yield a loss record for each guess about a counter, such as a restart, and for unknown increases.
 
-        Call this after the last part of the run. Causes that `cluster_format` cannot store are left out.
+        A loss record says that some results may be wrong or missing. Call this after all source series of the run were
+        computed. Causes that `cluster_format` cannot store are left out.
         """
         assumed = {cause: self._reader.assumptions.times.get(assumption) for assumption, cause in _CAUSES.items()}
         for cause, by_source in (assumed | self._unknown_rises).items():
@@ -138,11 +144,11 @@ class RunCounters:
         return counters
 
     async def _cuts(self, counters: Sequence[_Counter], expired: int) -> dict[str, int]:
-        """Return the cut (the time up to which results are frozen) for the target of each counter without a base
-        reading.
+        """Return the time up to which results are frozen (the cut) for each counter's output series, by path.
 
-        The rise at the first reading of such a counter may depend on an expired reading. Rises that are unknown for
-        this reason are noted as losses.
+        These counters have no reading between `expired` and the start of the run. So the increase at their first
+        remaining reading may depend on an expired reading. Increases that are unknown for this reason are noted as
+        losses.
         """
         calls = [counter.call for counter in counters]
         readings = await self._reader.first_readings(calls, max(self._start, expired + 1), self._end)
@@ -163,10 +169,11 @@ class RunCounters:
         return cuts
 
     def _why_rise_is_unknown(self, target: Target, reading: int, old_result: int | None) -> LossCause | None:
-        """Return the loss cause if the rise at a counter's first remaining reading is unknown, and otherwise None.
+        """Return the loss cause if the increase at a counter's first remaining reading is unknown, and otherwise None.
 
-        Nothing is lost if the counter is new, or if a stored result already includes the rise. In the module's example,
-        Thursday's stored result includes it, unless the gap since Monday was too long for the query.
+        `reading` is the time of that reading, and `old_result` is the time of the last result stored up to the expiry
+        time. Nothing is lost if the counter is new, or if a stored result already includes the increase, unless the gap
+        since the previous reading was too long for the query.
         """
         is_new = not self._has_result(target, reading)
         if old_result is None:
@@ -179,7 +186,7 @@ class RunCounters:
     def _cut(self, target: Target, reading: int | None, *, has_old_result: bool) -> int:
         """Return the time up to which a counter's results are frozen, given its first remaining reading.
 
-        The cut reaches that reading, but no further than an expired reading could have affected a result.
+        Results are frozen up to that reading, but no further than an expired reading could have affected a result.
         """
         reach = self._query.reach
         expired = target.expiry.of_sources
@@ -194,8 +201,9 @@ class RunCounters:
     async def _find_filled_gaps(self, targets: Sequence[Target], expired: int) -> None:
         """Note a loss for counter readings that were written late, into a time range that has already expired.
 
-        Such a reading would change the rises before and after it. In the module's example, a reading for Tuesday that
-        arrives after Tuesday has expired would take a part of the 30.
+        Such a reading would change the increases before and after it. For example, a meter shows 100 on Monday and 130
+        on Thursday. A reading for Tuesday that arrives after Tuesday has expired would take a part of Thursday's
+        result, 30.
         """
         revived = [target for target in targets if self._rules.decide(target).has_revived]
         series = self._series_of(revived)
@@ -239,7 +247,10 @@ def _increase_calls(bound: BoundQuery) -> _CallsBySource:
 
 
 def _by_expiry(targets: Sequence[Target]) -> dict[int, list[Target]]:
-    """Group the targets by the time up to which their sources have expired. Those without an expiry are left out."""
+    """Group the targets (output series) by the time up to which their source series have expired.
+
+    Targets whose sources have not expired at all are left out.
+    """
     groups: dict[int, list[Target]] = {}
     for target in targets:
         if target.expiry.of_sources != LEAST_TIME:

@@ -1,7 +1,11 @@
 """Defers the results of empty windows while the clock may be ahead (docs/internals/retention.md, "Deferred windows").
 
-FILL and a value that holds give results to windows without points. If the clock is wrong, nothing corrects them later.
-They could not be deleted when the clock goes back either, because that step may be the wrong one.
+FILL gives results to windows without points, and so do time-weighted aggregates, in which an earlier value still holds.
+If the clock is ahead, such results are stored for the future, and no later point corrects them. They could not be
+deleted when the clock goes back either, because that step of the clock may be the wrong one.
+
+The *trusted time* is the cluster's time without its recent forward jumps. An empty window is *deferred*, which means
+left for a later run, until it has ended by the trusted time.
 """
 
 from collections.abc import Mapping, Sequence
@@ -19,7 +23,10 @@ from iotdb_cluster.sql.continuous import CreateContinuousQuery, Schedule
 from iotdb_cluster.types.formats import Feature, supports
 
 RESTART_MS = 15 * 60_000
-"""The tolerated lead of the clock over the trusted time. Up to this lead, as after a reboot, no window is deferred."""
+"""How far the clock may be ahead of the trusted time before empty windows are deferred.
+
+The trusted time ignores recent forward jumps of the clock. A reboot looks like such a jump, and must not delay results.
+"""
 
 
 class EmptyWindows:
@@ -64,7 +71,7 @@ class EmptyWindows:
     def note_skipped(self, windows: range) -> None:
         """Record that the run has skipped these windows, because they have neither points nor results.
 
-        Those that may not have ended yet are deferred.
+        Skipped windows that may not have ended yet, because the clock may be ahead, are left for a later run.
         """
         if untrusted := range(max(windows.start, self.trusted), windows.stop):
             self._defer(self._schedule.start_of(untrusted.start))

@@ -1,4 +1,4 @@
-"""Tells a run of a continuous query how far its sources and targets have expired."""
+"""Tells a run of a continuous query up to which time TTLs have deleted points of its input and output series."""
 
 from collections.abc import Iterable
 from functools import cache
@@ -17,7 +17,10 @@ from iotdb_cluster.types.ttl_rules import expired_for
 
 
 class RunExpiry:
-    """Finds out how far the sources and targets of one run have expired. The run's first window begins at `start`."""
+    """Finds out up to which time the input series (sources) and output series (targets) of a query have expired.
+
+    It serves one run of a continuous query. The run's first window begins at `start`.
+    """
 
     def __init__(self, node: NodeParts, query: ContinuousQuery, start: int) -> None:
         self._node = node
@@ -29,11 +32,11 @@ class RunExpiry:
         """The target databases whose expiry this run has already moved back, so that they accept expired results."""
 
     def is_read(self, copy: Copy) -> bool:
-        """True if another query reads the target."""
+        """Tell whether another continuous query reads the series to which this result column is written."""
         return any(overlap(reader.reads, [copy.path]) for reader in self._readers)
 
     async def of(self, copies: Iterable[Copy]) -> dict[str, Expiry]:
-        """Return how far each target and its sources have expired, by the path of the target.
+        """Return how far each output series (target) and its source series have expired, by the path of the target.
 
         Call this after reading the points and after catching up with the meta log, because expiry goes on meanwhile.
         """
@@ -76,9 +79,10 @@ class RunExpiry:
         return found
 
     async def _open(self, databases: Iterable[str]) -> None:
-        """Run a round of expiry in these target databases, so that they accept the results of pending windows.
+        """Run a round of expiry in these output databases, so that they accept results that are older than their TTL.
 
-        The round moves their deletion limit back to the first pending window. Each database gets one round per run.
+        Another continuous query still has to read those results. The round moves the limit up to which a database
+        deletes points back to the first window that is yet to be computed. Each database gets one round per run.
         """
         node = self._node
         for database in sorted(set(databases) - self._opened):

@@ -64,7 +64,10 @@ class GuardedExpiries:
         self._group_client = group_client
 
     async def guard(self, database: str, deadline: Deadline) -> None:
-        """Begin to guard a database that a query or pipe reads, and record what its time to live has deleted."""
+        """Make a database's expiry wait for the continuous queries and pipes that read it, if it does not yet.
+
+        The meta log also records up to which time the database's TTL has deleted points so far.
+        """
         for attempts_left in reversed(range(_ATTEMPTS)):
             state = await self._fresh_state(deadline)
             is_guarded = state.continuous_queries.guard_of(database) is not None
@@ -79,10 +82,13 @@ class GuardedExpiries:
                 return
 
     async def expire(self, database: str, deadline: Deadline, patience: Deadline | None = None) -> None:
-        """Run one round of expiry for a database. Afterwards, this node has applied the round's entry of the meta log.
+        """Delete the expired points of a database, except those that still wait for continuous queries or pipes.
 
-        Until `patience`, the round waits for the data groups' reports and for continuous queries. So work that takes
-        only a second or two does not postpone the deletion.
+        Points wait for a query only for a limited time, and do not wait at all if disk space is low. This call is one
+        round of expiry. Afterwards, this node has applied the round's entry of the meta log.
+
+        Until `patience`, the round waits for the data groups to report their changed time ranges, and for continuous
+        queries to compute them. So work that takes only a second or two does not postpone the deletion.
         """
         await self.guard(database, deadline)
         refusal = _Refusal(database)
@@ -97,7 +103,10 @@ class GuardedExpiries:
         await self._tell_groups(await self._fresh_state(deadline), refusal, deadline)
 
     async def has_reported(self, database: str, until: int, deadline: Deadline) -> bool:
-        """True if all data groups of a database have reported their changes up to a time."""
+        """Tell whether all data groups of a database have reported their changed time ranges up to the time `until`.
+
+        The groups report to the meta group, which thereby learns what continuous queries and pipes have yet to read.
+        """
         state, question = self._cluster.ready_state(), CheckReportedPlan(database, until)
         try:
             await to_database(self._cluster, self._group_client, state, database, question, deadline)
@@ -114,10 +123,11 @@ class GuardedExpiries:
         await pause(Deadline.after(self._context.clock, _ASK_AGAIN_MS))
 
     async def _plan(self, refusal: _Refusal, deadline: Deadline, patience: Deadline) -> ExpiryAllowed | None:
-        """Make the data groups refuse expired writes, wait for their reports, and return the entry that allows
-        deletion.
+        """Plan the meta log entry that says up to which time the expired points of a database may be deleted.
 
-        These are the first two steps of a round. The result is None if the database is not guarded.
+        First, the data groups are told to refuse writes of expired points, and get until `patience` to report their
+        changed time ranges. These are the first two steps of a round of expiry. The result is None if the database is
+        not guarded, which means that its expiry does not wait for continuous queries or pipes.
         """
         database = refusal.database
         while True:
@@ -157,15 +167,18 @@ class GuardedExpiries:
     async def _tell_groups(self, state: MetaState, refusal: _Refusal, deadline: Deadline) -> None:
         """Tell the data groups which writes to refuse and which points to delete, as of the time of this round.
 
-        A round keeps its time unless a TTL changes. It then reads the clock again, because a database without a TTL has
-        the time 0.
+        A round of expiry keeps using the time in `refusal`, unless a TTL changes. The clock is then read again, because
+        that time is only a placeholder (0) while the database has no TTL.
         """
         if state.ttls != refusal.ttls:
             refusal.ttls, refusal.time_ns = state.ttls, await self._time_ns(state, refusal.database)
         await self._send_allowed(state, refusal.database, refusal.time_ns, deadline)
 
     async def _send_allowed(self, state: MetaState, database: str, time_ns: int, deadline: Deadline) -> None:
-        """Tell the data groups what to refuse and what to delete. The index of the state orders such plans."""
+        """Tell the data groups of a database which writes to refuse as expired, and which points to delete.
+
+        The plan carries the meta log index of `state`, so that a group can tell a newer plan from an older one.
+        """
         guard = state.continuous_queries.guard_of(database)
         refused = expiry_in(database, expiry_of(state, time_ns))
         allowed = refused if guard is None else dict(guard.allowed)
@@ -179,11 +192,17 @@ class GuardedExpiries:
         return self._cluster.ready_state()
 
     async def _time_ns(self, state: MetaState, database: str) -> int:
-        """Return the guarded time, by which a database's points expire. Without a TTL it does not matter, and is 0."""
+        """Return the time against which a database's TTL is measured: the cluster's time without recent forward jumps.
+
+        If the database has no TTL, the time does not matter, and is 0.
+        """
         return await guarded_time_ns(self._context, self._cluster) if has_ttl(state, database) else 0
 
     async def _has_low_disk(self, state: MetaState, database: str) -> bool:
-        """True if a replica of the database, of those that respond, is about to run out of disk space."""
+        """Tell whether any replica of the database is about to run out of disk space.
+
+        Nodes that do not respond are ignored.
+        """
         regions = self._cluster.ready_table().regions_of(database)
         replicas = {node.identifier: node for region in regions for node in state.members_of(NodeId(region.group))}
         return any(await gather([self._is_disk_low_at(replicas[each]) for each in sorted(replicas)]))

@@ -1,4 +1,7 @@
-"""Finds the windows of a run that lack raw points (docs/internals/retention.md, "Incomplete ranges")."""
+"""Finds the windows of a continuous query whose raw points are partly missing, for another reason than expiry.
+
+See docs/internals/retention.md, "Incomplete ranges".
+"""
 
 from collections.abc import Mapping, Sequence
 
@@ -38,7 +41,10 @@ class IncompleteWindows:
         """The time range of all points that can affect the windows of the run."""
 
     async def of(self, copies: Sequence[Copy], records: Sequence[IncompleteRecord]) -> dict[str, Incomplete]:
-        """Return the incomplete windows of each target, by its path. Targets that have none may be missing."""
+        """Return the windows that lack raw points, for each output series by its path.
+
+        A series without such windows may be left out.
+        """
         near = [record for record in (each.near(self._needed) for each in records) if record.ranges]
         if not near:
             return {}
@@ -62,7 +68,9 @@ class IncompleteWindows:
         return found
 
     async def _reached_until(self, spans: Mapping[str, Sequence[MarkedSpan]]) -> dict[tuple[str, int], int]:
-        """Return the last window start that each incomplete span can affect, keyed by source and end of the span.
+        """Return the start of the last window that each time range with missing points can affect.
+
+        `spans` has these ranges by source series. The result is keyed by the source's path and the end of the range.
 
         The value of a missing point would have held at most until the next remaining point.
         """
@@ -81,7 +89,10 @@ class IncompleteWindows:
         return reached
 
     def _first_window(self, time: int, line_gap: int) -> int:
-        """The start of the first window in which a point of this time counts."""
+        """Return the start of the first window whose result a point at `time` affects.
+
+        With linear interpolation, a point also affects the `line_gap` of time before it.
+        """
         if not self._has_windows:
             return time
         if time <= self._needed.first:

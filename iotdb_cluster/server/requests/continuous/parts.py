@@ -1,6 +1,8 @@
-"""Divides the sources of a continuous query into parts that are bound and computed independently.
+"""Divides the source series of a continuous query into parts that are bound and computed independently.
 
-So the number of sources has no limit, each target has its own type, and one odd series costs only its own results.
+A `Source` is a set of series that must be computed together: one series, those of one device, or all. A `Part` is a
+batch of such sets. With parts, the number of source series has no limit, each output series can have its own data type,
+and a series that causes an error loses only its own results.
 """
 
 from collections.abc import Hashable, Iterator, Sequence
@@ -25,19 +27,23 @@ from iotdb_cluster.types.schema import DataType, LogicalType, TimeseriesSchema, 
 RULES = replace(CURRENT, rounds_means=True)
 """The SQL rules for continuous queries: those of the current dialect, except that means may be rounded.
 
-Nobody can add a CAST to a running query when a large counter appears, and a mean is hardly ever exact anyway.
+The average of a large integer counter must not be refused, because nobody can add a CAST to a running query. A mean is
+hardly ever exact anyway.
 """
 
 PART_SERIES = 2_000
-"""The approximate number of selected series in one part."""
+"""The approximate number of selected series that are bound and computed in one batch (a part)."""
 
 Source = tuple[KnownSeries, ...]
-"""Selected series that cannot be computed without each other."""
+"""Selected series whose results must be computed together: one series, those of one device, or all of the query."""
 Part = Sequence[Source]
 
 
 class _Division(Enum):
-    """The smallest unit of sources whose results do not depend on other sources: a series, a device, or only all."""
+    """How finely the source series of a query can be divided and still be computed independently.
+
+    They can be divided into single series, into devices, or not at all.
+    """
 
     SERIES = auto()
     DEVICE = auto()
@@ -55,7 +61,10 @@ def kind_of_series(series: KnownSeries) -> SqlType:
 
 
 class SourceParts:
-    """Divides the source series of a query into parts. `catalog` has the series that match each of its patterns."""
+    """Divides the source series of a continuous query into batches (parts) that can be computed independently.
+
+    `catalog` has the series that match each of the query's patterns.
+    """
 
     def __init__(self, query: Query, catalog: Catalog) -> None:
         self._query = query
@@ -63,7 +72,7 @@ class SourceParts:
         self._tested = _patterns(query, query.where, query.having)
         self._division = _division_of(query)
         self.unfit: dict[str, ExpressionRefused] = {}
-        """The series that the query names, but whose type does not fit their function."""
+        """The error for each series that the query names explicitly, but whose type its function does not accept."""
         self._selected: dict[str, KnownSeries] = {}
         self._patterns_of: dict[str, list[str]] = {}
         for pattern, found in self._fitting_series().items():
@@ -71,14 +80,14 @@ class SourceParts:
                 self._selected[series.path] = series
                 self._patterns_of.setdefault(series.path, []).append(pattern)
         self._tested_in: dict[str, list[tuple[str, KnownSeries]]] = {}
-        """The series of the conditions with their patterns, by device."""
+        """By device: the series that WHERE and HAVING test, each with the pattern that has matched it."""
         for pattern in self._tested:
             for series in catalog[pattern]:
                 self._tested_in.setdefault(split_series(series.path)[0], []).append((pattern, series))
 
     @property
     def series(self) -> list[KnownSeries]:
-        """The selected series that fit their function."""
+        """The selected series whose data type is accepted by the function that the query applies to them."""
         return list(self._selected.values())
 
     @property
@@ -86,9 +95,10 @@ class SourceParts:
         return self._division is not _Division.NONE
 
     def parts(self) -> Iterator[Part]:
-        """Yield the parts, which together contain all sources.
+        """Yield the query's source series in batches (parts) that can be computed independently.
 
-        With ALIGN BY DEVICE, a measurement name is one column, so it has only one data type within a part.
+        With ALIGN BY DEVICE, a measurement name is one column, which has one data type. So devices that give a
+        measurement different types go into different parts.
         """
         variants: dict[str, dict[SqlType, int]] = {}
 
@@ -110,7 +120,7 @@ class SourceParts:
             yield from _in_batches(sources)
 
     def query_of(self, part: Part) -> tuple[Query, Catalog]:
-        """The query for a part, and the series to bind it to."""
+        """Return the query narrowed to one batch of source series, and the series that its patterns are to match."""
         catalog: dict[str, list[KnownSeries]] = {pattern: [] for pattern in patterns_of(self._query)}
         selected = [series for source in part for series in source]
         for series in selected:
@@ -126,7 +136,7 @@ class SourceParts:
         return query, catalog
 
     def _fitting_series(self) -> Catalog:
-        """Return the series of each selected pattern whose type their function accepts.
+        """Return, for each pattern in SELECT, the matching series whose data type the selected function accepts.
 
         Other series are skipped silently if a wildcard matched them, and are recorded in `unfit` if they were named.
         """
@@ -178,7 +188,7 @@ class SourceParts:
 
 
 def check_items(query: Query) -> None:
-    """Raise `ExpressionRefused` for an item that takes no series of any type."""
+    """Raise `ExpressionRefused` if a SELECT item with one path would be invalid for a series of every data type."""
     for item in query.items:
         if len(paths_in(item.expression)) == 1:
             refusal = _refusal(item.expression, DataType.DOUBLE)
@@ -196,9 +206,9 @@ def _selected_patterns(query: Query) -> list[str]:
 
 
 def _division_of(query: Query) -> _Division:
-    """Return the smallest unit into which the sources of a query can be divided: series, devices, or none.
+    """Return how finely the source series of a query can be divided: by series, by device, or not at all.
 
-    For example, a query cannot be divided if its targets are a list in the order of all its columns or devices.
+    For example, a query cannot be divided if INTO lists its output series by position, one for each column or device.
     """
     selected = [item.expression for item in query.items]
     if len(query.into) != 1 or query.levels or query.tags:

@@ -24,7 +24,10 @@ It covers a monthly reading that is two weeks late. After one late point, this m
 
 
 def reach_of(query: Query, precision: Precision) -> Reach:
-    """Return how far a point can affect results outside its own window in this query. Invalid options raise 401."""
+    """Return how far a point can affect results outside its own window in this query.
+
+    Invalid options of an aggregate raise an error with the status code 401.
+    """
     holdings = [holding_of(call) for call in calls_of(query)]
     has_open_gap = any(call.name == Weighted.INCREASE and not holding_of(call).max_gap_ns for call in calls_of(query))
     return Reach(
@@ -46,16 +49,16 @@ class Neighbours:
         self._known = known
 
     async def any_holds_at(self, series: Sequence[KnownSeries], time: int) -> bool:
-        """True if the value of an earlier point may hold at a time."""
+        """Tell whether any of these series has a point so shortly before `time` that its value may still hold then."""
         max_gap = self._reach.max_gap
         return bool(max_gap and await self._reader.last_times(series, time, max(LEAST_TIME, time - max_gap)))
 
     async def cuts(self, copies: Sequence[Copy], expiries: Mapping[str, Expiry], needed_from: int) -> dict[str, int]:
-        """Return, for each target, the last time at which a window may begin that depends on an expired point.
+        """Return, for each output series, the latest start of a window whose result may depend on an expired point.
 
-        The value of an expired point holds at most until the first remaining point. The result is exact only if the
-        expiry has reached `needed_from`. Otherwise it may be too late, but still lies before the windows that need
-        `needed_from`.
+        In a time-weighted aggregate, the value of an expired point holds at most until the first remaining point. That
+        point is looked up only if the sources have expired up to `needed_from`, the first time whose points the run
+        needs. Otherwise the returned time is an upper bound, which still lies before the windows of the run.
         """
         cuts = {copy.path: self._later(expiries[copy.path].of_sources, self._reach.max_gap) for copy in copies}
         by_expiry: dict[int, list[Copy]] = {}
@@ -87,5 +90,8 @@ class Neighbours:
 
     @staticmethod
     def _later(time: int, length: int) -> int:
-        """The least time means that nothing has expired, so it stays."""
+        """Return `time + length`, at most `GREATEST_TIME`.
+
+        `LEAST_TIME` means that nothing has expired, so it is returned unchanged.
+        """
         return time if time == LEAST_TIME else min(GREATEST_TIME, time + length)

@@ -1,4 +1,8 @@
-"""The reads of one run of a continuous query. The run finds its series once, and then reads lists of them."""
+"""Reads the source points and stored results that one run of a continuous query needs.
+
+A run is one computation of some consecutive windows. It resolves its patterns to series once, and passes lists of these
+series to all later reads.
+"""
 
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
@@ -35,7 +39,8 @@ class WindowReader:
         self._statements = StatementCache()
         """The run's own statement cache.
 
-        In the node's cache, the parts of a run would displace the clients' statements.
+        A run binds its query once for each batch of series. In the node's cache, these variants would displace the
+        clients' statements.
         """
         self._page_bytes = min(PAGE_BYTES, node.result_page_bytes)
         self._schedule = statement.schedule
@@ -109,8 +114,9 @@ class WindowReader:
         return await self._times("max_time", series, start, end)
 
     async def first_readings(self, calls: Sequence[WeightedCall], start: int, end: int) -> list[int | None]:
-        """Return, for each call, the first time from `start` and before `end` at which its argument is not null, or
-        None.
+        """Return the time of the first reading of each time-weighted aggregate call, or None if it has none.
+
+        A reading is a point at which the call's argument is not null. Only times from `start` and before `end` count.
         """
         similar: dict[tuple[Formula, str], dict[str, KnownSeries]] = {}
         for series, formula in calls if start < end else ():
@@ -149,7 +155,10 @@ class WindowReader:
 
 
 def points_by_target(pages: Iterable[Sequence[TargetValues]]) -> dict[str, Points]:
-    """Collect the values of some result pages into the points of each target. Targets without values are left out."""
+    """Join the values of some result pages into points, by the path of their output series.
+
+    Series without values are left out.
+    """
     parts: dict[str, list[Points]] = {}
     for page in pages:
         for copy, times, column in page:
@@ -165,7 +174,10 @@ def _joined(parts: Sequence[Points]) -> Points:
 
 
 def _columns_by_series(bound: BoundQuery) -> Iterator[Copy]:
-    """Yield a `Copy` for each result column, with the path of the column's source series in place of a target."""
+    """Yield a `Copy` for each result column that names the column's source series as its output series.
+
+    So the code that sorts the results of SELECT INTO by output series sorts these results by source.
+    """
     for scope in bound.scopes:
         row_label = scope.labels[0] if scope.labels else None
         for place, output in enumerate(scope.outputs, len(scope.labels)):
@@ -178,7 +190,10 @@ def _of_all(function: str) -> Query:
 
 
 def _time_with_value(max_gap: str) -> Query:
-    """Build a query that gives the duration for which a value holds, for series of any type."""
+    """Build a query that gives, for series of any type, how long each series has a value.
+
+    A value lasts until the next point, but at most for the duration `max_gap`.
+    """
     has_value, options = Call("is not null", (Path(ANY_NODES),)), (("value", "true"), ("max_gap", max_gap))
     return Query((Item(Call(Weighted.TIME_IN_STATE, (has_value,), options, Weighted.TIME_IN_STATE)),), (ROOT,))
 

@@ -1,4 +1,4 @@
-"""Records the results of a run that could not be stored because the limit on the number of series was reached."""
+"""Records which results of a continuous query could not be stored because the limit on series was reached."""
 
 from collections.abc import Container, Sequence
 
@@ -22,7 +22,7 @@ class RefusedResults:
         self._known = known
         self._waiting = waiting
         self._new: dict[str, Copy] = {}
-        """The targets that the run has tried to create."""
+        """The output series that the run has tried to create, by path."""
         self._refused: dict[str, Copy] = {}
         self._first = GREATEST_TIME
         self._message = ""
@@ -33,9 +33,10 @@ class RefusedResults:
                 self._new[piece.copy.path] = piece.copy
 
     def note_refusal(self, pieces: Sequence[TargetValues], error: RequestError) -> list[TargetValues]:
-        """Record that the series limit has refused the rows of a device, and return the pieces whose targets exist.
+        """Record that the limit on series has refused the results for a device, and return those for existing series.
 
-        Those pieces did not cause the refusal, so they can be written again.
+        `pieces` has the values for each output series of the device. The values for existing series did not cause the
+        refusal, so they can be written again.
         """
         self._message = error.message
         for piece in pieces:
@@ -53,9 +54,9 @@ class RefusedResults:
         return WaitingResults.of(devices, self._first, reason)
 
     def has_found_room(self, left_out: Container[str]) -> bool:
-        """Return True if the run has created a target for a device whose results were waiting for the series limit.
+        """Tell whether the run has created an output series for a source device that the series limit had blocked.
 
-        The sources in `left_out` do not count, because they got no target.
+        The source series in `left_out` do not count, because the run has skipped them.
         """
         if self._waiting is None:
             return False

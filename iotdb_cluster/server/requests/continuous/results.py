@@ -1,4 +1,6 @@
-"""Decides for one target which results of a run are written, which stored ones are removed, and which are lost.
+"""Decides which computed results of a continuous query are written, and which stored ones are removed or outdated.
+
+Each decision concerns one *target*, which is an output series, and one *run*, which computes some consecutive windows.
 
 A result must never be replaced by one from fewer points. So a stored result is *frozen* once its window has lost
 points: by expiry, with a damaged file, or before the backup that it was merged from. Later changes in such a window
@@ -25,7 +27,7 @@ NO_POINTS = Points(NO_TIMES, NO_TIMES)
 
 
 class Expiry(NamedTuple):
-    """How far the sources and the target of a column have expired."""
+    """The times up to which the source series and the output series (target) of one result column have expired."""
 
     of_sources: int
     """Expiry may have deleted points of the sources up to this time."""
@@ -34,19 +36,22 @@ class Expiry(NamedTuple):
     of_target: int
     """Expiry may have deleted results up to this time."""
     target_ttl: int
-    """The last time that the present time to live of the target covers."""
+    """Results up to this time are older than the current TTL of the output series."""
     not_kept: int
     """Results up to this time are not written: they have expired, and no other query waits for them."""
 
 
 class Incomplete(NamedTuple):
-    """The windows of a target that lack points for another reason than expiry, as ranges of their starts."""
+    """The windows of an output series that lack raw points for another reason than expiry, such as a lost file.
+
+    Each pair is the first and the last time at which such a window may start.
+    """
 
     windows: Sequence[tuple[int, int]] = ()
     cut: Sequence[tuple[int, int]] = ()
-    """The windows of which a merged backup brings only the end.
+    """The windows for which a backup that is merged into the database has only the later raw points.
 
-    They get no first result, because that would keep out the backup's result.
+    No first result is computed for them, because the merge would not replace it by the backup's complete result.
     """
 
 
@@ -55,7 +60,11 @@ COMPLETE = Incomplete()
 
 @dataclass(frozen=True, slots=True)
 class Target:
-    """What a run has read for one target. All times are starts of windows, or of rows without GROUP BY."""
+    """The newly computed and the stored results of one output series of a continuous query, in the windows of a run.
+
+    It also says where the source series have points, and where they may have lost some. A window is identified by its
+    start time. Without GROUP BY, each row's timestamp takes that role.
+    """
 
     copy: Copy
     computed: Points
@@ -69,7 +78,7 @@ class Target:
     """
     expiry: Expiry
     cut: int
-    """The time up to which windows may have lost points, judged by their start.
+    """The latest start of a window that may have lost source points by expiry.
 
     It is later than the expiry time if the value of an expired point would still hold.
     """
@@ -81,7 +90,7 @@ class Decision(NamedTuple):
     removed: Times = NO_TIMES
     lost: Times = NO_TIMES
     has_frozen: bool = False
-    """True if some windows have a frozen result, or cannot get a result."""
+    """True if some windows have lost raw points, and so keep their stored result unchanged or cannot get one."""
     has_revived: bool = False
     """True if some windows before the expiry time get their first result."""
 
@@ -89,7 +98,7 @@ class Decision(NamedTuple):
 class ResultRules:
     """Decides which results a run of a continuous query writes, removes or reports as lost.
 
-    The run ends before `end`.
+    A run computes some consecutive windows. `end` is the start of the first window after them.
     """
 
     def __init__(self, query: ContinuousQuery, statement: CreateContinuousQuery, end: int) -> None:
@@ -171,7 +180,7 @@ class ResultRules:
     def _valid_results(self, target: Target) -> Points:
         """Return the computed results that may be stored.
 
-        A window without points has none, unless FILL gives it one.
+        A window without source points gets no result, unless FILL gives it one.
         """
         new = target.computed
         if not self._has_windows or not len(new):
@@ -188,14 +197,19 @@ class ResultRules:
         return new.where(is_valid)
 
     def is_old(self, target: Target, times: Times) -> Mask:
-        """Return a mask of the windows that may have lost points, by expiry or otherwise, and were not reopened."""
+        """Return a mask of the windows that may have lost raw points, by expiry or otherwise.
+
+        Reopened windows do not count. They got their first result from points that were written after the expiry, so
+        that result may still change.
+        """
         reopened = [*self._reopened.get(EVERY_DEVICE, ()), *self._reopened.get(target.copy.device, ())]
         return ((times <= target.cut) | _within(times, target.incomplete.windows)) & ~_within(times, reopened)
 
     def _may_revive(self, target: Target, times: Times) -> Mask:
-        """Return a mask of the old windows that may get a first result, because their points came after the expiry.
+        """Return a mask of the windows that may get a first result even if they count as expired or incomplete.
 
-        A window with the expiry time in its middle may instead have lost its first points before the query saw it.
+        An expired window may get one if its points were written after the expiry. A window with the expiry time in its
+        middle may instead have lost its first points before the query saw it.
         """
         may_revive = ~_within(times, target.incomplete.cut)
         if not target.expiry.is_exact:
@@ -206,8 +220,10 @@ class ResultRules:
         return may_revive & (is_history | (times > target.cut))
 
     def _outdated(self, target: Target, frozen: Times, unchanged: Times, deletes: Sequence[MarkedSpan]) -> Times:
-        """Return the times of the frozen results that are outdated, because points were written or deleted in their
-        windows.
+        """Return the times of the frozen results in whose windows points were written or deleted since.
+
+        A frozen result cannot be updated, because its window has lost raw points. `unchanged` has the times at which
+        the newly computed result equals the stored one.
         """
         expired = target.expiry.of_sources
         is_cut = frozen >= self.first_cut_window(expired)

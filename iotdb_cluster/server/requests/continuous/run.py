@@ -1,4 +1,7 @@
-"""One run of a continuous query: chooses its windows, finds its series, and has their results updated."""
+"""Executes one run of a continuous query, which computes and stores the results of some consecutive windows.
+
+This module chooses the windows and finds the series. `update.py` computes and writes the results.
+"""
 
 from collections.abc import Mapping, Sequence
 from functools import partial
@@ -41,7 +44,7 @@ log = structlog.get_logger()
 _CELLS_MAX = 1_000_000
 """The approximate limit on the results of one run. A run also covers at most a day, or an hour without GROUP BY."""
 _TAG_CHANGES_MAX = 1_000
-"""The most targets whose tags one run updates. There is a limit because each update takes a log entry."""
+"""The most output series whose tags one run updates. There is a limit because each update takes a log entry."""
 
 _NO_SERIES = "the last run found no series: check the paths in SELECT and FROM"
 
@@ -61,7 +64,7 @@ class ContinuousQueryRun:
         context.present = GREATEST_TIME
         self._context = context
         self._window_count = 0
-        """The most windows that the next attempt takes."""
+        """The most windows that the next attempt computes. It shrinks if their strings take too much memory."""
         context.rise_gap = query.reach.rise_gap or node.precision.per_day
         self._reader = WindowReader(node, context, self._statement)
         self._writes = Writes(
@@ -128,7 +131,8 @@ class ContinuousQueryRun:
     def _losses_by_mixed_devices(self, parts: Sequence[BoundPart], windows: range) -> list[Loss]:
         """Return a loss record if the query tests or combines several devices where one was probably meant.
 
-        The record covers all results so far, because nothing tells since when the query has matched several devices.
+        A loss record says that results may be wrong or missing. This one covers all results so far, because nothing
+        tells since when the query has matched several devices.
         """
         if not supports(self._node.cluster.state.format, Feature.MIXED_DEVICES):
             return []
@@ -139,9 +143,9 @@ class ContinuousQueryRun:
         ]
 
     async def _widen(self, changes: Sequence[TypeChange]) -> None:
-        """Widen the data types of targets that no longer fit their results, and raise `TypeChanged` if any was widened.
+        """Widen the types of output series that cannot hold their results, and raise `TypeChanged` if any was widened.
 
-        A target stays left out if widening would round one of its stored results.
+        If widening would round one of its stored results, a series keeps its type, and gets no new results.
         """
         if not supports(self._node.cluster.state.format, Feature.WIDENED_SERIES):
             return
@@ -152,11 +156,13 @@ class ContinuousQueryRun:
             raise TypeChanged("the run has widened its targets")
 
     async def _first_windows(self, pending: range, targets: RunTargets, trusted: int) -> range:
-        """Choose the windows of this run from the pending ones.
+        """Choose the windows that this run computes, from the start of those that are pending.
 
-        It skips the windows before the next point, held value or stored result, and takes as many as one run may have.
+        Leading windows are skipped if they have no source point, no earlier value that still holds, no value from FILL
+        and no stored result. After them, as many are taken as one run may have.
 
-        From the window `trusted` on, only points and stored results count.
+        The windows from the number `trusted` on may not have ended yet, because the clock may be ahead. If all pending
+        windows are such, only points and stored results count.
         """
         schedule = self._schedule
         start, end = schedule.start_of(pending.start), schedule.end_of(pending.stop - 1)
@@ -176,13 +182,16 @@ class ContinuousQueryRun:
         return range(low, min(max(high, low + 1), pending.stop))
 
     async def _first_filled(self, sources: Sequence[KnownSeries], start: int) -> int:
-        """The first time from `start` on at which FILL may give a result without a point."""
+        """Return the first time at which FILL may give a result to a window without points.
+
+        That is `start` if a source series has points on both sides of it, and otherwise the creation time of the query.
+        """
         earlier = await self._reader.last_times(sources, start)
         later = await self._reader.first_times([one for one in sources if one.path in earlier], start)
         return start if later else self._query.created
 
     async def _update_tags(self, copies: Sequence[Copy], known: Mapping[str, KnownSeries]) -> None:
-        """Copy new and changed tags from the source series to their existing targets."""
+        """Copy new and changed tags from the source series to the output series that exist already."""
         plans: list[ChangePropertiesPlan] = []
         for copy in copies:
             if copy.props and copy.path in known:

@@ -1,4 +1,8 @@
-"""Binds the parts of a continuous query, and finds a usable target for each column. Other columns are left out."""
+"""Binds a continuous query to its source series, and finds the output series (the target) of each result column.
+
+The source series are bound in batches, called parts. A column is *left out*, which means that it gets no results, if
+its target has an invalid path, has a type that does not fit, or belongs to another column.
+"""
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
@@ -38,7 +42,10 @@ class SharedTarget(ExpressionRefused):
 
 
 class RunTargets:
-    """The sources and targets of one run. `catalog` has the series of all patterns that the query reads or writes."""
+    """The input series (sources) and output series (targets) of one run of a continuous query.
+
+    `catalog` has the series of all patterns that the query reads or writes.
+    """
 
     def __init__(
         self, query: ContinuousQuery, select: Query, catalog: Catalog, reader: WindowReader, state: MetaState
@@ -51,7 +58,7 @@ class RunTargets:
         """All sources and targets that exist, by path."""
         self.stored = list({series.path: series for each in query.writes for series in catalog[each]}.values())
         self.left_out: dict[str, RequestError] = dict(self._parts.unfit)
-        """The sources without results, each with the reason."""
+        """The source series for which the run computes no results, by path, each with the error that says why."""
         self.too_narrow: dict[str, TypeChange] = {}
         """The type changes needed by targets that can no longer hold their results, because a source was widened."""
         may_share = self._parts.is_divided and not is_one_to_one(select)
@@ -63,9 +70,9 @@ class RunTargets:
         return [replace(part, copies=[copy for copy in part.copies if id(copy) not in losers]) for part in parts]
 
     def divide(self, part: BoundPart, windows: range, error: RequestError) -> list[BoundPart]:
-        """Split a part whose computation has failed into halves, in order to find the source that causes the error.
+        """Split a batch of source series whose computation has failed into halves, to find the faulty series.
 
-        If the part has only one source, that source is left out.
+        If the batch has only one source, that source is recorded in `left_out` and gets no results.
         """
         wanted = {(copy.path, copy.selected) for copy in part.copies}
         return [
@@ -77,9 +84,7 @@ class RunTargets:
         self.left_out.setdefault(copy.selected[0], error)
 
     def describe_left_out(self) -> str:
-        """Return a message that names the first sources that were left out, with the reasons, or "" if
-        there are none.
-        """
+        """Return a message that names the first few source series without results and why, or "" if there are none."""
         named = [
             f"{current_path_text(path)} ({self.left_out[path].message[:300]})"
             for path in sorted(self.left_out)[:_NAMED_MAX]
@@ -126,20 +131,20 @@ class RunTargets:
             self.too_narrow[target.path] = TypeChange(target.path, target.data_type, wider)
 
     def _inherited(self, copy: Copy) -> Properties:
-        """Return the properties that a target inherits: the tags that all selected series of its column share.
+        """Return the properties that an output series inherits: the tags that all source series of its column share.
 
-        Tags that follow from a series' path count, too. If sources could compete for the target, the source is
-        recorded.
+        Tags that follow from a series' path count, too. If several sources could map to the same output series, the
+        source's path is added as a property, which marks it as the owner.
         """
         every = [self._tag_keys.with_tags(self.known[path].schema).props for path in copy.selected]
         tags = [pair for pair in every[0] if pair[0].startswith(TAG) and all(pair in props for props in every)]
         return ((SOURCE, copy.selected[0]), *tags) if self._notes_source else tuple(tags)
 
     async def _losers(self, copies: Sequence[Copy]) -> set[int]:
-        """Leave out the columns whose target belongs to another column, and return the `id()` of their `Copy` objects.
+        """Where several result columns have the same output series, leave out all but one of the columns.
 
-        A target belongs to the source that has created it. If that is unknown, the source with the oldest point gets
-        it.
+        Return the `id()` of the `Copy` of each column that was left out. An output series belongs to the source series
+        for which it was created. If that is unknown, the source with the oldest point gets it.
         """
         by_target: dict[str, list[Copy]] = {}
         for copy in copies:

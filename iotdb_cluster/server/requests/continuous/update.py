@@ -1,4 +1,6 @@
-"""Computes some windows for the parts of a continuous query, and changes the stored results where they differ.
+"""Computes some windows of a continuous query, and changes the stored results where they differ.
+
+The source series are computed in batches, called *parts*. A *target* is a series that gets results.
 
 A window may be computed many times, because points arrive late or are deleted. Meanwhile, its raw points may expire.
 The invariant is that a stored result is never replaced by one from fewer points. So for each part of the query,
@@ -70,7 +72,11 @@ class RunSuperseded(NoLeader):
 
 
 class WindowUpdate:
-    """Updates the stored results of some windows part by part, and collects the run's notes for the meta group."""
+    """Computes the windows of one run of a continuous query, and updates the stored results where they differ.
+
+    It works on one batch of source series (a part) at a time. It also collects what the meta group must learn from the
+    run, such as results that are outdated and other time ranges that need computing.
+    """
 
     def __init__(
         self,
@@ -100,14 +106,17 @@ class WindowUpdate:
         self._counters = RunCounters(query, statement, reader, self._rules, targets.known, windows)
         self._incomplete = IncompleteWindows(query, statement, reader, targets.known, windows)
         self._lost: dict[LossCause, dict[str, tuple[int, int]]] = {}
-        """The first and the last lost window, by cause and source."""
+        """By loss cause and source series: the first and the last window whose result is outdated or missing."""
         self._frozen_devices: set[str] = set()
         self._revived_devices: set[str] = set()
         self._gaps: list[MarkedSpan] = []
         self.refused = RefusedResults(targets.known, query.waiting)
 
     async def compute(self, part: BoundPart) -> list[BoundPart]:
-        """Update the results of a part. If its values cannot be computed, return smaller parts to do instead."""
+        """Compute and store the results for one batch of source series (a part), and return an empty list.
+
+        If the values cannot be computed, return the halves of the batch, which the caller must compute instead.
+        """
         if not part.copies:
             return []
         try:
@@ -133,7 +142,11 @@ class WindowUpdate:
         return []
 
     async def notes(self, copies: Sequence[Copy], skipped_from: int) -> RunNotes:
-        """Return the losses, reopened time ranges and gaps that the run has found. Call this after all parts.
+        """Return what the meta group must record about this run. Call this after all source series were computed.
+
+        The notes have the losses (results that may be outdated or missing), the reopened time ranges (expired windows
+        that got a first result, which may still change), and the gaps (time ranges outside the run that need computing,
+        too).
 
         The run has skipped the empty windows from `skipped_from` up to its first window.
         """
@@ -187,7 +200,8 @@ class WindowUpdate:
     async def _record_lost_files(self, copies: Sequence[Copy]) -> None:
         """Make sure that the meta log knows of all lost data files in the source databases.
 
-        A node may have set a damaged file aside just before the points were read, and before its leader reports that.
+        A node may have set a damaged file aside just before this run read its points, and the leader of the data group
+        may not have reported that yet.
         """
         state = self._node.cluster.ready_state()
         if supports(state.format, Feature.INCOMPLETE_RANGES):
@@ -200,17 +214,16 @@ class WindowUpdate:
         return [self._targets.known[path] for path in paths]
 
     def _needs_points(self) -> bool:
-        """Return True if the results alone do not show which windows contain points, so that this must
-        be read as well.
-        """
+        """Tell whether an extra read must find the windows that have points, because the results do not show them."""
         select = self._select
         calls = [part for item in select.items for part in parts_of(item.expression) if isinstance(part, Call)]
         is_plain = all(call.name in AGGREGATES and not call.name.startswith("count") for call in calls)
         return not is_plain or any(clause is not None for clause in (select.where, select.having, select.fill))
 
     def _has_cut_window(self, expiries: Mapping[str, Expiry]) -> bool:
-        """Return True if a source's expiry time lies in one of the windows, or so shortly before that a value still
-        holds.
+        """Tell whether the expiry time of a source series lies within one of the run's windows.
+
+        A time shortly before the windows counts, too, if the value of an expired point would still hold in them.
         """
         earliest = self._start - self._query.reach.max_gap
         times = {expiry.of_sources for expiry in expiries.values() if expiry.of_sources >= earliest}
@@ -230,10 +243,10 @@ class WindowUpdate:
             self._gaps.append(MarkedSpan(self._end, after))
 
     async def _find_changed_lines(self, targets: Sequence[Target]) -> None:
-        """Record the earlier windows that need computing again, because an interpolation line into this run has
-        changed.
+        """Record the windows before this run that need computing again, because their linear interpolation has changed.
 
-        If the first point from the start of the run on has changed, so has the line from the point before it.
+        A line connects a series' last point before the run with its first point in the run. If that second point was
+        written or deleted, the line has changed in the earlier windows, too.
         """
         lines = await self._neighbours.lines_across([target.copy for target in targets], self._start)
         earliest = self._start
@@ -285,9 +298,11 @@ class WindowUpdate:
             await self._write(innocent, part)
 
     def _may_wait(self, refused: RefusedPieces) -> bool:
-        """Return True if the refused results may wait, because the limit on series has refused a new target.
+        """Tell whether refused results can be computed again later, instead of failing the run.
 
-        In contrast, a target that was deleted during the run fails the run.
+        That is so if the limit on the number of series has refused to create their output series.
+
+        In contrast, an output series that was deleted during the run fails the run.
         """
         has_record = supports(self._node.cluster.state.format, Feature.WAITING_RESULTS)
         has_new_target = any(piece.copy.path not in self._targets.known for piece in refused.pieces)
@@ -313,9 +328,7 @@ class WindowUpdate:
             self._revived_devices.add(copy.device)
 
     async def _losses_of_left_out(self) -> list[Loss]:
-        """Return a loss record for the sources that were left out, if any of them has points that affect
-        the windows.
-        """
+        """Return a loss record for the source series that got no results, if their points affect the windows."""
         series = [self._targets.known[path] for path in self._targets.left_out]
         if not (series and self._windows):
             return []
@@ -347,7 +360,7 @@ class WindowUpdate:
 
 
 async def check_current(node: NodeParts, query: ContinuousQuery) -> None:
-    """Raise `RunSuperseded` unless the meta log still waits for this step of the query."""
+    """Raise `RunSuperseded` if the query was dropped, or has advanced in the meta log since `query` was read."""
     await node.cluster.catch_up(node.context.write_deadline())
     known = node.cluster.state.continuous_queries.find(query.name)
     if known is None or known.step != query.step:
@@ -355,7 +368,7 @@ async def check_current(node: NodeParts, query: ContinuousQuery) -> None:
 
 
 def _only(piece: TargetValues, written: Times) -> TargetValues:
-    """Return the piece with only its values at the `written` times.
+    """Return the values for one output series, with all but those at the `written` times marked as null.
 
     Unchanged results are not written again, because a write causes another run.
     """
