@@ -14,9 +14,9 @@ from iotdb_cluster.sql.statements import Statement
 log = structlog.get_logger()
 
 PART_MAX_CHARACTERS = 2_000
-"""The most characters that one line has for each of the details, the statement and the objects.
+"""The most characters that one audit log line has in each of its fields `details`, `statement` and `objects`.
 
-Journals cut or split much longer lines.
+System logs such as journald cut or split much longer lines.
 """
 
 _RELEASED_SPELLING = {
@@ -55,10 +55,11 @@ def _released(name: str) -> str:
 def audited(
     action: str, details: object, user: str | None, address: str, objects: Sequence[str] = (), *, statement: str = ""
 ) -> Iterator[None]:
-    """Log an `audit` line when the block ends, and `audit_continued` lines for what does not fit into it.
+    """Log an `audit` line when the `with` block ends, and `audit_continued` lines for what does not fit into one.
 
-    `details` must not show a password. Cluster ports have no `user`. `objects` names what the request affects, if the
-    details do not. It is read at the end, so the block can add to it when it has resolved a pattern.
+    `details` must not show a password. `user` is None for calls on the meta and data ports, which have no login.
+    `objects` names what the request affects, if the details do not. That list is read at the end, so the `with` block
+    can add the paths that a pattern has matched.
     """
     outcome, reason = "unknown", {}
     try:

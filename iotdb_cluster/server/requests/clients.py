@@ -53,7 +53,7 @@ class Clients:
         self.statements = Statements(node, writes, self.sessions)
         self._logins = Logins(node.context, node.cluster, node.group_client)
         self._knows_accounts = False
-        """True once this node has caught up with the meta group. Before, it may not know a new password."""
+        """True once this node has caught up with the meta group. Until then, the node may not know a new password."""
 
     async def log_in(
         self,
@@ -88,7 +88,8 @@ class Clients:
     def report_refusal(self, session: Session, causes: Sequence[str], forwarded: Mapping[str, str]) -> None:
         """Record a write that a gateway has refused, for SHOW REFUSED WRITES.
 
-        Only a gateway can name another client address.
+        `forwarded` may name the address of the gateway's own client. That address is used only if `forwarded` proves
+        that the caller has the gateway key. Otherwise the session's address is recorded.
         """
         address = forwarded_address(forwarded, self._gateway_key) or session.login.address
         record_causes(self.node, session, address, list(causes))
@@ -148,10 +149,7 @@ class Clients:
         return cast(list[Address | None], found.tolist())
 
     def _other_leader(self, group: GroupId) -> Address | None:
-        """The client address of the node that took the last write to a data group.
-
-        None if it is this node, or is unknown.
-        """
+        """Return the client address of a data group's last known leader, or None if that is this node or unknown."""
         leader, context = self.node.group_client.last_leader(group), self.node.context
         if leader is None or leader == context.me.identifier:
             return None

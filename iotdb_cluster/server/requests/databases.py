@@ -37,7 +37,7 @@ _KEYS_OF_ENTRY = 1_000
 class Databases:
     """Creates, spreads (shards) and drops databases through the meta log. Any thread may call it.
 
-    Without `spreads`, a new database is spread only if its creator asks for that.
+    If `spreads` is False, a new database stays in one data group, unless its creator asks for more.
     """
 
     def __init__(
@@ -74,7 +74,8 @@ class Databases:
     async def begin_restore(self, step: RestoreBegun, limit: int | None, deadline: Deadline) -> None:
         """Reserve the path of a database that is to be restored.
 
-        With a `limit`, it gets buckets even in one data group.
+        `limit` is the most data groups over which the database is spread. If it is given, the devices are divided into
+        hash buckets, even if the limit is 1.
         """
 
         async def attempt() -> None:
@@ -87,9 +88,10 @@ class Databases:
         await self._group_client.retry_while_moving(attempt, deadline)
 
     def _state_without_purge(self, path: str) -> MetaState:
-        """Return the meta state, or raise `PurgeUnfinished` if a dropped database is still in the way of this path.
+        """Return the meta state, or raise `PurgeUnfinished` if a dropped database still blocks this path.
 
-        The meta log would refuse the new database too, but that would cost an entry.
+        A dropped database does so until its data groups have deleted it. The meta log would refuse the new database
+        too, but that would cost an entry.
         """
         state = self._cluster.ready_state()
         if (refusal := state.purge_error(path)) is not None:
@@ -99,9 +101,9 @@ class Databases:
     async def _spread_of_new(
         self, path: str, limit: int | None, deadline: Deadline, *, needs_buckets: bool = False
     ) -> list[bytes]:
-        """Return the plans, if any, that spread a new database, and that must be logged before it is created.
+        """Return the meta log plans, if any, that shard a new database. They must be logged before it is created.
 
-        With `needs_buckets`, the database is divided into buckets even if it stays in one data group.
+        With `needs_buckets`, its devices are divided into hash buckets even if all stay in one data group.
         """
         state, table = self._cluster.ready_state(), self._cluster.ready_table()
         is_known = table.slot_map.is_spread(path)
@@ -137,7 +139,8 @@ class Databases:
     async def drop(self, databases: Sequence[str], deadline: Deadline) -> None:
         """Drop databases, each by one entry of the meta log. Returns when their data groups have deleted them.
 
-        A DROP that is repeated before that only waits. Raises `MetadataRefused` for a path that is not a database.
+        If a database was dropped already but is still being deleted, the call only waits for that. Raises
+        `MetadataRefused` for a path that is not a database.
         """
         await self._cluster.catch_up(deadline)
         state = self._cluster.ready_state()
@@ -196,19 +199,23 @@ class Databases:
         return self._cluster.ready_state().tag_keys.has(database, 0) or self._would_separate(database)
 
     def _would_separate(self, database: str) -> bool:
-        """Return True if the database does not exist yet, and would get separate series for each retention policy.
+        """Tell whether the database is new, and would get separate series for each InfluxDB retention policy.
 
-        It would not while a node of format 2 may still write to it by the old rule.
+        It would not while the cluster has format 2, because a node of that format may still write the points of all
+        retention policies to the same series.
         """
         state = self._cluster.ready_state()
         return supports(state.format, Feature.PLANS_WITH_FORMAT) and not _has_database(state, database)
 
     async def claim_tag_keys(self, claims: Sequence[PathKeys], deadline: Deadline) -> None:
-        """Register the tag keys of each path, unless it already has a list of keys of that length.
+        """Register a list of tag keys for each path, unless the path already has a list of that length.
+
+        Tag keys name the levels of the devices below a path, as `line` and `site` do in `root.plant.press.a.ulm`.
 
         Afterwards, this node knows which keys each of these paths has.
 
-        Every node keeps all keys, so the fullest one decides. Raises `TooManySeries` if some keys did not fit.
+        The keys count against the memory limit for series. Every node keeps all keys, so the node with the least free
+        memory decides how many fit. Raises `TooManySeries` if some keys did not fit.
         """
         known = self._cluster.ready_state().tag_keys
         new: dict[tuple[str, int], PathKeys] = {}
@@ -227,9 +234,10 @@ class Databases:
             raise too_many_series(fullest_node)
 
     async def enter_tag_keys(self, claims: Sequence[PathKeys], deadline: Deadline) -> None:
-        """Write claims of tag keys to the meta log, ignoring the limit on series.
+        """Register lists of tag keys for paths in the meta log, without checking the memory limit for series.
 
-        This node knows their outcome afterwards.
+        A path that already has a list of the same length keeps it. Afterwards, this node knows which keys each path
+        has.
         """
         if supports(self._cluster.ready_state().format, Feature.TAG_KEY_CHANGES):
             plans = [plan_of(TagKeyChanges.of(claimed=some).payload()) for some in _in_entries(claims)]
@@ -250,9 +258,9 @@ def _in_entries(entries: Sequence[PathKeys]) -> list[Sequence[PathKeys]]:
 
 
 def _of_unguarded_databases(state: MetaState, expired: Mapping[str, int]) -> dict[str, int]:
-    """Return the expired times of the databases that follow their TTL alone.
+    """Return the time up to which points have expired, by TTL rule, for the databases whose expiry never waits.
 
-    Guarded databases have their own record.
+    The others are guarded: their expiry waits for continuous queries or pipes, and is recorded separately.
     """
     guarded = {guard.database for guard in state.continuous_queries.guarded}
     found: dict[str, int] = {}
@@ -264,8 +272,10 @@ def _of_unguarded_databases(state: MetaState, expired: Mapping[str, int]) -> dic
 
 
 def _generations_to_drop(state: MetaState, databases: Sequence[str]) -> list[Dropped]:
-    """Return the generations that a DROP of these paths concerns: the current ones, and those unknown or
-    being purged.
+    """Return each database that a DROP of these paths must delete, as its path and generation.
+
+    A generation tells a database from earlier ones with the same path. Besides the current one, the result has those
+    that are dropped but not yet deleted, and those that a data group holds although the meta log does not know them.
     """
     ended = sorted(state.unknown_databases.found.union(state.generations.purges))
     found: list[Dropped] = []

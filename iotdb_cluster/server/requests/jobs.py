@@ -1,4 +1,7 @@
-"""Records the reports of jobs, and executes SHOW JOBS and DROP JOB (docs/operate.md, "Jobs")."""
+"""Records the reports of jobs, and executes SHOW JOBS and DROP JOB (docs/operate.md, "Jobs").
+
+A job is a program outside the nodes that reports its state to the cluster, such as an MQTT subscriber.
+"""
 
 from iotdb_cluster.clock import Deadline
 from iotdb_cluster.cluster.metagroup.jobs import Job, JobDropped, JobReported

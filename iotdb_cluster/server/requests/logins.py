@@ -1,6 +1,6 @@
 """Checks passwords, and slows down the addresses that send wrong ones.
 
-A right password is never refused, because an address may be that of a router with many users behind it.
+An address is only delayed, and never locked out, because it may be that of a router with many users behind it.
 """
 
 import hmac
@@ -34,7 +34,10 @@ DELAYS_MS = (0, 0, 0, 0, 0, 125, 250, 500, 1_000)
 FORGIVEN_AFTER_MS = 10_000
 """The time after which one failed login of an address is forgotten."""
 WAITING_MAX_COUNT = 16
-"""The most logins that are delayed at once. Others do not wait, because each holds one of the gateway's 32 threads."""
+"""The most logins that are delayed at once.
+
+Additional logins are not delayed, because each waiting one holds one of the gateway's 32 threads.
+"""
 HASHES_MAX_COUNT = min(4, max(1, (os.cpu_count() or 1) // 2))
 """The most password hashes that are computed at once, so that half of the cores stay free for writes.
 
@@ -58,10 +61,16 @@ class _Address:
     forgiven_at_ms: int
     """The time at which all failed logins of the address are forgotten."""
     turn: threading.Lock = field(default_factory=threading.Lock)
-    """A lock that allows the address one hash at a time, so that other addresses do not queue behind its guesses."""
+    """A lock that lets the address compute only one password hash at a time.
+
+    So logins from other addresses do not queue behind its guesses.
+    """
 
     def penalty_ms(self, now_ms: int) -> int:
-        """The time until all failures are forgiven. Failures beyond those of the longest delay do not count."""
+        """Return the time until all failed logins of this address are forgotten.
+
+        It is capped at the number of failures that causes the longest delay.
+        """
         return min(max(0, self.forgiven_at_ms - now_ms), (len(DELAYS_MS) - 1) * FORGIVEN_AFTER_MS)
 
 
@@ -86,7 +95,7 @@ class Logins:
         self._has_failed: BoundedCache[tuple[str, str], bool] = BoundedCache(REMEMBERED_MAX_COUNT)
         """Whether the last login failed, by address and user."""
         self._renew_at_ms: BoundedCache[str, int] = BoundedCache(REMEMBERED_MAX_COUNT)
-        """The earliest time for another attempt to replace a weak password hash, by that hash."""
+        """For each weak password hash, the earliest time for another attempt to replace it by a stronger one."""
 
     async def check(self, address: str, user: str, password: str) -> Login:
         """Check a user name and password, and return the login.
@@ -171,7 +180,10 @@ class Logins:
         return is_right
 
     def _digest(self, name: str, secret: str, password: str) -> bytes:
-        """A fast hash of a login. Its key never leaves the memory of this process."""
+        """Return a fast keyed hash of a user name, stored password hash and password, for use as a cache key.
+
+        The hash function's secret key never leaves the memory of this process.
+        """
         return blake2b(ascii((name, secret, password)).encode(), key=self._digest_key).digest()
 
     def _remembered(self, digest: bytes) -> bool | None:
@@ -185,7 +197,7 @@ class Logins:
     async def _renew_weak_hash(self, name: str, password: str, secret: str) -> None:
         """Replace a user's stored password hash if it is weaker than new ones.
 
-        Only a login has the password that this needs.
+        This happens at a login, because only then is the plain password known.
         """
         context, cost = self._context, self._cost()
         if cost is None or not secret or cost_of(secret).work >= cost.work:

@@ -1,4 +1,7 @@
-"""Asks the data groups of a database for their changes, and tells the meta group of these and of lost files."""
+"""Tells the meta group which time ranges of a database have changed, and which of its data files were lost.
+
+The data groups record both. Continuous queries and pipes need them to know what to compute or send again.
+"""
 
 from collections.abc import Sequence
 from dataclasses import replace
@@ -68,9 +71,10 @@ async def report_changes(
     state = node.cluster.ready_state()
 
     async def report_in(group: GroupId, slots: tuple[Slot, ...]) -> None:
-        """Report the changes of one data group to the meta group.
+        """Report the changed time ranges that one data group has recorded, and then make the group discard them.
 
-        Rounds count within one group. So each plan goes to the group that was read, even if the slots have moved.
+        The plan that discards them names a round of reports, and each group numbers its own rounds. So the plan goes to
+        the group that was read, even if the slots have moved to another group since.
         """
         for _ in range(2):  # The first step takes the waiting changes, and the second one reports them.
             changes = await changes_in_region(node, context, state, database, (group, slots))

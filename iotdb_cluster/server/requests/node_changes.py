@@ -155,9 +155,10 @@ class NodeChanges:
                 return ASK_AGAIN
 
     async def _enter_removal(self, target: Node, address: str, deadline: Deadline) -> bool:
-        """Check the disk space, and write the removal of a node to the meta log. Return False if that has to wait.
+        """Check the disk space, and write the removal of a node to the meta log.
 
-        Another change is then in the way. The meta log shows whether to wait, or which code to return.
+        Return False if another change of the cluster is in the way. The caller then looks at the meta log again, to
+        decide whether to wait or which response code to return.
         """
         try:
             await check_room(self._context, self._reachability, self._cluster.state, target)
@@ -169,9 +170,10 @@ class NodeChanges:
         return True
 
     async def take_over(self) -> None:
-        """Ask the meta group once to let this new node take the place of the nodes that it replaces. Raises a refusal.
+        """Ask the meta group once to let this new node take the place of the nodes that it replaces.
 
-        If another change must end first, nothing happens, and the caller asks again later.
+        If another change of the cluster must end first, nothing happens, and the caller asks again later. Any other
+        refusal is raised.
         """
         state, me = self._cluster.state, self._context.me
         assert state.roster is not None, "a successor knows its cluster"
@@ -224,9 +226,10 @@ class NodeChanges:
         return peer
 
     async def _check_inherited(self, new: Introduction) -> None:
-        """Raise `RequestError` if a new node would also replace a running node that nobody has named.
+        """Raise `RequestError` if a new node would also replace a running node that the operator has not named.
 
-        That happens if the named node takes part in a replacement that is still making progress.
+        That happens if the node to be replaced takes part in an unfinished replacement, whose other nodes the new node
+        would then replace, too.
         """
         state, context = self._cluster.state, self._context
         roster = state.roster
@@ -241,8 +244,10 @@ class NodeChanges:
                 )
 
     async def _choose(self, nodes: list[Node], identifier: NodeId, deadline: Deadline) -> Node:
-        """Choose the node to remove among several with one address: the named one, or else one that does not respond
-        there.
+        """Choose which node to remove, of the members that have the same address.
+
+        That is the node with this identifier. If none has it, it is a node other than the one that now responds at the
+        address.
         """
         named = [node for node in nodes if node.identifier == identifier]
         if named or len(nodes) == 1:
@@ -260,8 +265,10 @@ class NodeChanges:
 
 
 def _addition(state: MetaState, new: Introduction) -> Payload | None:
-    """Return the log entry that adds a node, or None if another identifier would give it a better place
-    for its zone.
+    """Return the meta log entry that adds a node, or None if the node should choose another identifier.
+
+    The identifier sets the node's position on the ring. Another position may spread the replicas better over the
+    failure zones.
     """
     roster, node = state.roster, new.node
     if roster is None or not supports(state.format, Feature.ZONES):
@@ -279,7 +286,7 @@ def _arrival(state: MetaState, roster: Roster, new: Introduction) -> Arrival:
 def _candidates(roster: Roster, meta_address: tuple[str, int], identifier: NodeId) -> list[Node]:
     """Return the nodes at the address that a removal names, or none if the named identifier was already removed.
 
-    A request for a node that is gone must not hit its successor.
+    A repeated request to remove a node must not remove the new node that has taken over its address.
     """
     if identifier in roster.tombstones:
         return []
@@ -289,7 +296,7 @@ def _candidates(roster: Roster, meta_address: tuple[str, int], identifier: NodeI
 def _refusal(roster: Roster, nodes: list[Node]) -> int | None:
     """Return the response code that refuses a removal, or None.
 
-    A cluster that is too small goes before an unknown node.
+    If the cluster is too small and the node is also unknown, the code says that the cluster is too small.
     """
     if any(roster.is_joining(node.identifier) or node.identifier in roster.leaving for node in nodes):
         return None

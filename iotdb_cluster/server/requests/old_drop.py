@@ -1,7 +1,8 @@
 """Executes DROP DATABASE in a cluster before format 5, whose databases have no generation numbers yet.
 
-Its plans name a database only by its path, and it deletes in several steps. So a call that is under way can still hit
-the next database of that name, and a DROP that is cut short leaves a part. The functions here only narrow these gaps.
+A generation number tells a database from earlier ones with the same path. Without one, a plan names a database only by
+its path, and a DROP takes several steps. So a call that is under way can still hit the next database of that name, and
+an interrupted DROP leaves some data behind. The functions here make both less likely, but cannot rule them out.
 """
 
 from collections.abc import Mapping
@@ -23,9 +24,9 @@ from iotdb_cluster.types.plans import DeleteStorageGroupPlan, TakeChangesPlan
 
 
 async def drop_in_steps(cluster: ClusterView, group_client: GroupClient, path: str, deadline: Deadline) -> None:
-    """Delete series and data first, then the database in the meta log, then what was written meanwhile.
+    """Drop a database in three steps: its series and points, its entry in the meta log, and what was written since.
 
-    A new database of the same name ends the last step, which would delete its data, too.
+    The last step stops if a new database of the same name appears, because it would delete that database's data, too.
     """
 
     async def check_gone() -> None:
@@ -69,7 +70,8 @@ async def has_leftover(cluster: ClusterView, group_client: GroupClient, path: st
 class CreationIndexes:
     """Remembers which meta log entry created each database, so that a backup notices one that was created again.
 
-    It is kept in memory only, and lacks the databases that came in a snapshot. Use it only in a turn.
+    It is kept in memory only, and lacks the databases that came in a snapshot. Use it only in a turn of the node's
+    runtime, which is one iteration of its event loop.
     """
 
     def __init__(self) -> None:
@@ -86,7 +88,10 @@ class CreationIndexes:
 
 
 def created_since(state: MetaState, indexes: Mapping[str, LogIndex]) -> set[str]:
-    """The databases that were created after a state, according to the `CreationIndexes` of some node."""
+    """Return the databases that were created after the meta log entry that `state` has applied last.
+
+    `indexes` has the log index that created each database, from the `CreationIndexes` of any node.
+    """
     return {path for path, index in indexes.items() if index > state.applied}
 
 

@@ -55,11 +55,14 @@ _CHECKED_ELSEWHERE = (
     | sql.DropJob  # `drop_job`
     | sql.KillQueries  # `RunningQueries.kill`
 )
-"""The statements whose executors check the privileges. These depend on what they find, such as the owner of a job."""
+"""The statements whose privileges are checked by the code that executes them.
+
+The privileges that they need depend on what that code finds, such as the owner of a job.
+"""
 _REFUSED = "No permissions for this operation, please add privilege"
 """The words with which Apache IoTDB begins the error for a missing privilege."""
 _MOST_SHOWN = 20
-"""The largest number of paths in a refusal."""
+"""The most paths that the error message for a missing privilege lists."""
 
 
 class NotPermitted(RequestError):
@@ -107,7 +110,7 @@ class Permissions:
     def _grant_for_writes(self, lacking: Sequence[str]) -> str:
         """Return the end of an error message: the GRANT that would allow a refused write.
 
-        It does not suggest WRITE_DATA, which would also let a collector delete.
+        It does not suggest WRITE_DATA, which would also let a program that only collects data delete points.
         """
         path = lacking[0] if len(lacking) == 1 else split_series(lacking[0])[0]
         nodes = nodes_of(lacking[0])
@@ -152,7 +155,11 @@ class Permissions:
         return any(is_prefix(place, database) or is_prefix(database, place) for place in self.places(INSERT_TIMESERIES))
 
     def check_tag_keys(self, path: str, count: int) -> None:
-        """Raise `NotPermitted` unless the user may write to some series of a device `count` levels below `path`."""
+        """Raise `NotPermitted` unless the user may register `count` tag keys for `path`.
+
+        The keys name the levels of the devices `count` levels below `path`. So the user must be allowed to write to
+        some series of such a device.
+        """
         places = self._checked_accounts().places(self._user, INSERT_TIMESERIES)
         if not any(is_prefix(path, each) and len(nodes_of(each)) <= len(nodes_of(path)) + count + 1 for each in places):
             self.require(INSERT_TIMESERIES, [path])
@@ -192,7 +199,8 @@ class Permissions:
     def check(self, statement: sql.Statement) -> None:
         """Raise `NotPermitted` if the user may not run this statement, which is not a query.
 
-        A statement without a rule is refused even to the main account, so the first test of a new one shows the gap.
+        A type of statement that this method does not list is refused even to the main account. So if somebody adds a
+        statement and forgets its privileges, its first test fails.
         """
         match statement:
             case sql.InsertRows(device, names):

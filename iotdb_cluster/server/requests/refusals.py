@@ -42,7 +42,10 @@ def record_causes(node: NodeParts, session: Session, address: str, causes: list[
 
 
 def record_failed_login(node: NodeParts, name: str, address: str) -> None:
-    """Record a write whose login has failed. A name that no user has is left out, because it may be a password."""
+    """Record a write whose login has failed, for SHOW REFUSED WRITES.
+
+    The user name is left out if no such user exists, because it may be a password in the wrong field.
+    """
     if name == node.context.settings.username or node.cluster.state.accounts.user(name) is not None:
         user, cause = name, "the login failed, because the password is wrong: give the writer the current one"
     elif name:
@@ -53,7 +56,10 @@ def record_failed_login(node: NodeParts, name: str, address: str) -> None:
 
 
 async def show_refused_writes(node: NodeParts, session: Session) -> Answer:
-    """Execute SHOW REFUSED WRITES: list the entries of all nodes, newest first. A warning names missing nodes."""
+    """Execute SHOW REFUSED WRITES: list the refusals that all nodes have recorded, newest first.
+
+    A warning names the nodes that could not be asked.
+    """
     writer = None if _sees_all(Permissions(node, session)) else _writer_of(session)
     state = node.cluster.ready_state()
     may_ask_others = supports(state.format, Feature.REFUSED_WRITES)
@@ -91,7 +97,8 @@ def _writer_of(session: Session) -> Writer:
 def _sees_all(permissions: Permissions) -> bool:
     """Return True if the user may see the refused writes of all users.
 
-    A cause may name any series and quote its values, so MAINTAIN alone is not enough.
+    The error message of a refused write may name any series and quote its values. So the user needs the privilege to
+    read all series, as well as MAINTAIN.
     """
     if permissions.is_unlimited:
         return True

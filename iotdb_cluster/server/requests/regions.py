@@ -23,9 +23,11 @@ _PLANS_AT_ONCE = 1_000
 class RegionPlan(NamedTuple):
     """An encoded change for the data groups of one database.
 
-    If the database is spread, `device` or `slots` can limit the change to that device's bucket or to these slots.
+    If the database is spread (sharded) over several groups, `device` can limit the change to the group of that device,
+    and `slots` to these hash slots.
 
-    `generation` is None for a path that the meta log does not know as a database.
+    `generation` tells the database from earlier ones with the same path. It is None for a path that the meta log does
+    not know as a database.
     """
 
     database: str
@@ -61,8 +63,9 @@ async def to_regions(
 ) -> list[RequestError | None]:
     """Send plans to the data groups of their databases, group by group, so that each slot gets each plan once.
 
-    The result has None or a `no_match` error for each part that was sent. Other errors are raised. If a database turns
-    out to be dropped, the plans that `if_dropped` returns replace the unsent parts of its plan.
+    The result has an item for each plan and group: None for a success, or an error of the class `no_match`. Other
+    errors are raised. If a database turns out to be dropped, its plan is not sent to the remaining groups, and the
+    plans that `if_dropped` returns are sent instead.
     """
     left, done = list(region_plans), list[RequestError | None]()
 
@@ -102,7 +105,7 @@ async def to_database(
 ) -> bool:
     """Send a plan to all data groups of a database. Return False if one of them has nothing of the database yet.
 
-    The plan is for the generation of the database that `state` has.
+    The plan applies only to the database as `state` knows it, and not to a later one with the same path.
     """
     region_plan = RegionPlan(database, state.generation_of(database), encode_plan(plan))
     return not any(await to_regions(cluster, group_client, [region_plan], deadline, StorageGroupUnknown))
@@ -122,8 +125,9 @@ async def send_expiry(
 
 
 def in_part(refusal: NoLeader) -> OutcomeUnknown:
-    """The error for a change of which only a part has taken effect.
+    """Convert a `NoLeader` error to `OutcomeUnknown`, for a change that has already taken effect in some data groups.
 
-    A caller that is told "no effect" repeats the whole change, and that would overwrite newer values.
+    `NoLeader` tells a caller that nothing has happened. The caller would then repeat the whole change, and that could
+    overwrite newer values.
     """
     return OutcomeUnknown(f"carried out in part: {refusal.message}")

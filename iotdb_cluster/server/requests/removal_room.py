@@ -22,10 +22,11 @@ async def check_room(
 ) -> None:
     """Check that the other nodes have enough disk space for the data of a node that is to be removed.
 
-    Raises `DiskNearlyFull` if one of them would accept no more writes, or `ChangeRunning` if that is not certain yet.
-    The removal of a dead node always passes: its groups lack a replica, and each new one that fits is a gain.
+    Raises `DiskNearlyFull` if one of them would become too full to accept writes, or `ChangeRunning` if that is not
+    certain yet because data is still moving. The removal of a dead node always passes: its groups already lack a
+    replica, so each new replica that fits is a gain.
 
-    If a successor replaces the node, `after_takeover` is the roster in which that successor has its place.
+    If a new node replaces the removed one, `after_takeover` is the list of members with the new node in its place.
     """
     roster = state.roster
     if roster is None or removed.identifier not in roster.staying:

@@ -33,7 +33,10 @@ from iotdb_cluster.types.schema import ALIAS, Measurement
 async def create_copies(
     node: NodeParts, database: str, plans: Sequence[CreateSeriesPlan], deadline: Deadline
 ) -> list[str]:
-    """Create the series that do not exist yet. Return the paths of those that lose their alias, because it is taken."""
+    """Create the series of these plans that do not exist yet.
+
+    A series is created without its alias if another series has that name. Return the paths of such series.
+    """
     query = QueryContext(0, node.context.clock, node.context.settings, CONSISTENCY_STRONG, UTC, node.precision)
     plans, without_alias = await _without_taken_aliases(plans, CatalogReader(node, query))
     send = partial(send_by_region, node, database, list(map(encode_plan, plans)), deadline, allows_twins=False)
@@ -46,7 +49,8 @@ async def send_by_region(
 ) -> None:
     """Divide plans with series or rows among the data groups of their devices, and send them.
 
-    With `allows_twins`, a series and a device of a spread database may get the same path in one group.
+    With `allows_twins`, a series of a spread (sharded) database is accepted even if a device in the same data group has
+    the same path. A restore needs that, because the two may have been in different groups before.
     """
     state, table = node.cluster.ready_state(), node.cluster.ready_table()
     is_copy = allows_twins and table.slot_map.is_spread(database)
@@ -87,7 +91,7 @@ async def _without_taken_aliases(
 def _by_region(
     table: PartitionTable, database: str, generation: Named, plans: Sequence[bytes], *, is_copy: bool
 ) -> dict[GroupId, list[bytes]]:
-    """Divide series and blocks among the groups of their devices."""
+    """Divide encoded plans that create series or write rows by the data group of each device, and encode them again."""
     found: dict[GroupId, list[bytes]] = {}
     for plan in (cast(BlockPlan | CreateSeriesPlan, decode_plan(data)) for data in plans):
         devices = plan.block.devices if isinstance(plan, BlockPlan) else plan.devices

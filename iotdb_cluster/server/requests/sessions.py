@@ -70,13 +70,16 @@ class Session:
     follows_redirects: bool = True
     """False if the client must not be redirected to the leaders of its devices."""
     is_before_0_8: bool = False
-    """True unless the client is our own, of release 0.8.0 or later. Only such clients ask for progress notes."""
+    """True unless the client is our own, of release 0.8.0 or later.
+
+    Only those clients ask at the login to be notified of the progress of long calls, which is how they are recognized.
+    """
     reports_refusals: bool = False
     """True if the client itself reports its refused rows for SHOW REFUSED WRITES."""
     consistency: str | None = None
     """The read consistency; None for the setting `read_consistency`."""
     is_abandoned: Callable[[], bool] = lambda: False
-    """True if the client has closed the connection with which the session ends."""
+    """A function that returns True if the client has closed the connection whose end also ends this session."""
     password: str = field(default="", repr=False)
     """The password of the login, or the one that this session has set since.
 
@@ -86,7 +89,10 @@ class Session:
     has_current_password: Callable[[], bool] = lambda: True
     """A function that returns False if `password` is no longer the user's password."""
     checked_series: BoundedCache[str, bool] = field(default_factory=lambda: BoundedCache(CHECKED_SERIES_MAX_COUNT))
-    """The series that an INSERT has looked up for a warning about their type."""
+    """The series that INSERTs of this session have already checked for a warning about their type.
+
+    The warning says that a new series would get another type in the current dialect.
+    """
 
     @property
     def user(self) -> str:

@@ -1,4 +1,4 @@
-"""Lists the tag keys that a user may see."""
+"""Lists the tag keys that a user may see. Tag keys name the levels of the device paths that line protocol writes."""
 
 from collections.abc import Iterator
 
@@ -14,7 +14,11 @@ from iotdb_cluster.types.paths import WILDCARD, is_prefix, nodes_of
 
 
 async def visible_tag_keys(node: NodeParts, session: Session, path: str) -> list[PathKeys]:
-    """Return the lists of tag keys at and below a path, but only those of which the user may see a device."""
+    """Return the lists of tag keys that are registered at and below a path, as far as the user may see them.
+
+    A list names the levels of some devices' paths. It is visible if the user may see the schema of all these devices,
+    or of an existing series of one.
+    """
     known = node.cluster.ready_state().tag_keys.below(path)
     permissions = Permissions(node, session)
     if permissions.visible() is None:

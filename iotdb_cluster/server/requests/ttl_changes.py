@@ -83,9 +83,10 @@ class TtlChanges:
         await self._group_client.one(META_GROUP, _ttl_plan(self._cluster.ready_state(), plan), deadline)
 
     async def _guard_databases(self, rule: str, deadline: Deadline) -> list[str]:
-        """Make expiry wait for queries and pipes in those databases of a TTL rule that need it, and return them.
+        """Make expiry wait for continuous queries and pipes in the databases that they read.
 
-        Call this before the TTL changes.
+        Only databases that a TTL on the path or pattern `rule` concerns are considered. Return those whose expiry now
+        waits. Call this before the TTL changes.
         """
         state = self._cluster.ready_state()
         guarded = [database for database in databases_of_rule(state, rule) if needs_guard(state, database)]
@@ -95,13 +96,13 @@ class TtlChanges:
 
 
 def databases_of_rule(state: MetaState, rule: str) -> list[str]:
-    """The databases with devices that the time to live of a device, database or pattern may concern."""
+    """Return the databases whose devices may be affected by a TTL on `rule`, which is a device, database or pattern."""
     above = rule.removesuffix(BELOW)
     return list(filter(None, (state.database_of(above), *state.databases_below(above))))
 
 
 def _ttl_plan(state: MetaState, plan: SetTtlPlan) -> bytes:
-    """Encode a TTL change together with the generation of its database.
+    """Encode a TTL change with its database's generation, the number that tells it from others with the same path.
 
     Without the generation, a late plan would delete the points of the next database of that name.
     """

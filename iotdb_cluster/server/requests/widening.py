@@ -1,4 +1,7 @@
-"""Gives series a wider type while they are written: for ALTER TIMESERIES, pipes and continuous queries.
+"""Gives series a wider data type, such as INT64 for INT32, while writes to them go on.
+
+ALTER TIMESERIES, pipes and continuous queries use this. If the new type could round a value, the series is first
+*watched*: its data group notices new integers that would be rounded, while the stored points are checked.
 
 See docs/internals/storage.md, "Widened series".
 """
@@ -30,7 +33,10 @@ from iotdb_cluster.types.widening import may_round
 
 _NAMES_OF_SCAN = 64
 _PLANS_AT_ONCE = 100
-"""The most plans per request. Writers wait while a group applies them, and each request gets its own deadline."""
+"""The most type changes that are sent to the data groups in one request.
+
+There is a limit because writers wait while a group applies the changes. Each request gets its own deadline.
+"""
 
 
 class TypeChange(NamedTuple):
@@ -57,14 +63,16 @@ class Widening:
         self._state = node.cluster.ready_state()
         """The meta state at the start.
 
-        Its generations keep the change away from a database that is created again later.
+        The plans name each database's generation from this state. So they cannot affect a database that is dropped and
+        created again meanwhile.
         """
 
     async def run(self, *, skips_rounded: bool) -> Mapping[str, RoundedPoint]:
         """Widen the series, and return those that were not widened because DOUBLE would round one of their integers.
 
-        If there are any, the others are widened only with `skips_rounded`. Raises `ChangeRunning` if a series was
-        changed meanwhile, or got such an integer. The others are widened then.
+        If there are such series, the others are widened only with `skips_rounded`. Raises `ChangeRunning` if a series
+        was changed during the call, or was sent such an integer during it. The other series may have been widened by
+        then.
         """
         await self._node.cluster.catch_up(self._node.context.write_deadline())
         self._node.cluster.ready_state().require(Feature.WIDENED_SERIES)
@@ -109,9 +117,11 @@ class Widening:
         return RegionPlan(database, self._state.generation_of(database), plan, split_series(change.path)[0])
 
     async def _rounded_points(self) -> dict[str, RoundedPoint]:
-        """Find, for each watched series, a stored integer that DOUBLE would round.
+        """Return a stored point that DOUBLE would round, for each series to be widened that has one, by path.
 
-        This strong read sees every point that was written before the watches began. Statistics rule out most files.
+        The data groups already watch these series for new such integers. This read is strongly consistent, so it sees
+        every point that was written before the watches began. The statistics of most data files show that they need not
+        be read.
         """
         node = self._node
         context = QueryContext(0, node.context.clock, node.context.settings, CONSISTENCY_STRONG)
@@ -129,7 +139,7 @@ class Widening:
 
 
 def _scanned_together(paths: Sequence[str]) -> Iterator[tuple[Sequence[str], Sequence[str]]]:
-    """Divide series into pairs of devices and measurements, in which every device has every measurement."""
+    """Group series paths for scans. Each result is some devices, and some measurements that all of them have."""
     devices_of: dict[str, list[str]] = {}
     for device, name in sorted(map(split_series, paths)):
         devices_of.setdefault(name, []).append(device)

@@ -42,10 +42,17 @@ from iotdb_cluster.types.schema import Measurement, TimeseriesSchema
 _Delete = DeletePlan | DeleteTimeseriesPlan
 
 Target = str | NamedSeries
-"""The series that a delete concerns: a pattern of the 2020 interface, or from format 9 on that of a statement."""
+"""The series that a delete concerns.
+
+A string is a pattern of the 2020 interface, which also matches all series below it. `NamedSeries` has the pattern as
+the statement wrote it, and needs the cluster's format 9.
+"""
 
 Series = Container[str]
-"""The patterns that mean one series each. In a spread database, other devices may lie below such a path."""
+"""The patterns of a delete that stand for exactly one series each, and not for the paths below it.
+
+In a spread (sharded) database, other devices may lie below the path of a series.
+"""
 
 _INSERTS = frozenset({PlanKind.INSERT, PlanKind.BATCHINSERT})
 _SERIES_KINDS = frozenset({PlanKind.CREATE_TIMESERIES, PlanKind.CHANGE_PROPERTIES})
@@ -70,9 +77,9 @@ class Writes:
 
     @cached_property
     def plain(self) -> "Writes":
-        """The variant for plain clients of IoTDB 0.10, which does not spread new databases by default.
+        """The variant of this object for clients of IoTDB 0.10, which does not shard new databases by default.
 
-        Such clients may look for a database in the slot of its name.
+        Such clients may hash the name of a database to a slot, and expect to find all its data there.
         """
         return Writes(self._context, self._cluster, self._group_client, spreads=False)
 
@@ -128,7 +135,8 @@ class Writes:
     ) -> None:
         """Delete the points that the patterns match, with times from `first` to `last`, both included.
 
-        A pattern without a match is ignored beside others that have one. Raises `PathNotFound` when none has.
+        A pattern without a match is ignored if another pattern has one. Raises `PathNotFound` if none has. `series` has
+        the patterns that stand for exactly one series.
         """
         plans = [DeletePlan(last, path, first, named) for path, named in _checked(patterns)]
         await self._delete(plans, deadline, series)
@@ -136,7 +144,7 @@ class Writes:
     async def delete_series(self, patterns: Sequence[Target], deadline: Deadline, series: Series = ()) -> None:
         """Delete the series that the patterns match, with their points.
 
-        Patterns without a match count as in `delete_points`.
+        A pattern without a match is ignored if another pattern has one. Raises `PathNotFound` if none has.
         """
         await self._delete([DeleteTimeseriesPlan(path, named) for path, named in _checked(patterns)], deadline, series)
 
@@ -181,7 +189,7 @@ def row_plan(device: str, time: int, measurements: Sequence[str], values: Sequen
 
 
 def _checked(targets: Sequence[Target]) -> Sequence[tuple[str, NamedSeries | None]]:
-    """Validate the targets of a delete, and return the path and the named series for the plan of each."""
+    """Validate the patterns of a delete, and return the fields `path` and `named` of the delete plan for each."""
     found = [(target, None) if isinstance(target, str) else (_path_for(target), target) for target in targets]
     for path, _ in found:
         paths.check_pattern(path)
@@ -191,7 +199,10 @@ def _checked(targets: Sequence[Target]) -> Sequence[tuple[str, NamedSeries | Non
 
 
 def _path_for(named: NamedSeries) -> str:
-    """A pattern of the 2020 interface that matches all named series, even if the last node is an alias."""
+    """Return a pattern of the 2020 interface that matches at least the series of a statement's pattern.
+
+    That holds even if the last node of the statement's pattern is an alias.
+    """
     pattern = Pattern.of_statement(named.pattern)
     if ANY_NODES in pattern.nodes:
         return pattern.wide
@@ -199,7 +210,10 @@ def _path_for(named: NamedSeries) -> str:
 
 
 def _narrowed(plan: _Delete, state: MetaState, series: Series) -> Iterator[RegionPlan]:
-    """Yield a delete plan for each database that can hold a match, so that each data group can repeat its own part."""
+    """Yield a copy of a delete plan for each database in which its pattern can match, limited to that database.
+
+    So a plan that is sent to one data group again does not repeat the delete in other databases.
+    """
     pattern, nodes = Pattern.parse(plan.path), paths.nodes_of(plan.path)
     meant = plan.path if plan.named is None else plan.named.pattern
     device = paths.split_series(meant)[0] if meant in series else None

@@ -1,4 +1,4 @@
-"""Joins concurrent requests before the router divides them, so that they share entries and requests between nodes.
+"""Joins concurrent write requests before they are routed, so that they share log entries and calls between nodes.
 
 Each request was checked against the rights of its user before. A row is written or refused by itself, so each request
 still gets its own result. No thread is needed: the first caller of a batch sends it, and answers the others.
@@ -25,17 +25,25 @@ HOLD_MAX_MS = 250
 """The longest time that a batch waits for the one before it, which may be stuck in a request to a dead node."""
 
 CALLERS_WAIT_MAX_MS = 100
-"""The longest wait for callers that were just answered to send again. Only overload reaches it: see `ExpectedCallers`.
+"""The longest time that a batch waits for the callers of the previous batch to send their next requests.
+
+Only an overloaded node waits that long: see `ExpectedCallers`.
 """
 
 DEADLINES_APART_MS = HOLD_MAX_MS
-"""The most by which the deadlines in a batch may differ. A batch ends at the earliest, so no request loses more."""
+"""The most by which the deadlines of the requests in a batch may differ.
+
+A batch times out at the earliest of them, so this is also the most time that a request loses by being joined.
+"""
 
 BATCH_MAX_BYTES = 2 * 1024 * 1024
 """The size limit of a batch. Larger batches would save no more time."""
 
 SMALL_BLOCK_BYTES = 16 * 1024
-"""The largest block that is joined with others if it goes to one data group. Copying more costs more than it saves."""
+"""The largest average block size at which a request for a single data group is still joined with others.
+
+Joining copies the values. For larger blocks, that costs more time than it saves.
+"""
 
 _IDLE_QUEUES_MAX = 1_024
 
@@ -57,15 +65,18 @@ class _Batch:
     requests: list[RowBlocks]
     size_bytes: int
     deadline: Deadline
-    """The earliest deadline of the requests. One that has timed out must not be routed again: a DROP may have followed.
+    """The earliest deadline of the batch's requests.
+
+    The rows of a request that has timed out must not be sent again, because its client may have dropped the database
+    since.
     """
     latest_deadline: Deadline
     send_by_ms: int
     progress: RequestProgress = field(default_factory=RequestProgress.current)
-    """The progress of the request whose caller sends the batch. The other requests advance with it."""
+    """When the request of the batch's sender last made progress. The other requests count that as their own."""
     answers: Pending[list[Refused]] = field(default_factory=Pending)
     changed: Pending[None] = field(default_factory=Pending)
-    """Wakes up the sender while it waits."""
+    """Wakes up the caller that will send the batch, while that caller waits for more requests."""
 
     def has_room(self, size_bytes: int, deadline: Deadline, max_bytes: int) -> bool:
         apart_ms = max(self.latest_deadline, deadline).at_ms - min(self.deadline, deadline).at_ms
@@ -80,12 +91,12 @@ class _Batch:
 
 @dataclass(slots=True)
 class _Queue:
-    """The batches for one destination."""
+    """The batches of write requests for one database and set of data groups: the open one, and the last one sent."""
 
     open: _Batch | None = None
     """The batch that takes new requests."""
     in_flight: _Batch | None = None
-    """The batch that was sent last, until it is answered. Nobody waits for earlier ones."""
+    """The batch that was sent last, until its response arrives. The next batch does not wait for earlier ones."""
     expected: ExpectedCallers = field(default_factory=ExpectedCallers)
 
     def wait_until_ms(self, batch: _Batch, now_ms: int) -> int | None:
@@ -209,7 +220,7 @@ class RequestJoiner:
         return queue
 
     def _destination_of(self, rows: RowBlocks) -> _Destination | None:
-        """The database and the groups of a request. None if it is not joined with others."""
+        """Return the database and data groups that a request writes to, or None if it is to be sent alone."""
         blocks = [each.block for each in rows.blocks]
         state = self._cluster.state
         if not blocks or state.table is None:
@@ -226,7 +237,10 @@ class RequestJoiner:
 
 
 def joined_requests(requests: Sequence[RowBlocks]) -> RowBlocks:
-    """One request with the rows of all. Tables with the same columns are merged, and so are sparse blocks."""
+    """Combine several write requests into one, whose rows are numbered through all of them.
+
+    Blocks with the same columns are merged, and so are sparse blocks, which list only the values that exist.
+    """
     if len(requests) == 1:
         return requests[0]
     by_kind: dict[object, list[PlacedBlock]] = {}
@@ -243,7 +257,7 @@ def joined_requests(requests: Sequence[RowBlocks]) -> RowBlocks:
 
 
 def errors_by_request(refused: Refused, requests: Sequence[RowBlocks]) -> list[Refused]:
-    """Translate the errors of `joined_requests` to the positions in each request."""
+    """Divide the row errors of a joined request among the original requests, by each row's position there."""
     if len(requests) == 1:
         return [refused]
     starts = list(accumulate([request.count for request in requests], initial=0))

@@ -1,4 +1,8 @@
-"""The rows of a request as blocks, with their positions in the request and the errors of those that are invalid."""
+"""Arranges the rows of a write request in blocks, and keeps each row's position in the request for its errors.
+
+A *block* holds rows of many devices. A *shape* is the list of columns that a row has. A *layout* says where in the
+blocks each value of a request belongs. It does not depend on the values, so it can be reused.
+"""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
@@ -51,12 +55,12 @@ Rows without columns are skipped.
 
 @value
 class PlacedBlock:
-    """A block, and the position of each of its rows in the request."""
+    """A block (rows of many devices), and the position of each of its rows in the client's write request."""
 
     block: Block
     rows: Positions
     received: bytes | None = None
-    """The block plan in which a client sent just this block. Copying it is faster than encoding the block again."""
+    """The block's encoded form as a client sent it, if any. Copying it is faster than encoding the block again."""
 
     def rows_of_devices(self, low: int, high: int) -> tuple[Positions, Ends]:
         """Return the request positions of the rows of the block's devices `low` to `high` (exclusive), and their row
@@ -66,7 +70,10 @@ class PlacedBlock:
         return self.rows[ends[low - 1] if low else 0 : ends[high - 1]], counts_of(ends[:high])[low:]
 
     def as_tables(self) -> "list[PlacedBlock]":
-        """Return the same rows as table blocks: a sparse block is converted, and any other is returned as it is."""
+        """Return the same rows as blocks with a column for each measurement.
+
+        A sparse block, which lists only the values that exist, is converted. Any other block is returned as it is.
+        """
         if not self.block.is_sparse:
             return [self]
         return [PlacedBlock(block, self.rows[rows]) for block, rows in as_tables(self.block)]
@@ -106,7 +113,10 @@ def share_devices(blocks: Sequence[PlacedBlock]) -> bool:
 
 
 def merged(blocks: Sequence[PlacedBlock]) -> PlacedBlock:
-    """Merge blocks of one kind. The rows of a device keep the order of the blocks."""
+    """Merge blocks that have the same write rules, and either have the same columns or are all sparse.
+
+    The rows of a device keep the order of the blocks.
+    """
     if len(blocks) == 1:
         return blocks[0]
     block, rows = merged_blocks([each.block for each in blocks])
@@ -166,7 +176,7 @@ class RowNames:
     list_of: Positions
     """For each row, the position of its measurements in `lists`."""
     are_checked: bool = False
-    """True if all devices are valid, and in stored form already."""
+    """True if all device paths are valid, and already spelled as the database stores them."""
 
     @classmethod
     def of(cls, devices: Sequence[str], measurements: Sequence[Sequence[str]]) -> "RowNames":
@@ -189,7 +199,7 @@ class RowNames:
 
 
 def layout_of_texts(names: RowNames) -> RowLayout:
-    """The layout of rows whose values are all texts."""
+    """Arrange rows in blocks whose columns have no types yet, because the client has sent all values as strings."""
     shapes, errors = _shapes_of_texts(names)
     return names.layout(shapes, names.list_of, errors, V2020_WRITES)
 
@@ -208,7 +218,7 @@ def _shapes_of_texts(names: RowNames) -> tuple[Shapes[RowColumn], dict[int, Requ
 
 
 def stored_device(name: str) -> str:
-    """The stored form of a device that a client named. Raises `PathIllegal`."""
+    """Return a client's device path as the database stores it. Raises `PathIllegal` if the path is invalid."""
     device = stored_path(name)
     check_device(device)
     return device
@@ -226,7 +236,7 @@ def layout_of(
 ) -> RowLayout:
     """Arrange the rows of a request in blocks. Row i has `counts[i]` values and the columns of shape `shape_of[i]`.
 
-    `errors` refuses rows by the number of their shape.
+    A shape is a list of columns. `errors` has the numbers of the shapes whose rows are refused, each with its error.
     """
     rows: list[int] | None = None
     refusals: Refusals = []

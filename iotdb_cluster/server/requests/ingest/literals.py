@@ -51,9 +51,9 @@ class LiteralRows:
                 self.names[path] = split_series(known.path)[1]
 
     def rows_of(self, statement: InsertRows) -> StatementRows[TypedRow]:
-        """Return the typed rows of a statement, without those that have a value of a wrong type.
+        """Convert the rows of a statement to typed rows. A row with a value of a wrong type is left out.
 
-        An error that refuses all rows is raised.
+        The result has the error of the first such row. An error that refuses all rows is raised.
         """
         device = statement.device
         check_device(device)
@@ -82,7 +82,10 @@ class LiteralRows:
 def _cells_of(
     constants: Sequence[Constant], kind: SqlType, name: str, refusals: dict[int, RequestError]
 ) -> list[bytes | None]:
-    """The packed values of one measurement. `refusals` gets the first error of each row, by its position."""
+    """Convert the constants of one measurement to encoded values, with None for a null or an invalid constant.
+
+    `refusals` gets the first error of each row, by the row's position.
+    """
     values = {}
     for number, constant in enumerate(constants):
         if constant.value is not None:

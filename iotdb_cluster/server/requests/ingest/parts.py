@@ -1,4 +1,8 @@
-"""Divides blocks among the data groups of their devices, without a Python loop over devices."""
+"""Divides blocks among the data groups of their devices, without a Python loop over devices.
+
+A *block* holds rows of many devices. A *region* is the share of a database that one data group stores. A *part* is the
+share of a write that becomes one entry in the log of one data group.
+"""
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -30,7 +34,9 @@ Places = Mapping[str, Sequence[int]]
 class GroupPart(NamedTuple):
     """The rows of a write that become one entry in a data group's log, with the databases that they belong to.
 
-    A part names all slots of its regions. So a group takes all parts with the same device, or none of them.
+    `slots` lists all hash slots that the group owns of these databases, not only those of the rows. So while a slot
+    moves, the group accepts either all parts with rows of the same device, or none of them, and the rows keep their
+    order.
     """
 
     group: GroupId
@@ -47,15 +53,15 @@ class GroupPart(NamedTuple):
 
 
 def common_database(state: MetaState, blocks: Sequence[Block]) -> str | None:
-    """The database that has all devices of some blocks, if there is one."""
+    """Return the database that contains all devices of these blocks, or None if no single database does."""
     database = state.database_of(blocks[0].devices[0])
     return database if database and all(are_inside(block.devices, database) for block in blocks) else None
 
 
 def single_part(state: MetaState, table: PartitionTable, blocks: Sequence[PlacedBlock]) -> GroupPart | None:
-    """Return one part with all blocks if they lie in one database with one region, and otherwise None.
+    """Return all blocks as one write to one data group, if they lie in one database that only this group stores.
 
-    Most requests need no more routing than this.
+    Otherwise return None. Most requests need no more routing than this.
     """
     database = common_database(state, [each.block for each in blocks])
     if database is None or len(regions := table.regions_of(database)) > 1:
@@ -64,7 +70,7 @@ def single_part(state: MetaState, table: PartitionTable, blocks: Sequence[Placed
 
 
 def region_numbers(table: PartitionTable, database: str, devices: Sequence[str]) -> bytes:
-    """For each device of a database, the position of its region in `table.regions_of(database)`."""
+    """Return one byte per device: the position of the device's region (shard) in `table.regions_of(database)`."""
     regions = table.regions_of(database)
     if len(regions) == 1:
         return bytes(len(devices))
@@ -84,7 +90,7 @@ def groups_of(table: PartitionTable, database: str, blocks: Sequence[Block]) -> 
 
 @lru_cache(256)
 def _numbers_by_bucket(regions: tuple[Region, ...], first_slot: Slot) -> bytes:
-    """A table for `bytes.translate`, from a bucket to the position of its region."""
+    """Build a `bytes.translate` table that maps a device's hash bucket to the position of its shard in `regions`."""
     numbers = bytearray(256)
     for number, region in enumerate(regions):
         for slot in region.slots:
@@ -94,7 +100,7 @@ def _numbers_by_bucket(regions: tuple[Region, ...], first_slot: Slot) -> bytes:
 
 @dataclass(slots=True)
 class _Share:
-    """The devices of a block that go into one part."""
+    """The devices of a block whose rows go into one log entry of one data group."""
 
     group: GroupId
     databases: list[str] = field(default_factory=list)
@@ -108,7 +114,10 @@ class _Share:
 
 
 def parts_of(given: PlacedBlock, places: Places, table: PartitionTable, *, may_span: bool) -> list[GroupPart]:
-    """Divide a block into a part for each region. With `may_span`, the regions of one data group share a part."""
+    """Divide a block into one write for each data group and database that its devices belong to.
+
+    With `may_span`, the rows for one data group stay together even if they belong to several databases.
+    """
     devices = given.block.devices
     if len(places) == 1:
         ((database, own),) = places.items()
@@ -133,7 +142,10 @@ def parts_of(given: PlacedBlock, places: Places, table: PartitionTable, *, may_s
 def _by_region(
     table: PartitionTable, database: str, devices: Sequence[str], places: Sequence[int]
 ) -> Iterator[tuple[Region, Positions]]:
-    """Divide the positions of some devices of a database by region. Regions without a device are left out."""
+    """Divide the devices at the positions `places`, which all belong to `database`, by their region (shard).
+
+    Regions without a device are left out.
+    """
     if len(places) == len(devices):
         positions = np.arange(len(devices))
     else:
@@ -145,7 +157,7 @@ def _by_region(
 
 
 def one_for_each_group(parts: Sequence[GroupPart]) -> list[GroupPart]:
-    """Combine the parts of each data group. Their blocks keep their order."""
+    """Combine the writes for each data group into one, which becomes a single log entry. Blocks keep their order."""
     combined: list[GroupPart] = []
     for group, own in by_group(parts).items():
         databases = dict.fromkeys(chain.from_iterable([part.databases for part in own]))

@@ -45,7 +45,10 @@ _VALUES_PER_STEP = 100
 _ONE_ROW = np.ones(1, ENDS).tobytes()
 
 _KINDS: BoundedCache[object, Sequence[RowColumn]] = BoundedCache(8 * MIB)
-"""A cache of columns by measurements and types, which clients repeat in records and tablets. The limit is in bytes."""
+"""A cache of the columns for each list of measurements and types. Its limit is in bytes.
+
+Clients repeat the same lists in their records and tablets.
+"""
 _KIND_MAX_BYTES = MIB
 _COLUMN_BYTES = 250
 """The memory of a cached column, without its name."""
@@ -92,7 +95,7 @@ class TypedRecords(NamedTuple):
     """Decoded records, grouped by their measurements and types, with the positions of their values in the data."""
 
     kinds: Sequence[tuple[int, bytes | None]]
-    """The distinct kinds of record: the number of a measurement list, and the value types (None if malformed)."""
+    """The distinct combinations of a measurement list (by its number) and value types (None if malformed)."""
     kind_of: Positions
     starts: Positions
     lengths: Positions
@@ -115,7 +118,7 @@ class TypedRecords(NamedTuple):
         return names.layout(shapes, self.kind_of, errors, CURRENT_WRITES)
 
     def _error_of(self, kind: int, lists: Shapes[str]) -> RequestError:
-        """Return the error that says why the records of a kind are malformed."""
+        """Return the error that refuses the records whose measurements and types are `self.kinds[kind]`."""
         number, types = self.kinds[kind]
         error = columns_of(cast(tuple[str, ...], lists[number]), types, is_aligned=False)
         assert isinstance(error, RequestError)
@@ -128,7 +131,9 @@ def typed_records(data: bytes, begins: Positions, sizes: Positions, names: RowNa
 
 
 def _alike(data: bytes, begins: Positions, sizes: Positions, names: RowNames) -> TypedRecords | None:
-    """Decode records quickly, by decoding one per list of measurements and checking that the others have its types.
+    """Decode records quickly if all records with the same measurements also have the same types.
+
+    Only one record per list of measurements is decoded. The type bytes of the others are compared with it.
 
     Return None if the types differ, if there are texts, which vary in length, or if there are too many lists.
     """
@@ -175,8 +180,7 @@ def _different(data: bytes, begins: Positions, sizes: Positions, names: RowNames
 
 
 def _in_step(data: bytes, begins: Positions, ends: Positions, counts: Positions) -> RecordValues | None:
-    """Find the values of records like `find_values`, but with array operations that take one value of all records at
-    once.
+    """Find the values of records like `find_values`, but with one array operation for the n-th value of all records.
 
     Return None if there are too few records to gain time, or if one is malformed.
     """

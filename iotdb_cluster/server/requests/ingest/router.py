@@ -40,7 +40,10 @@ from iotdb_cluster.types.identity import GroupId
 from iotdb_cluster.types.plans import BlockPlan
 
 _UNKNOWN_ROUNDS_MAX = 3
-"""How often rows are routed again if a group does not know their database, as after a DROP, or wants a block split."""
+"""The most times that rows are routed again after a data group has refused them without any effect.
+
+That happens if the group does not know their database, as after a DROP, or demands that their block be split.
+"""
 
 
 @dataclass(slots=True)
@@ -60,7 +63,7 @@ class _Insert:
             self.refused |= dict.fromkeys(each.rows.tolist(), error)
 
     def may_repeat(self, outcome: Outcome) -> bool:
-        """True if a part with this outcome had no effect, and is routed again."""
+        """Tell whether this response of a data group means that the rows had no effect, and are to be sent again."""
         if isinstance(outcome, StorageGroupUnknown):
             return self.unknown_rounds <= _UNKNOWN_ROUNDS_MAX
         return isinstance(outcome, SlotMoving)
@@ -128,7 +131,7 @@ class Router:
         return insert.refused
 
     async def _attempt(self, insert: _Insert) -> None:
-        """Send the unsent rows once. Raises `SlotMoving` if some of them must wait for a move."""
+        """Send the unsent rows once. Raises `SlotMoving` if some must wait while their data moves between groups."""
         answered = await self._send(await self._parts(insert), insert.deadline)
         insert.unsent, insert.is_first_attempt = (), False
         failed = [(part, outcome) for part, outcome in answered if outcome is not None]
@@ -151,7 +154,7 @@ class Router:
                 raise error
 
     def _refuse(self, insert: _Insert, part: GroupPart, outcome: RequestError) -> None:
-        """Note the errors of the rows of a part."""
+        """Record a data group's error for the rows of `part` that it concerns, by their position in the request."""
         explained = with_ttl(outcome, part.databases[0], self._cluster.ready_state()) or outcome
         if not isinstance(explained, RowsNotWritten):
             insert.refuse(part.blocks, explained)
@@ -163,8 +166,9 @@ class Router:
     async def database_of(self, path: str, deadline: Deadline, *, made_for: bytes | None) -> str:
         """Return the database that contains `path`.
 
-        If there is none, the first two levels of the path become a new database, unless the plan `made_for` would be
-        refused there. Without a plan, `StorageGroupUnknown` is raised.
+        If there is none, the first two levels of the path become a new database. `made_for` is the encoded plan that
+        needs the database: if that plan would be refused anyway, nothing is created. If `made_for` is None,
+        `StorageGroupUnknown` is raised instead.
         """
         found = self._cluster.ready_state().database_of(path)
         if found is None:
@@ -192,7 +196,7 @@ class Router:
         return database
 
     async def _parts(self, insert: _Insert) -> list[GroupPart]:
-        """Divide the unsent rows among the data groups. Rows that can have no database are refused."""
+        """Divide the unsent rows among the data groups, and refuse those whose database cannot be created."""
         state = self._cluster.ready_state()
         if not supports(state.format, Feature.SPARSE_BLOCKS):
             insert.unsent = [table for each in insert.unsent for table in each.as_tables()]
@@ -248,7 +252,10 @@ class Router:
         return places
 
     async def _send(self, parts: Sequence[GroupPart], deadline: Deadline) -> list[tuple[GroupPart, Outcome]]:
-        """Write to all groups at once. The parts of a group travel together, so that its log is synced once."""
+        """Send each part (the rows for one log entry) to its data group, all groups at once, and return the outcomes.
+
+        The parts for one group travel together, so that its log is synced once.
+        """
         state = self._cluster.ready_state()
         parts_by_group = by_group(parts)
 

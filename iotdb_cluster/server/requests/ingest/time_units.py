@@ -1,4 +1,4 @@
-"""Refuses rows whose time is evidently in a finer unit than that of the cluster."""
+"""Refuses rows whose timestamps are evidently in a finer unit than the cluster's, such as nanoseconds instead of ms."""
 
 import numpy as np
 
@@ -9,10 +9,9 @@ from iotdb_cluster.types.precision import Precision
 
 
 def with_likely_times(rows: RowBlocks, precision: Precision) -> RowBlocks:
-    """Refuse the rows of the current dialect whose timestamps are too large for the cluster's unit, and return the
-    rest.
+    """Return the request with those rows refused whose timestamps are too large for the cluster's time unit.
 
-    A tablet is refused as a whole.
+    Only rows that are written by the rules of the current dialect are checked. A tablet is refused as a whole.
     """
     wrong_times: dict[int, int] = {}
     for each in rows.blocks:

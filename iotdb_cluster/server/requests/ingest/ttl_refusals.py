@@ -14,7 +14,7 @@ from iotdb_cluster.types.ttl_rules import rule_for
 
 
 def with_ttl(outcome: Outcome, database: str, state: MetaState) -> Outcome:
-    """The same outcome, in which refusals of expired rows name the time to live."""
+    """Return the outcome of a write, with the database's TTL added to the messages about expired rows."""
     if isinstance(outcome, RowsNotWritten):
         return RowsNotWritten([(_with_ttl(error, database, state), rows) for error, rows in outcome.refusals])
     return None if outcome is None else _with_ttl(outcome, database, state)

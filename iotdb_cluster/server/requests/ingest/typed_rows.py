@@ -1,4 +1,7 @@
-"""Rows whose values have the types of their series. INSERT constants and clients' strings are converted to them."""
+"""Rows whose values already have the data types of their series.
+
+The constants of INSERT statements, and values that clients send as strings, are converted to such rows.
+"""
 
 from collections.abc import Sequence
 from typing import NamedTuple, cast
@@ -23,12 +26,12 @@ class TypedRow(NamedTuple):
 
 
 def column_for(name: str, kind: SqlType, *, is_aligned: bool) -> RowColumn:
-    """The column for a series of this type. If the series is missing, the column creates it."""
+    """Describe the column that writes to a series of this type, with the properties needed to create the series."""
     return RowColumn(name, stored_as(kind), properties_of(kind, aligned=is_aligned))
 
 
 def packed_cells(values: Sequence[Value], kind: SqlType) -> Sequence[bytes]:
-    """Encode each value as bytes, as a record on the wire has it, except that strings have no length in front."""
+    """Encode each value as the bytes that it has in a client's `insertRecord`, but strings without their length."""
     data_type = stored_as(kind)
     if data_type is DataType.TEXT:
         return cast(Sequence[bytes], values)

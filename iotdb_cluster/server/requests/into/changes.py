@@ -1,4 +1,4 @@
-"""EXPLAIN CHANGES: compares the rows of a SELECT INTO with its targets, and writes nothing."""
+"""Executes EXPLAIN CHANGES: compares the rows of a SELECT INTO with the series it would write, and writes nothing."""
 
 from collections import Counter
 from collections.abc import Mapping, Sequence
@@ -42,7 +42,8 @@ _COLUMNS = [
 class IntoChanges:
     """Executes one EXPLAIN CHANGES of a SELECT INTO: counts the points that the targets lack or have with other values.
 
-    It holds one page of the query and one page of the targets at a time.
+    The targets are the series after INTO. Only one page of the query's rows and one page of the targets' stored rows
+    are in memory at a time.
     """
 
     def __init__(self, planner: QueryPlanner, context: QueryContext, permissions: Permissions) -> None:
@@ -111,7 +112,10 @@ def _select(series: Sequence[KnownSeries], first: int, last: int) -> BoundQuery:
 
 
 def _overlap(new: Points, stored: Points) -> tuple[int, int]:
-    """Count the timestamps that both have, and those among them whose values differ. NaN equals NaN here."""
+    """Count the timestamps that are in both `new` and `stored`, and those among them whose values differ.
+
+    NaN equals NaN here.
+    """
     _, new_places, stored_places = np.intersect1d(new.times, stored.times, return_indices=True)
     stored_values = stored.values[stored_places]
     new_values = new.values[new_places].astype(stored_values.dtype)

@@ -47,7 +47,10 @@ class TargetValues(NamedTuple):
 
 
 class RefusedPieces(NamedTuple):
-    """The values for one target device of which some rows were refused. `error` is that of the first refused row."""
+    """The results that were written to one device, if some of the rows were refused.
+
+    `pieces` has the values for each series of the device, and `error` is that of the first refused row.
+    """
 
     pieces: Sequence[TargetValues]
     error: RequestError
@@ -103,7 +106,7 @@ class SelectInto:
         return table_answer([*((label, DataType.TEXT) for label in labels), ("Written", DataType.INT32)], lines)
 
     async def write(self, pieces: Sequence[TargetValues], columns: Sequence[OutputColumn]) -> list[RefusedPieces]:
-        """Write the values of one page. Returns what was refused."""
+        """Write one page of results to their target series, and return an entry for each device with refused rows."""
         by_device: dict[tuple[str, str | None], list[TargetValues]] = {}
         for piece in pieces:
             if piece.points:
@@ -125,7 +128,7 @@ class SelectInto:
 async def checked_targets(
     catalog: CatalogReader, bound: BoundQuery, permissions: Permissions
 ) -> dict[Copy, KnownSeries | None]:
-    """Return the targets of a SELECT INTO, each with its series if that exists.
+    """Return each column of a SELECT INTO with the series that it writes to, or with None if that does not exist yet.
 
     Raises if the user may not write a target, or if its type does not fit.
     """
@@ -153,7 +156,7 @@ def stored_rows(rows: Rows, answer: Answer) -> Rows:
 
 
 def type_refusal(copy: Copy, column: OutputColumn, target: KnownSeries) -> ExpressionRefused | None:
-    """The error if an existing target does not take the values of its column."""
+    """Return the error if an existing target series cannot store the type of its result column, and otherwise None."""
     if target.data_type in (column.data_type, *WIDER.get(column.data_type, ())):
         return None
     return ExpressionRefused(
@@ -202,7 +205,7 @@ def _refused(
 
 
 def _with_progress(error: RequestError, points: int) -> RequestError:
-    """The error of a statement that has begun to write, with the number of points that it has certainly written."""
+    """Return the error for a SELECT INTO that failed midway, which says how many points it has certainly written."""
     written = f"{points:,} {plural(points, 'point')}"
     # Clients repeat a request that had no effect. They judge by the code, which an error of another node has, too.
     if error.code in NO_EFFECT_CODES or isinstance(error, OutcomeUnknown):

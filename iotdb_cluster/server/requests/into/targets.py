@@ -44,7 +44,7 @@ class Copy(NamedTuple):
 
 
 def copies_of(bound: BoundQuery) -> list[Copy]:
-    """Return the target of each column of a SELECT INTO, in the order of the result. Raises if two are the same."""
+    """Return each result column of a SELECT INTO with its target series. Raises if two columns have the same target."""
     found = columns_of(bound)
     if len({(copy.device, copy.measurement) for copy in found}) < len(found):
         _refuse("target paths in into clause should be different.")
@@ -74,7 +74,7 @@ def columns_of(bound: BoundQuery) -> list[Copy]:
 
 
 def has_one_template(query: Query) -> bool:
-    """True if one name with placeholders stands for the targets of all columns."""
+    """Tell whether INTO has a single measurement name, whose placeholders give each column its own target series."""
     names = [name for into in query.into for name in into.measurements]
     return len(names) == 1 and _is_template(names[0])
 
@@ -95,7 +95,7 @@ def is_one_to_one(query: Query) -> bool:
 
 
 def target_patterns(query: Query) -> tuple[str, ...]:
-    """Patterns that match all targets of a query, whatever series it finds."""
+    """Return patterns that match every series that a SELECT INTO can write, whichever source series it finds."""
     rest = [WILDCARD if item.alias is None else node_of(item.alias) for item in query.items]
     found: list[str] = []
     for into in query.into:
@@ -112,9 +112,12 @@ def target_patterns(query: Query) -> tuple[str, ...]:
 def _of(
     scope: Scope, into: Sequence[IntoDevice], columns: Sequence[tuple[str, int]], aliases: Mapping[str, str]
 ) -> list[Copy]:
-    """Return the target of each column of one scope (one device, with ALIGN BY DEVICE).
+    """Return each result column of one scope with its target series.
 
-    The scope's labels stand before its columns. `aliases` has the expression of each alias.
+    A scope is one device with ALIGN BY DEVICE, and otherwise the whole query.
+
+    `columns` has the name and position of each column. The positions also count the scope's label columns, such as the
+    device name, which come first. `aliases` has the expression of each alias.
     """
     targets = [(target, name) for target in into for name in target.measurements]
     if len(targets) == 1 and _is_template(targets[0][1]):

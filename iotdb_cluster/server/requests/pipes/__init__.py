@@ -1,1 +1,5 @@
-"""What the nodes of the edge and of the centre do for the sender of a pipe (docs/internals/pipes.md)."""
+"""Executes the calls that the sender of a pipe makes to the nodes (docs/internals/pipes.md).
+
+A *pipe* replicates one database from a source cluster, the *edge*, to a *target* database in another cluster, the
+*centre*. Its *sender* is a separate process, which is a client of both clusters.
+"""

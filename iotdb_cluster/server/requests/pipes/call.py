@@ -1,4 +1,4 @@
-"""One call of a pipe's sender, and the database that it concerns."""
+"""The context and the checks that all calls from the sender (the replication process) of a pipe share."""
 
 from datetime import UTC
 from hashlib import blake2b
@@ -49,7 +49,8 @@ class PipeCall:
     async def state_with(self, database: Database) -> MetaState:
         """Return the up-to-date meta state. Raises if the database was dropped, or if the user may not read all of it.
 
-        A scan leaves out what a user may not read. A pipe would take that for all there is.
+        A scan silently leaves out the series that a user may not read, and the pipe would conclude that they do not
+        exist.
         """
         state = await self.fresh_state()
         self.permissions.require(READ_TIMESERIES, [database.path])
@@ -58,7 +59,7 @@ class PipeCall:
         return state
 
     async def enter(self, state: MetaState, step: PipeStep) -> MetaState:
-        """Write a step of a pipe to the meta log, and return the state after it.
+        """Write a change of a pipe's state (a step) to the meta log, and return the meta state after it.
 
         The step is tried locally first, because a refusal by another node would arrive without its exception type.
         """
@@ -80,9 +81,10 @@ class PipeCall:
 
 
 def check_namesake(state: MetaState, name: str, source: Database) -> None:
-    """Refuse a new pipe whose name a pipe of the other direction has, unless they are the two ends of one pipe.
+    """Refuse a new pipe if a pipe in the other direction has the same name, but another source database.
 
-    The job of a sender and DROP PIPE know only the name, so they would take both for one.
+    An incoming and an outgoing pipe with the same source are the two ends of one pipe. Any others need different names,
+    because DROP PIPE and the sender's entry in SHOW JOBS identify a pipe only by its name.
     """
     sources = [pipe.source for pipe in state.pipes.incoming if pipe.name == name]
     sources += [database_in(state, pipe.options.database) for pipe in state.pipes.outgoing if pipe.name == name]

@@ -1,4 +1,8 @@
-"""Executes a sender's changes at the centre of a pipe: its checkpoint, and the series and points of its target."""
+"""Executes the calls of a pipe's sender in the receiving cluster (the centre).
+
+The calls store the pipe's checkpoint, and change the series and points of the database that the pipe writes to, which
+is its *target*.
+"""
 
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
@@ -41,7 +45,10 @@ ORIGINS_MAX = 16
 
 
 async def create_target(call: PipeCall, writes: Writes, path: str) -> None:
-    """Create a database, if the user may do so by a statement or by an insert."""
+    """Create the database that a pipe writes to.
+
+    The user needs the privilege to create databases, or only that to insert if an insert would create it as well.
+    """
     settings = call.node.context.settings
     is_automatic = settings.enable_auto_create_schema and len(paths.nodes_of(path)) == 2
     call.permissions.require(INSERT_TIMESERIES if is_automatic else SET_STORAGE_GROUP, [path])
@@ -78,9 +85,10 @@ async def accept_pipe(call: PipeCall, step: PipeAccepted) -> PipeView:
 
 
 async def write_schema(call: PipeCall, writes: Writes, sender: Sender, wanted: PipeSchema) -> None:
-    """Update the schema of a pipe's target: create missing series, set properties, widen types and add tag keys.
+    """Update the schema of the database that a pipe writes to: add series and tag keys, set properties, widen types.
 
-    What cannot be done is left as it is, such as a series below another one. The sender sees that in the schema.
+    A change that is impossible is skipped, such as a new series below another series. The sender notices that when it
+    reads the schema again.
     """
     await _fenced_state(call, sender)
     target = sender.target.path
@@ -110,8 +118,9 @@ async def _widen(call: PipeCall, target: str, changes: Sequence[TypeChange]) -> 
 
 
 async def _without_compared_floats(call: PipeCall, target: str, changes: Sequence[TypeChange]) -> Sequence[TypeChange]:
-    """Return the type changes without those of FLOAT series, if widening one would change a continuous query's results.
+    """Return the type changes, but without any of FLOAT series if widening one would change a continuous query.
 
+    That happens if the query compares the series with a constant, which is rounded for a FLOAT but not for a DOUBLE.
     The sender tries again later.
     """
     floats = {change.path for change in changes if change.old is DataType.FLOAT}
@@ -123,7 +132,7 @@ async def _without_compared_floats(call: PipeCall, target: str, changes: Sequenc
 
 
 async def write_rows(call: PipeCall, writes: Writes, sender: Sender, rows: DeviceRows) -> int:
-    """Write a sender's rows to the pipe's target, and return how many points were refused as expired.
+    """Write a sender's rows to the pipe's target database, and return how many points were refused as expired.
 
     Any other refusal is raised.
     """
@@ -172,7 +181,8 @@ async def remove_points(call: PipeCall, sender: Sender, removals: Sequence[Remov
 async def _fenced_state(call: PipeCall, sender: Sender) -> MetaState:
     """Return the up-to-date meta state, or raise if the sender's fencing token is no longer the pipe's.
 
-    A former sender, or a former connection of this one, must not put back an outdated value.
+    The token is a random value that each write of the sender carries. It keeps a delayed write of a former sender, or
+    of a former connection of this sender, from putting back an outdated value.
     """
     state = await call.state_with(sender.target)
     call.permissions.require(INSERT_TIMESERIES, [sender.target.path])

@@ -1,4 +1,8 @@
-"""Describes what a database has, so that a sender can compare two of them: its schema, and digests of its points."""
+"""Describes the contents of a database, so that the sender of a pipe can compare the source with its copy.
+
+The description consists of the schema, and of *range digests*: the count and checksum of the points of a device or
+series in a time range.
+"""
 
 from collections.abc import Iterable, Mapping, Sequence
 from functools import cache
@@ -39,7 +43,7 @@ _CACHED_DEVICES = 200_000
 _DIGESTS_MAX = 100_000
 
 Columns = Mapping[str, frozenset[ColumnKey]]
-"""The names and types of the series of each device, by its relative path."""
+"""The names and types of the series of each device, by the device's path relative to its database."""
 
 
 class _Known(NamedTuple):
@@ -118,7 +122,10 @@ async def digests(call: PipeCall, request: DigestRequest) -> DigestResponse:
 async def _count(
     call: PipeCall, request: DigestRequest, scope: Scope, devices: Sequence[str]
 ) -> tuple[tuple[RangeDigest, ...], bool]:
-    """Compute the range digests of these devices in the scope's time range, and return whether they are complete."""
+    """Compute the count and checksum of these devices' points in the time range of `scope`.
+
+    Return these digests, and False if the scan has stopped early because there were too many points or digests.
+    """
     totals = DigestTable()
     points = 0
     begin = len(request.database.path)
@@ -140,7 +147,8 @@ async def _count(
 def _deleted_in(state: MetaState, database: str, by_ttl: Mapping[str, int]) -> dict[str, int]:
     """Return how far expiry may have deleted points of a database, by device or pattern.
 
-    A guarded database deletes only what the meta log has recorded. Any other one follows its TTL, too.
+    If its expiry waits for continuous queries or pipes, a database deletes only as far as the meta log has recorded.
+    Any other database may also have deleted up to the times in `by_ttl`.
     """
     recorded = expiry_in(database, dict(state.continuous_queries.expired))
     return recorded if state.continuous_queries.guard_of(database) else latest_expiry(recorded, by_ttl)

@@ -1,4 +1,7 @@
-"""Executes a sender's steps at the edge of a pipe: it opens the pipe, and takes and finishes changed time ranges."""
+"""Executes the calls of a pipe's sender in the source cluster (the edge).
+
+The sender opens the pipe, fetches the time ranges that have changed, and reports those that it has replicated.
+"""
 
 from functools import partial
 
@@ -68,7 +71,7 @@ async def advance_pipe(call: PipeCall, step: PipeAdvanced | PipeLinked) -> PipeV
 def _note_sender(call: PipeCall, state: MetaState, name: str) -> None:
     """Remember that a pipe's sender is older than release 0.8.0, if it is.
 
-    Such a sender does not read what each DELETE has named, so `status` warns of it.
+    Such a sender does not read which series and time ranges each DELETE has named, so `status` warns of it.
     """
     if call.session.is_before_0_8 and (pipe := state.pipes.find(name)) is not None:
         context = call.node.context
@@ -96,9 +99,9 @@ async def _permitted_state(call: PipeCall, path: str, *, is_first: bool) -> Meta
 
 
 def _check_nothing_protected(pipe: Pipe) -> None:
-    """Raise `PipeRefused` if a pipe protects values or labels at its centre.
+    """Raise `PipeRefused` if the receiving cluster has values, tags or aliases that the pipe must not overwrite.
 
-    This is for a sender of release 0.5.0, which cannot read the stored protection.
+    The check is for a sender of release 0.5.0, which cannot read the pipe's record of them, and would overwrite them.
     """
     protection = pipe.notes.protection
     if protection is not None and (protection.uncompared or protection.values or protection.labels):

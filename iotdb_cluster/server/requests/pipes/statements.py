@@ -37,7 +37,7 @@ _NINE = (
 )  # fmt: skip
 """The columns of SHOW PIPES in Apache IoTDB.
 
-Our pipes have no queue, so the last two are known only if nothing remains.
+Our pipes have no queue of events. So the remaining events and seconds are known only if nothing remains to be sent.
 """
 _DETAILS = (
     ("Direction", DataType.TEXT), ("LagSeconds", DataType.DOUBLE), ("DeliveredUntil", DataType.TEXT),
@@ -74,7 +74,7 @@ async def show_pipe_losses(node: NodeParts, session: Session, deadline: Deadline
 async def change_pipe(
     node: NodeParts, session: Session, statement: DropPipe | ClearPipeLosses, deadline: Deadline
 ) -> str:
-    """Drop a pipe, or clear its losses. Return a warning, which may be empty."""
+    """Drop a pipe, or clear its list of time ranges that may lack points. Return a warning, which may be empty."""
     await node.cluster.catch_up(deadline)
     state = node.cluster.ready_state()
     name = statement.name
@@ -112,7 +112,10 @@ def _warnings_of_drop(state: MetaState, pipe: Pipe, time_ns: int) -> Iterator[st
 
 
 def warning_of_dropped_sources(state: MetaState, databases: Sequence[str]) -> str:
-    """Return DROP DATABASE's warning about the pipes that it has ended, or "". `state` is the one before the DROP."""
+    """Return the warning of DROP DATABASE about the pipes that end with these databases, or "" if there are none.
+
+    `state` is the meta state before the DROP.
+    """
     names = [pipe.name for database in databases for pipe in state.pipes.readers_of(database)]
     if not names:
         return ""
@@ -123,7 +126,10 @@ def warning_of_dropped_sources(state: MetaState, databases: Sequence[str]) -> st
 
 
 def warning_of_holding_pipes(node: NodeParts, rule: str) -> str:
-    """Return SET TTL's warning about the pipes for which expired points are kept, or "". Call it after the change."""
+    """Return the warning of SET TTL that expired points stay until some pipes have sent them, or "" if none do.
+
+    `rule` is the path or pattern whose TTL was set. Call this after the change.
+    """
     state = node.cluster.ready_state()
     pipes = [pipe for database in databases_of_rule(state, rule) for pipe in state.pipes.readers_of(database)]
     names = [pipe.name for pipe in pipes if holds_expiry(state, pipe, node.agreed_time_ns())]

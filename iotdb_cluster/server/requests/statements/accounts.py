@@ -68,7 +68,7 @@ class AccountStatements:
             update.session.password = statement.password
 
     def check(self, statement: sql.Statement, update: UpdateContext) -> None:
-        """Raise what `carry_out` would raise with the present accounts, and change nothing."""
+        """Raise the error that executing this statement would raise with the current accounts, but change nothing."""
         if isinstance(statement, account_sql.RevokePrivileges):
             change = self._revocation(statement, update).change()
         else:
@@ -112,7 +112,7 @@ class AccountStatements:
         raise Unsupported(f"{type(statement).__name__} is not supported")
 
     def current_answer(self, statement: sql.Statement, accounts: Accounts) -> Answer:
-        """The answer to a LIST statement of a current client."""
+        """Return the result of a LIST statement, with the columns that current IoTDB clients expect."""
         match statement:
             case account_sql.ListPrivileges(grantee, name):
                 is_user = grantee is account_sql.Grantee.USER
@@ -221,7 +221,7 @@ class AccountStatements:
 
 
 def check_privileges(names: Sequence[str]) -> None:
-    """Raise 401 for an unknown privilege."""
+    """Raise a `RequestError` with the status code 401 (parse error) if one of the names is not a privilege."""
     for name in names:
         if name not in ALL_PRIVILEGES:
             raise RequestError(f"no such privilege: {name[:60]}", code=StatusCode.SQL_PARSE_ERROR)
@@ -250,7 +250,7 @@ def _role(accounts: Accounts, name: str) -> Account:
 def _granted(account: Account, path: str | None) -> list[str]:
     """Return a line `path : P1 P2` for each path on which an account has grants.
 
-    With `path`, only those that apply there.
+    If `path` is given, only the grants at or above that path are listed.
     """
     found: dict[str, list[str]] = {}
     for above, privilege in account.grants:

@@ -1,4 +1,8 @@
-"""Executes ACCEPT CLOCK, and tells other statements what a jump of the clock means for them."""
+"""Executes ACCEPT CLOCK, and tells other statements what a jump of the clock means for them.
+
+Expiry ignores a forward jump of the clock for a while, so that a wrong clock cannot delete data. ACCEPT CLOCK confirms
+that the clock is right.
+"""
 
 from iotdb_cluster.cluster.controllers.clocks.agreed_time import agreed_time_ns
 from iotdb_cluster.cluster.controllers.clocks.guarded_time import base_at
@@ -17,7 +21,10 @@ from iotdb_cluster.types.plans import FOR_EVER
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 
 CONFIRMATION_MS = 15 * 60_000
-"""The most by which the time in ACCEPT CLOCK may differ from the clock. So an old script cannot accept a later jump."""
+"""The most by which the time named in ACCEPT CLOCK AT may differ from the cluster's clock.
+
+So a statement that was left in a script cannot confirm a later jump of the clock.
+"""
 RULES_NAMED_MAX = 20
 NOTABLE_DELAY = 0.01
 """SET TTL warns if expiry is behind the clock by more than this share of the TTL."""

@@ -62,7 +62,10 @@ USE_CQ = "USE_CQ"
 
 PATTERNS_MAX = 4_096
 DEVICE_PATTERNS_MAX = 256
-"""The most device patterns that a query may read or write. Each node compares them with every database that changes."""
+"""The most device patterns that a query may read, and the most that it may write.
+
+There is a limit because each node compares these patterns with every database that changes.
+"""
 
 _ATTEMPTS = 5
 """The number of attempts to add a query, if others are created or dropped at the same time."""
@@ -152,7 +155,8 @@ class ContinuousQueryChanges:
     def _new(self, statement: CreateContinuousQuery, created: int) -> ContinuousQuery:
         """Build the meta group's record of a new continuous query.
 
-        `created` is the value of `now()` in each run of the query, and FILL begins there at the latest.
+        `created` is the creation time. It is the value of `now()` in each run of the query, and FILL gives results to
+        all empty windows from then on.
         """
         unit, session = statement.schedule.unit, self._session
         look_back = 0
@@ -182,7 +186,8 @@ class ContinuousQueryChanges:
 async def add_query(node: NodeParts, query: ContinuousQuery, deadline: Deadline) -> None:
     """Check a new continuous query against the existing ones, and add it to the meta log.
 
-    The check runs here, so that the replicas only have to compare a digest.
+    The check runs here, and not on each replica of the meta group. The entry carries a digest of the existing queries,
+    so the replicas only have to confirm that those have not changed since the check.
     """
     for attempts_left in reversed(range(_ATTEMPTS)):
         await node.cluster.catch_up(deadline)
@@ -214,7 +219,10 @@ def check_size(query: ContinuousQuery) -> None:
 
 
 def warning_of_dropped_user(before: MetaState, user: str) -> str:
-    """Return DROP USER's warning about the continuous queries that it stops, or "". `before` is the state before it."""
+    """Return the warning of DROP USER that this user's continuous queries have stopped, or "" if there are none.
+
+    `before` is the meta state before the user was dropped.
+    """
     queries = before.continuous_queries.queries
     names = [query.name for query in queries if query.user == user and before.accounts.has_user(user, query.identity)]
     if not names:
@@ -226,9 +234,9 @@ def warning_of_dropped_user(before: MetaState, user: str) -> str:
 
 
 def warning_of_waiting_expiry(after: MetaState, rule: str) -> str:
-    """Return SET TTL's warning about the queries for which expired points are kept, or "".
+    """Return the warning of SET TTL that expired points stay until continuous queries have read them, or "".
 
-    `after` is the state after it.
+    `rule` is the path or pattern whose TTL was set, and `after` is the meta state after that change.
     """
     guards = filter(None, map(after.continuous_queries.guard_of, databases_of_rule(after, rule)))
     names = sorted({name for guard in guards for name in guard.waits_for})
@@ -274,8 +282,9 @@ def _check_count(count: int, limit: int, what: str) -> None:
 
 
 def _with_expired_results(state: MetaState, new: ContinuousQuery) -> tuple[str, ...]:
-    """Return the names of the queries upstream of a new one whose results may have expired, and can be
-    computed again.
+    """Return the names of the queries that feed a new continuous query, and whose stored results may have expired.
+
+    Those queries can compute such results again for the new one.
     """
     queries = state.continuous_queries
     expiring = [database for database in state.databases if has_ttl(state, database)]
@@ -331,7 +340,7 @@ async def _permitted_state(node: NodeParts, session: Session, deadline: Deadline
 
 
 async def _with_reported_changes(node: NodeParts, now: int, deadline: Deadline) -> MetaState:
-    """Wait briefly for the data groups to report their changes, and return the meta state after that.
+    """Wait briefly for the data groups to report their changed time ranges, and return the meta state after that.
 
     Otherwise a query could look done while a data group has yet to report points for it. A group that does not respond
     in time is ignored, because SHOW CONTINUOUS QUERIES is needed most during such a fault.

@@ -23,7 +23,7 @@ _RECIPE = 'see "Change a type" in docs/corrections.md'
 class DataTypeChange:
     """Executes one SET DATA TYPE.
 
-    It checks all matching series before it changes any, and skips those of the new type.
+    It checks all matching series before it changes any, and skips those that already have the new type.
     """
 
     def __init__(self, update: UpdateContext, statement: SetDataType) -> None:
@@ -65,7 +65,11 @@ class DataTypeChange:
         return changes
 
     async def _check_comparisons(self, changes: Sequence[TypeChange], catalog: CatalogReader) -> None:
-        """Refuse to widen a FLOAT while a continuous query would compute other results from the same points then."""
+        """Refuse to widen a FLOAT series to DOUBLE if that would change a comparison in a continuous query.
+
+        A constant is rounded when it is compared with a FLOAT, but not with a DOUBLE. So the query would compute other
+        results from the same points.
+        """
         floats = {change.path for change in changes if change.old is DataType.FLOAT}
         if not floats:
             return

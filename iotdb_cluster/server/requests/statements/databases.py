@@ -43,7 +43,7 @@ class DatabaseStatements:
         self._finder = update.finder
         self._deadline = update.deadline
         self._created: set[str] = set()
-        """The databases that CREATE DATABASE has made here. SET TTL does not warn that they have no device yet."""
+        """The databases that this object has created. SET TTL does not warn that they have no device yet."""
 
     async def create(self, statement: sql.CreateDatabase) -> None:
         await self._create(statement.database, statement.groups)
@@ -177,7 +177,8 @@ class DatabaseStatements:
     async def flush(self, databases: Sequence[str]) -> None:
         """Write the points in memory to files, for these databases or for all.
 
-        Returns when the replicas of this node have done so. The others begin at the same entry of their log.
+        Returns when the replicas on this node have done so. The replicas on other nodes begin their flush at the same
+        log entry, but are not waited for.
         """
         state = await self._finder.sync_meta()
         for path in databases:

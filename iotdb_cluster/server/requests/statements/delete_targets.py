@@ -1,9 +1,10 @@
-"""Translates the patterns of a DELETE or DELETE TIMESERIES into those of plans.
+"""Translates the path patterns of a DELETE or DELETE TIMESERIES into *targets*: patterns that delete plans support.
 
-From format 9 on, a plan carries the pattern of its statement, and the replicas find its series. Before, a pattern of a
-plan matches all series below it, has no `**`, and knows no aliases. That translation also finds out whether anything
-matches, and what the audit log should name. A whole subtree is translated without a list of its series, because
-deleting it is the way out when series have filled the memory.
+From the cluster's format 9 on, a plan carries the pattern of its statement, and the replicas find its series. In
+earlier formats, the pattern in a plan matches all series below it, has no `**`, and knows no aliases. The translation
+is done in every format, because it also finds out whether anything matches, and what the audit log should name. A whole
+subtree is translated without listing its series, because deleting a subtree is the remedy when series have filled the
+memory.
 """
 
 from collections.abc import Mapping, Sequence
@@ -25,12 +26,12 @@ class DeleteTargets:
         self._finder = update.finder
         self._rules = update.session.rules
         self.series: set[str] = set()
-        """The targets so far that mean one series."""
+        """The translated patterns so far that stand for exactly one series, and not for the paths below it."""
 
     async def of(self, pattern: str) -> Sequence[str]:
-        """Translate one pattern into targets.
+        """Translate one pattern of the statement into equivalent patterns that delete plans support.
 
-        A pattern that plans understand is its own target, even if it matches nothing.
+        A pattern that plans support as it is comes back unchanged, even if it matches nothing.
         """
         if self._is_own_target(pattern):
             await self.note_spread_series([pattern])
@@ -42,7 +43,7 @@ class DeleteTargets:
         return [subtree] if await self._finds(subtree, matches_below=True) else []
 
     def to_send(self, targets: Mapping[str, Sequence[str]]) -> list[Target]:
-        """Return the targets to put into the plans, given each pattern with its result of `of`.
+        """Return the patterns to put into the delete plans. `targets` has the translation of each pattern, from `of`.
 
         From format 9 on, a pattern that has matches is sent in place of its translation.
         """
@@ -56,16 +57,16 @@ class DeleteTargets:
         return list(dict.fromkeys(sent))
 
     async def have_match(self, pattern: str, targets: Sequence[str]) -> bool:
-        """Return True if a pattern, whose result of `of` is `targets`, matches at least one series."""
+        """Tell whether a pattern of the statement matches any series. `targets` is its translation, from `of`."""
         return await self._finds(pattern, matches_below=True) if self._is_own_target(pattern) else bool(targets)
 
     def _is_own_target(self, pattern: str) -> bool:
         return self._rules.is_strict or (self._rules.matches_below and ANY_NODES not in pattern)
 
     async def note_spread_series(self, patterns: Sequence[str]) -> None:
-        """Add to `series` the patterns that are the path of a series in a spread database.
+        """Add to `self.series` the patterns that are the exact path of a series in a spread (sharded) database.
 
-        There they mean only that series.
+        In such a database, the path of a series means only that series, and not the devices below it.
         """
         for pattern in filter(self._cluster.is_spread, patterns):
             # `spread_series` lists all series below a path, so it is asked only if the path may be a series.
@@ -77,7 +78,10 @@ class DeleteTargets:
         return await self._finder.listings.listed(listing, lambda rows: next(rows, None) is not None)
 
     async def _subtree(self, pattern: Pattern) -> str | None:
-        """Return a single target that is equivalent to a pattern ending in `*` or `**`, or None if there is none."""
+        """Translate a pattern that ends in `*` or `**` into one equivalent pattern for a delete plan, or return None.
+
+        The pattern in a plan has no `**`, and also matches all series below it.
+        """
         wide = pattern.wide
         if pattern.path == wide + BELOW:
             # The shorter target is faster for later reads, but would also match a series at its own path.

@@ -40,7 +40,8 @@ class DeleteStatements:
     async def delete_up_to(self, patterns: tuple[str, ...], last: int) -> None:
         """Delete the points up to the time `last`.
 
-        The patterns have their 2020 meaning, whatever the session's dialect is.
+        The patterns have the meaning of the 2020 dialect, in which a path also matches all series below it, whatever
+        the session's dialect is.
         """
         await self._targets.note_spread_series(patterns)
         self._update.affected += patterns
@@ -49,7 +50,7 @@ class DeleteStatements:
     async def delete_series(self, patterns: Sequence[str]) -> None:
         """Delete series with their points.
 
-        In a dialect that needs a match for each pattern, one miss refuses the whole.
+        If the dialect demands a match for each pattern, one pattern without a match refuses the whole statement.
         """
         targets = {pattern: await self._targets.of(pattern) for pattern in patterns}
         distinct = list(dict.fromkeys(target for each in targets.values() for target in each))

@@ -1,7 +1,8 @@
-"""Tells the author of a change which continuous queries and pipes follow it.
+"""Tells a user which continuous queries and pipes are affected by a DELETE, a change of type, or a change of alias.
 
-A statement warns with these sentences after it has run. EXPLAIN CHANGES returns them beforehand, so that the prompt and
-the console can put them into their question. They name only what SHOW CQS and SHOW PIPES would show to the same user.
+A statement returns these sentences as warnings after it has run. EXPLAIN CHANGES returns them beforehand, so that the
+SQL prompt and the console can show them when they ask for confirmation. The sentences name only what SHOW CQS and SHOW
+PIPES would show to the same user.
 """
 
 from collections.abc import Iterator, Sequence
@@ -56,7 +57,7 @@ async def find_dependants(
 async def effects_of(
     statement: sql.SeriesChange, state: MetaState, finder: CatalogReader, rules: Rules, permissions: Permissions
 ) -> list[str]:
-    """Describe how a statement affects continuous queries and pipes, in one sentence for each kind of them."""
+    """Return sentences that tell the user how a statement affects continuous queries and pipes, one for each effect."""
     match statement:
         case sql.DeleteData(patterns, first, last):
             if first > last:

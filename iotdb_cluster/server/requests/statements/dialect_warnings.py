@@ -1,6 +1,7 @@
 """Finds the statements of the 2020 dialect that would mean something else in the current dialect.
 
-Only sessions whose user has chosen no dialect ask for this. Each difference is a sentence for the warning.
+The comparison is made only for sessions whose user has chosen no dialect. Each difference becomes one sentence of a
+warning.
 """
 
 import re
@@ -33,7 +34,7 @@ _ADDED_DAYS = re.compile(r"[+-]\s*+[0-9]++[dw]", re.IGNORECASE)
 _WITH_CALENDAR = replace(V2020, calendar_months=True, calendar_times=True)
 _LISTED = {sql.ShowTarget.TIMESERIES: Kind.SERIES, sql.ShowTarget.DEVICES: Kind.DEVICE}
 _MOST_PROBED = 10
-"""The most paths of a statement to look up."""
+"""The most patterns of one statement that are looked up in the schema to compare the dialects."""
 
 
 def dialect_warnings(differences: Sequence[str]) -> list[str]:
@@ -111,7 +112,8 @@ class DialectComparison:
         """Return a sentence if a duration in the statement, such as `1mo`, would mean another time in the current
         dialect.
 
-        To find out, it parses the statement with and without the calendar.
+        To find out, it parses the statement twice: with fixed lengths of days and months, and with those of the
+        calendar.
         """
         node, zone = self._node, zone_of(self._session.time_zone)
         has_months = _MONTHS.search(text) is not None

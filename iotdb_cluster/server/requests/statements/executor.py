@@ -47,7 +47,10 @@ from iotdb_cluster.types.schema import DataType
 log = structlog.get_logger()
 
 PART_VALUES = 100_000
-"""The number of values after which a batch writes its INSERTs. Parsed values take 60 times the memory of their text."""
+"""The number of values after which a batch of statements writes the INSERTs that it has parsed so far.
+
+This limits the memory, because parsed values take 60 times as much as their text.
+"""
 
 _INSERT = re.compile(r"\s*insert\b", re.IGNORECASE)
 
@@ -81,7 +84,11 @@ class Statements:
         sessions.on_end = self.queries.end_session
 
     def parsed(self, text: str, session: Session, *, tree_code: StatusCode | None = None) -> sql.Statement:
-        """Parse a statement. `tree_code` is the error code for a text that parses but makes no sense."""
+        """Parse a statement in the session's dialect and time zone.
+
+        If `tree_code` is given, it replaces the error code for a statement whose syntax is valid but which makes no
+        sense.
+        """
         self._heavy.before_parsing([text], session.user)
         try:
             return self._parsed(text, session, tree_code)
@@ -102,8 +109,9 @@ class Statements:
     def new_context(self, session: Session, timeout_ms: int | None = None, *, is_change: bool = False) -> QueryContext:
         """Create the context of a new statement: its id, deadline, memory limit and consistency level.
 
-        The session's level is for reading only. A statement that changes data, or says what a change would do, reads
-        strongly. Otherwise a replica that lags would decide what is written or deleted on all the others.
+        The session's consistency level applies only to plain reads. A statement that changes data, or says what a
+        change would do (`is_change`), reads with strong consistency. Otherwise a replica that lags would decide what is
+        written or deleted on all the others.
         """
         context = self._node.context
         zone = zone_of(session.time_zone)
@@ -289,7 +297,10 @@ class Statements:
         return change
 
     async def batch(self, texts: Sequence[str], session: Session) -> BatchResult:
-        """Run statements in order. Successive INSERTs are written together, in parts of about `PART_VALUES`."""
+        """Run statements in order, and return the outcome of each.
+
+        Successive INSERTs are written together, about `PART_VALUES` values at a time.
+        """
         self._heavy.before_parsing(texts, session.user)
         result = BatchResult([None] * len(texts), [])
         inserts: dict[int, sql.InsertRows] = {}
@@ -355,9 +366,7 @@ def _without_frames(error: RequestError) -> RequestError:
 
 
 def _with_assumptions(answer: Answer, context: QueryContext, session: Session) -> Answer:
-    """Return the answer with warnings added about the assumptions that its rows so far rest on, as of a counter
-    restart.
-    """
+    """Return the result with a warning for each guess that the query has made so far, such as a counter's restart."""
     if not context.assumptions.times:
         return answer
     assumed = context.assumptions.warnings(session.rules, context.zone, context.precision)

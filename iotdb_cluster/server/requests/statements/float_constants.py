@@ -1,7 +1,8 @@
 """Finds the comparisons of continuous queries that would mean something else if a FLOAT became a DOUBLE.
 
-Beside a FLOAT, a constant is rounded to FLOAT, and beside a DOUBLE it is not. A widening keeps the bits of the stored
-points, so `f != -999.9` would let the old error codes pass, and the query would replace right results by wrong ones.
+A constant that is compared with a FLOAT is rounded to FLOAT, but one that is compared with a DOUBLE is not. Widening
+keeps the exact values of the stored points, so a stored -999.9 becomes -999.9000244. If a sensor uses that number as an
+error code, `f != -999.9` would then no longer filter it out, and the query would replace right results by wrong ones.
 """
 
 from collections.abc import Container, Iterator, Mapping
@@ -37,7 +38,8 @@ async def find_changed_comparison(
 ) -> ChangedComparison | None:
     """Find a comparison in a continuous query that would change if the FLOAT series in `widened` became DOUBLE.
 
-    The results of queries count too, because a query widens them with their sources.
+    Comparisons with FLOAT series that continuous queries write count, too, because a query widens its output series
+    when their sources are widened.
     """
     results = [pattern for query in dependants.followers for pattern in query.writes]
     for query in dependants.followers:
@@ -80,7 +82,7 @@ def _calls_in(expression: Expression, names: Container[str]) -> list[Call]:
 def _constants_of(call: Call, path: str, data_type: DataType) -> list[Constant]:
     """Return the constants of a comparison as the binder converts them if `path` has this type.
 
-    Other paths count as null.
+    All other paths in the comparison are treated as null, which has no type.
     """
     known: dict[Expression, SqlType | None] = {
         part: data_type if part.path == path else None for part in parts_of(call) if isinstance(part, Path)

@@ -25,9 +25,10 @@ _GRANTS_SHOWN_MAX_COUNT = 20
 class Revocation:
     """Works out the effect of one REVOKE of privileges on the accounts as they are before it.
 
-    It ends the grantee's own grants at and below its place, in whichever dialect they were written. It never narrows
-    a grant: one that lies above the place, has further rights, or belongs to a role of the user stays whole. The
-    warning or the refusal then names that grant. So after a REVOKE, the access is gone, or the caller knows why not.
+    A REVOKE removes the grantee's own grants at and below its path, in whichever dialect they were written. It never
+    narrows a grant: one that lies above the path, gives additional rights, or belongs to a role of the user stays
+    whole. The warning or the refusal then names that grant. So after a REVOKE, the access is gone, or the caller knows
+    why not.
     """
 
     def __init__(
@@ -39,9 +40,10 @@ class Revocation:
         may_revoke_any: bool,
         hides_names: bool,
     ) -> None:
-        """Find the grants that the statement ends.
+        """Find the grants that the statement removes.
 
-        Without `may_revoke_any`, the caller has only grant options. `hides_names` is the setting `require_read_schema`.
+        If `may_revoke_any` is False, the revoking user lacks the general privilege to revoke, and only holds the named
+        privileges WITH GRANT OPTION. `hides_names` is the setting `require_read_schema`.
         """
         self._statement = statement
         self._grantee = grantee

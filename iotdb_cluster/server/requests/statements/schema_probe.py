@@ -14,7 +14,7 @@ from iotdb_cluster.storage.timeseries.schema.listing import Listed, Listing
 log = structlog.get_logger()
 
 PROBE_TIMEOUT_MS = 2_000
-"""The time limit for all lookups of one probe together."""
+"""The time limit for all lookups of one `SchemaProbe` together."""
 
 
 class SchemaProbe:

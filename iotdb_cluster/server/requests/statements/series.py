@@ -83,7 +83,7 @@ class SeriesStatements:
             raise SeriesExists(f"Path [{path}] already exist")
 
     async def _check_alias(self, schema: TimeseriesSchema, refusal: str) -> None:
-        """Raise `AliasExists` if the alias of a series already means another one."""
+        """Raise `AliasExists` if the alias of a series is already the name or alias of another series of its device."""
         alias = dict(schema.props).get(ALIAS)
         if alias is None:
             return

@@ -16,7 +16,7 @@ from iotdb_cluster.types.schema import ALIAS, ALIGNED, ATTRIBUTE, TAG, Propertie
 async def upsert_like(update: UpdateContext, statement: sql.UpsertLike) -> None:
     """Copy the alias, tags and attributes of the source series to their targets, and create the missing targets.
 
-    The targets are changed one by one. A repetition skips those that are done, so it continues after a timeout.
+    The targets are changed one by one. If the statement is run again after a timeout, it skips those that are done.
     """
     catalog = await update.finder.named([statement.source, statement.target])
     if not catalog[statement.source]:

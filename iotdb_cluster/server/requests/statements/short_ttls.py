@@ -13,7 +13,10 @@ from iotdb_cluster.types.messages.wording import duration_in_words
 from iotdb_cluster.types.precision import Precision
 
 _WINDOWS_COMPARED = 31
-"""The number of upcoming windows to examine. Months differ in length, and with a long EVERY some windows wait longer.
+"""The number of upcoming windows that are examined to find how long a continuous query needs its points.
+
+One window is not enough: months differ in length, and with a long EVERY, some windows wait longer than others to be
+computed.
 """
 
 

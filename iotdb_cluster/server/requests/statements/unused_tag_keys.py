@@ -1,7 +1,8 @@
 """Executes DROP UNUSED TAG KEYS.
 
-Stored results, grants and backups rely on what the levels of a path mean, also when its series are gone. The cluster
-cannot know all of them. So only a user decides that a path may get another meaning.
+Tag keys say which tag of the line protocol each level of a device path stands for. Stored results of continuous
+queries, grants and backups rely on that meaning, even when the series are gone. The cluster cannot know all such uses.
+So keys are never dropped with their last series, but only when a user asks for it.
 """
 
 import re
@@ -29,8 +30,9 @@ _DROPPED = (
 async def drop_unused_tag_keys(update: UpdateContext, patterns: Sequence[str]) -> None:
     """Drop the tag keys of the line protocol measurements that match these patterns and have no series any more.
 
-    The keys of `press` also decide the paths of its other key sets, such as `press,zone`. So they stay while any of
-    these has a series. They also stay for a pipe, whose centre keeps the deleted series and their keys.
+    Lines of a measurement `press` with other tag keys are stored under paths such as `press,zone`, and the keys of
+    `press` decide which lines go there. So the keys stay while any of these paths has a series. They also stay if a
+    pipe reads the database, because the receiving cluster keeps the deleted series and their keys.
     """
     await update.node.cluster.catch_up(update.deadline)
     state = update.node.cluster.ready_state()
@@ -87,9 +89,10 @@ async def _free(update: UpdateContext, parent: str, entries: Sequence[PathKeys])
 
 
 async def _used_stems(update: UpdateContext, parent: str) -> set[str]:
-    """Return the names of the line protocol measurements that have series below `parent`, without their key suffixes.
+    """Return the names of the line protocol measurements that have series below `parent`.
 
-    Each call uses a new reader, because a reader catches up only once.
+    A node such as `press,zone` counts as `press`. Each call uses a new `CatalogReader`, because a reader catches up
+    with the data groups only once, and would miss newer series.
     """
 
     def stems(rows: Iterable[Listed]) -> set[str]:

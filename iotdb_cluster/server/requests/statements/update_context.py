@@ -44,9 +44,10 @@ class UpdateContext:
 
     @asynccontextmanager
     async def warning_of_dependants(self, statement: SeriesChange) -> AsyncIterator[None]:
-        """A context manager around a statement.
+        """Return a context manager that warns of a statement's effects on continuous queries and pipes.
 
-        If the statement changes any series, it adds warnings about the effects on continuous queries and pipes.
+        Execute the statement inside it. The warnings are added only if the statement succeeds and has matched any
+        series.
         """
         state = self.node.cluster.ready_state()
         effects = await effects_of(statement, state, self.finder, self.session.rules, self.permissions)

@@ -80,11 +80,15 @@ class UpdateExecutor:
         self._databases = DatabaseStatements(self._update)
         """The executor of database statements.
 
-        It serves a whole sequence, because it remembers the databases it has created.
+        One object serves all statements of a `StatementSequence`, because it remembers the databases that it has
+        created.
         """
         self.warnings = self._update.warnings
         self.has_begun = False
-        """True once the statement has passed its checks. Clients of IoTDB 0.10 get no id with an earlier refusal."""
+        """True once the statement has passed its checks.
+
+        If it is refused before that, the response to a client of IoTDB 0.10 has no query id.
+        """
 
     async def carry_out(self, statement: sql.Statement) -> None:
         """Execute a statement. Raises `NotPermitted`, and `Unsupported` for an unknown one."""
@@ -123,7 +127,7 @@ class UpdateExecutor:
     async def _check_part(self, part: sql.Statement) -> None:
         """Raise the error that one statement of a sequence would raise if it ran now.
 
-        Only a refusal is audited here.
+        The statement is written to the audit log here only if it is refused. Otherwise that happens when it runs.
         """
         try:
             await self._check(part)
