@@ -106,11 +106,14 @@ class BackupService:
         is_paged: bool | None,
         session: Session,
     ) -> structs.OfferAnswer:
-        """Make one replica of a database's bucket flush all acknowledged writes, and return the files that it offers.
+        """Make one replica of a database flush all acknowledged writes, and return the list of its files for a backup.
+
+        The replica *offers* these files: the caller can then download them with `read`. For a sharded database,
+        `bucket` is a hash bucket, and selects the data group that owns it.
 
         Each replica has different files. The `preferred` node is asked first, because an earlier backup already has
-        most of its files. A negated identifier names a node to ask last. With `is_paged`, the offer may leave the list
-        of its files to `list_periods`.
+        most of its files. A negated identifier names a node to ask last. With `is_paged`, the response may leave the
+        list of files to `list_periods`.
         """
         with audited("CopyDatabase", database, session.user, session.login.address):
             deadline, me = self._admitted(session), self._context.me.identifier
@@ -152,14 +155,17 @@ class BackupService:
         return await member.offers.offer_store(index, deadline, is_paged=is_paged)
 
     async def list_periods(self, session_id: int, identifier: int, request: bytes, session: Session) -> bytes:
-        """Return one page of the list of data files, grouped into periods, that a node has offered."""
+        """Return one page of the list of data files that the node with this identifier has offered for a backup.
+
+        The files are grouped into periods, which are sets of files whose time ranges overlap.
+        """
         self._admitted(session)
         if identifier == self._context.me.identifier:
             return self._parts.offered_files.list_periods(request)
         return await self._context.peers.list_periods(self._offering_node(identifier), request)
 
     async def read(self, session_id: int, identifier: int, path: str, offset: int, session: Session) -> bytes:
-        """Return a chunk of a file that the node with this identifier has offered, from `offset` on."""
+        """Return a chunk of a data file from `offset` on, from the node that has offered the file for a backup."""
         context, deadline = self._context, self._admitted(session)
         if identifier == context.me.identifier:
             return self._parts.offered_files.read(path, max(0, offset), READ_FILE_MAX_BYTES)
@@ -168,7 +174,7 @@ class BackupService:
         return await context.peers.read_file(node, META_GROUP, path, offset, READ_FILE_MAX_BYTES, left_ms)
 
     async def relay_dispute(self, session_id: int, identifier: int, request: bytes, session: Session) -> bytes:
-        """Pass a request of `iotdb-cluster resolve` on to a node.
+        """Pass a request of `iotdb-cluster resolve`, which settles differences between replicas, on to a node.
 
         Requests that show values or choose a replica are audited.
         """
@@ -212,10 +218,12 @@ class BackupService:
             await self._enter(step, limit, deadline)
 
     async def _report_before(self, step: IncompleteRangesChanged, deadline: Deadline) -> None:
-        """Bring the meta log up to date with lost files and earlier DELETEs, before a merge changes the incomplete
-        ranges.
+        """Record lost files or earlier DELETEs in the meta log, before `step` changes which time ranges lack points.
 
-        A refill only resolves the lost files that are recorded, and an earlier DELETE must not resolve a new range.
+        The meta log lists the time ranges in which a database is known to lack raw points. Merging a backup can add
+        such ranges, or mark them as refilled with the backup's points. Only a recorded range can be marked, so lost
+        files are recorded first. A DELETE also marks the ranges that it covers as complete. So earlier DELETEs are
+        recorded before a range is added, or they would be taken to cover the new range.
         """
         database = step.change.database
         context = QueryContext(0, self._context.clock, self._context.settings, CONSISTENCY_STRONG)
@@ -290,7 +298,8 @@ class BackupService:
 
         A dry run only checks the request, the user and the cluster's format.
 
-        Series whose path is taken are left out. Returns those that are created without their alias.
+        `limit` is the most data groups for a new database. Series whose path is taken are left out. Returns the paths
+        of the series that are created without their alias, because another series has that name.
         """
         deadline = self._admitted(session, restores=True)
         await self._node.cluster.catch_up(deadline)

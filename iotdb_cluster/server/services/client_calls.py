@@ -1,4 +1,4 @@
-"""The handlers that both client interfaces share. Only the struct of their status differs."""
+"""The handlers that the client interface of IoTDB 0.10 and the current one share. Only their status structs differ."""
 
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, Generic, TypeVar

@@ -1,4 +1,7 @@
-"""Converts messages of the Raft core, outcomes and enums to structs, and back. `wire` has checked the fields."""
+"""Converts Raft messages, errors and enums to Thrift structs, and back.
+
+The package `protocol.wire` has already checked the fields of the structs that arrive.
+"""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
@@ -34,7 +37,7 @@ E = TypeVar("E", bound=IntEnum)
 TERM_MAX = 2**62
 """The largest Raft term that is accepted.
 
-No group reaches it, and a greater one could leave none for the next election.
+No group reaches it by elections. A term near the limit of 64 bits could leave no higher term for the next election.
 """
 
 _REFUSALS = frozenset(verdict for verdict in Verdict if verdict < 0)
@@ -229,7 +232,7 @@ def number(given: Answer) -> int:
 def heartbeat_response(given: HeartbeatAnswer, me: Node, header: structs.Node | None) -> structs.HeartBeatResponse:
     """Convert the response to a heartbeat to its struct.
 
-    A stale leader gets only the term (docs/internals/wire/cluster.md).
+    A leader whose term is outdated gets only the newer term (docs/internals/wire/cluster.md).
     """
     if given.verdict is not Verdict.AGREE:
         return structs.HeartBeatResponse(term=number(given), requirePartitionTable=False)
@@ -245,7 +248,11 @@ def heartbeat_response(given: HeartbeatAnswer, me: Node, header: structs.Node | 
 
 
 def refused_rows(plan: int, refused: Mapping[int, RequestError], *, names_kinds: bool) -> list[structs.RefusedRows]:
-    """The rows of a block that were not written, grouped by the reason."""
+    """Convert the errors of refused rows, given by row position, to one `RefusedRows` struct for each error.
+
+    `plan` is the position of the rows' plan in its request. With `names_kinds`, each struct also names the class of its
+    error.
+    """
     rows: dict[RequestError, list[int]] = {}
     for row, error in refused.items():
         rows.setdefault(error, []).append(row)

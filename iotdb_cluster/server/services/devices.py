@@ -1,4 +1,4 @@
-"""The calls of the client port that list and scan many devices (extension, since format 5)."""
+"""Handles the client calls that list and scan many devices. They are our extension of the interface, since format 5."""
 
 from iotdb_cluster.protocol.payloads.device_scans import decode_scan
 from iotdb_cluster.protocol.payloads.devices import encode_devices, encode_page

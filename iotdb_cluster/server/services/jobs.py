@@ -1,4 +1,7 @@
-"""Converts the report of a job on the client port (extension, since format 6)."""
+"""Converts the status report of a job, such as an MQTT subscriber, from its Thrift struct.
+
+The call `reportJob` is our extension of the client interface, since the cluster's format 6.
+"""
 
 from iotdb_cluster.protocol.wire import structs
 from iotdb_cluster.server.services.convert import ordinal

@@ -33,7 +33,7 @@ _OPERATOR_METHODS = ("report", "setReplicas", "resetPassword", "rejoin")
 """The operators' methods: they need the cluster secret, but accept a client's TLS certificate as well as a node's."""
 
 _REPLICATING = frozenset({"propose", "executeNonQueryPlan", "appendEntries", "appendEntry", "sendHeartBeat"})
-"""The methods that a write causes between nodes."""
+"""The methods that nodes call on each other in order to forward and replicate a client's write."""
 
 _HOW_TO_PROVE = (
     "On this connection, first call hello and then prove, which are in extension.thrift. "
@@ -291,9 +291,9 @@ def _admit_to_cluster(parts: ClusterPorts, access: Access, call: Call, caller: C
 
 
 def _kind_for_peer(parts: ClusterPorts, error: RequestError, caller: Caller) -> ErrorKind | None:
-    """Return the error kind to send with an error, or None if the caller is not another node.
+    """Return the number that tells another node the class of an error, or None if the caller is not a node.
 
-    Clients of IoTDB 0.10's calls get the same exception as from IoTDB 0.10.
+    So other callers of IoTDB 0.10's cluster methods get the same exception as from IoTDB 0.10.
     """
     return None if caller.peer is None else kind_to_send(error, parts.node.cluster.state.format)
 

@@ -1,4 +1,7 @@
-"""The calls of the client port for the sender of a pipe (extension, since format 6)."""
+"""Handles the client calls with which the sender of a pipe replicates a database from one cluster to another.
+
+They are our extension of the client interface, since the cluster's format 6.
+"""
 
 from iotdb_cluster.cluster.metagroup.derived.pipe import PipeView
 from iotdb_cluster.cluster.metagroup.derived.pipe_steps import (
@@ -24,7 +27,10 @@ from iotdb_cluster.types.pipes import PipeRefused, Sender
 
 
 class PipeService:
-    """Handles the calls of a pipe's sender, at the edge and at the centre. Each call may be repeated safely."""
+    """Handles the calls of a pipe's sender, in the source cluster (edge) and in the receiving cluster (centre).
+
+    Each call may be repeated safely.
+    """
 
     def __init__(self, clients: Clients) -> None:
         self._node = clients.node

@@ -25,9 +25,15 @@ DEVICES_MAX_BYTES = 32 << 20
 """The size limit of the cache of device names. It holds about 100,000 devices."""
 LISTS_MAX_BYTES = 8 << 20
 LAYOUTS_MAX_BYTES = 24 << 20
-"""The size limit of the cache of request layouts. It holds about 70 requests of 10,000 values."""
+"""The size limit of the cache of layouts, which say where each value of a request belongs in its blocks.
+
+It holds about 70 requests of 10,000 values.
+"""
 _FEW_LISTS = 32
-"""The number of different measurement lists in a request up to which they are looked up one by one."""
+"""The most distinct measurement lists in a request that are looked up one by one in the cache.
+
+With more, all lists of the request are decoded by array operations.
+"""
 _KEY_BYTES = 4_096
 _ENTRY_BYTES = 200
 _NAME_BYTES = 64
@@ -70,7 +76,7 @@ class RowNamesReader:
     def __init__(self, limits: Limits) -> None:
         self._limits = limits
         self._devices: BoundedCache[bytes, str] = BoundedCache(DEVICES_MAX_BYTES)
-        """A cache of valid devices in stored form.
+        """A cache of the device paths that were found valid, spelled as the database stores them.
 
         The key is the last byte of the encoded length, followed by the name.
         """
@@ -79,9 +85,10 @@ class RowNamesReader:
         """The names and layouts of earlier requests, keyed by the first bytes of their encoded names."""
 
     def read(self, data: bytes, at: int, values: Kind) -> RequestHead:
-        """Decode a request from the offset `at` up to its values. Raises one of `GAVE_UP` for an unusual request.
+        """Decode the session id, devices and measurements of an insert request that begins at the offset `at`.
 
-        `values` is the Thrift type in which the values of one row are sent.
+        `values` is the Thrift type in which the values of one row are sent. For an unusual request, it raises one of
+        the errors in `GAVE_UP`, and the general Thrift codec takes over.
         """
         *head, session_id = _HEAD.unpack_from(data, at)
         *list_head, rows = LIST_HEAD.unpack_from(data, at + _HEAD.size)
@@ -106,7 +113,11 @@ class RowNamesReader:
         return RequestHead(session_id, RowNames(devices, lists, list_of, are_checked), data[begin:end], key, end)
 
     def layout(self, head: RequestHead, types: object, arrange: Callable[[], RowLayout]) -> RowLayout:
-        """The layout of an earlier request with the same names and `types`, or else the result of `arrange`."""
+        """Return the layout of a request, which says where each of its values belongs in the blocks of rows.
+
+        The layout of an earlier request with the same devices, measurements and `types` is reused. Otherwise `arrange`
+        computes it.
+        """
         earlier = self._earlier.get(head.key)
         if earlier is not None and earlier.names is head.names and earlier.types == types:
             return earlier.layout

@@ -67,7 +67,7 @@ AGGREGATIONS = (
 class CurrentClientService(ClientCalls[structs.TSStatus]):
     """Handles the sessions, schema changes and queries of current clients of one protocol version.
 
-    Queries return TsBlocks with `as_blocks`, and otherwise data sets.
+    With `as_blocks`, queries return their rows in IoTDB's columnar TsBlock format, and otherwise as `TSQueryDataSet`.
     """
 
     def __init__(self, clients: Clients, dialect: ClientProtocol, *, as_blocks: bool) -> None:
@@ -327,7 +327,7 @@ def _creation(
 
 
 def _labels(alias: str | None, tags: Mapping[str, str] | None, attributes: Mapping[str, str] | None) -> dict[str, str]:
-    """Alias, tags and attributes as properties."""
+    """Combine the alias, tags and attributes of a series into one mapping, as the series' properties store them."""
     labels = {ALIAS: alias} if alias else {}
     labels |= {TAG + key: value for key, value in (tags or {}).items()}
     return labels | {ATTRIBUTE + key: value for key, value in (attributes or {}).items()}

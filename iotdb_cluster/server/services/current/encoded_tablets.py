@@ -1,7 +1,8 @@
 """Decodes the tablets that the official Java client encodes and compresses since 2.0.6.
 
-Times and values are compressed separately. The values hold each column in its encoding, then the bitmaps of empty
-cells. The result is the plain form that all other clients send. The encodings are those of Apache TsFile.
+A tablet has rows of one device, by column. Its timestamps and its values are compressed separately. The values hold
+each column in its encoding, then the bitmaps of empty cells. The result is the plain form that all other clients send.
+The encodings are those of Apache TsFile.
 """
 
 import lzma
@@ -47,7 +48,7 @@ class _Run(NamedTuple):
 
 
 def plain_size(tablet: Tablet, compression: int) -> int:
-    """An estimate of the bytes that `plain_tablet` returns, from what the tablet says of itself."""
+    """Estimate a tablet's size in bytes after decoding, from its row count and its stated uncompressed size."""
     decompressed = 0 if compression == Compression.UNCOMPRESSED else int.from_bytes(tablet.values[-4:])
     return max(decompressed, 8 * tablet.rows * (1 + len(tablet.types)))
 
@@ -55,7 +56,7 @@ def plain_size(tablet: Tablet, compression: int) -> int:
 def plain_tablet(tablet: Tablet, encodings: Sequence[int], compression: int, max_bytes: int) -> Tablet:
     """Decompress and decode a tablet into its plain form. The first of the `encodings` is that of the timestamps.
 
-    Raises `RequestError` for invalid data, and if a plain part would exceed `max_bytes`.
+    Raises `RequestError` for invalid data, and if the decoded timestamps or values would exceed `max_bytes`.
     """
     rows, types = tablet.rows, tablet.types
     if rows <= 0 or len(encodings) != len(types) + 1 or not TYPES.keys() >= set(types):
@@ -75,7 +76,7 @@ def plain_tablet(tablet: Tablet, encodings: Sequence[int], compression: int, max
 
 
 def _decompressed(data: bytes, compression: int, max_bytes: int) -> bytes:
-    """Decompress one part of a tablet. The last four bytes of compressed data are its plain size."""
+    """Decompress the timestamps or the values of a tablet. Compressed data ends with its plain size, in 4 bytes."""
     if compression == Compression.UNCOMPRESSED:
         return data
     data, size = data[:-4], int.from_bytes(data[-4:])
@@ -138,7 +139,10 @@ class _Columns:
         return plain.view(np.uint8).data
 
     def _differences(self, width: int) -> Iterator[Bits]:
-        """Decode a TS_2DIFF column in steps. Each value is the last absolute value plus the differences since then."""
+        """Decode a TS_2DIFF column, and yield its values in chunks.
+
+        Each value is the last absolute value plus the differences since then.
+        """
         previous = np.zeros(1, np.uint64)
         for runs in self._steps(self._blocks(width)):
             numbers = self._unpacked(runs)
@@ -151,7 +155,7 @@ class _Columns:
             yield sums
 
     def _blocks(self, width: int) -> Iterator[_Run]:
-        """Yield the runs of a TS_2DIFF column.
+        """Yield a TS_2DIFF column as runs of numbers, two for each block: its first value, and its differences.
 
         Each block has a first value, the smallest difference, and then each difference minus the smallest, bit-packed.
         """
@@ -184,7 +188,7 @@ class _Columns:
             yield run
 
     def _steps(self, runs: Iterable[_Run]) -> Iterator[list[_Run]]:
-        """Group and cut the runs of a column, so that a step has at most `_STEP_ROWS` values."""
+        """Regroup a column's runs of bit-packed numbers into chunks of at most `_STEP_ROWS` values, to save memory."""
         step: list[_Run] = []
         room, missing = _STEP_ROWS, self._rows
         for run in runs:
@@ -234,8 +238,9 @@ class _Columns:
 
         Each value after the first is stored as its XOR with the one before, without leading and trailing zeros.
 
-        Its first bits say 0: no change; 10: the zeros are as before; 11: their numbers follow. Only the search for the
-        start of each value is a loop. One more value marks the end.
+        The first bits of a value say how it is stored. 0 means that it equals the one before. 10 means that its XOR has
+        as many leading and trailing zeros as the last one. 11 means that new counts of bits follow. One extra value
+        marks the end of the column. Only the search for the start of each value is a Python loop.
         """
         data, count_bits = self._data, size.bit_length() - 1
         found = np.zeros(self._rows + 1, np.uint64)

@@ -1,4 +1,7 @@
-"""Decodes `insertRecords` directly to blocks. Unusual requests are left to the codec, which gives the same rows."""
+"""A fast path that decodes the bytes of an `insertRecords` request directly to blocks of rows.
+
+Unusual requests are left to the general Thrift codec, which gives the same rows.
+"""
 
 import struct
 from functools import partial
@@ -21,7 +24,7 @@ _LENGTH = struct.Struct(">I")
 """The length of a record. It is read as unsigned, so that a negative length points beyond the end of the message."""
 
 _ENDS = {b"\0\0": False, b"\x02\0\x06\0\0\0": False, b"\x02\0\x06\x01\0\0": True}
-"""The possible bytes after the times, and whether they mean that the devices are aligned."""
+"""The byte strings with which a request may end after its timestamps, each with the value of `isAligned` it means."""
 
 
 class RecordBatch(NamedTuple):
@@ -33,7 +36,7 @@ class RecordBatch(NamedTuple):
 def _read_records(reader: RowNamesReader, data: bytes, at: int, budget: Budget) -> tuple[tuple[RecordBatch], int]:
     """Decode the `insertRecords` request at an offset, and return it with the offset after it.
 
-    Raises one of `GAVE_UP` for an unusual request.
+    For an unusual request, it raises one of the errors in `GAVE_UP`, and the general Thrift codec takes over.
     """
     head = reader.read(data, at, Kind.STRING)
     names, rows = head.names, len(head.names.devices)

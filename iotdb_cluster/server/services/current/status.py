@@ -1,4 +1,7 @@
-"""Builds the statuses for current clients. The same code has different meanings in 0.10, in 0.13 and since 1.0."""
+"""Builds the statuses for current clients.
+
+The same status code means different things in IoTDB 0.10, in 0.13, and since 1.0.
+"""
 
 from collections.abc import Sequence
 from typing import NamedTuple
@@ -67,7 +70,8 @@ CODES = {
 }
 """The codes that current clients get for each of our error codes.
 
-No error gets 400. That is an error in 0.13, but a client that hides its version could take it for success.
+No error gets the code 400. That is an error in IoTDB 0.13, but a success with a redirect since 1.0. A newer client that
+does not name its version could take it for a success.
 """
 
 MULTIPLE_ERROR = Codes(506, 302)
@@ -137,15 +141,16 @@ class Statuses:
     def redirected(self, leader: tuple[str, int] | None) -> structs.TSStatus:
         """Return a success with the address of the device's leader, where the next write is faster.
 
-        Clients of 0.13 get none.
+        Clients of IoTDB 0.13 get a plain success, without an address.
         """
         if leader is None or self._is_v0_13:
             return self.success
         return structs.TSStatus(code=SUCCESS, message="", redirectNode=structs.TEndPoint(ip=leader[0], port=leader[1]))
 
     def redirected_parts(self, leaders: Sequence[tuple[str, int] | None]) -> structs.TSStatus:
-        """Return a success with a leader's address for each part of a request, like `redirected` for
-        several devices.
+        """Return a success with the leader's address for each row or tablet of a request, where writes are faster.
+
+        Clients of IoTDB 0.13 get a plain success, and so does a request for which no other leader is known.
         """
         if self._is_v0_13 or not any(leaders):
             return self.success

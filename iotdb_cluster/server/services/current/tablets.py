@@ -28,7 +28,7 @@ from iotdb_cluster.types.write_rules import CURRENT_WRITES
 def blocks_of_tablets(tablets: Sequence[Tablet], *, is_aligned: bool) -> RowBlocks:
     """Convert the tablets of a request to blocks.
 
-    Each row gets the position of its tablet as its position in the request.
+    Errors are reported per tablet. So all rows of a tablet get the tablet's position as their position in the request.
     """
     refusals: Refusals = []
     found: list[PlacedBlock] = []
@@ -46,7 +46,8 @@ def blocks_of_tablets(tablets: Sequence[Tablet], *, is_aligned: bool) -> RowBloc
 def check_privilege(tablet: Tablet, permissions: Permissions) -> None:
     """Raise `NotPermitted` if the user may write to none of the tablet's series. This needs only the names.
 
-    Which rows a user with some of the series may write depends on their empty cells, so that is checked later.
+    If the user may write only some of the series, the permitted rows depend on which cells are empty. That is checked
+    later, after the tablet is decoded.
     """
     if permissions.is_unlimited:
         return
@@ -107,7 +108,7 @@ def _present(measurements: Sequence[str], rows: int, data: bytes) -> list[bytes 
 
 
 def _joined(tablets: Sequence[PlacedBlock]) -> list[PlacedBlock]:
-    """Join the blocks of tablets into few blocks. All rows of a device end up in one of them, in their order."""
+    """Join the blocks of several tablets into a few larger blocks. All rows of a device stay in one, in their order."""
     kinds: dict[object, int] = {}
     numbers = [kinds.setdefault(kind_of(each.block), len(kinds)) for each in tablets]
     if len(kinds) == 1:

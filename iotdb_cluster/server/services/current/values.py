@@ -20,7 +20,7 @@ from iotdb_cluster.types.schema import WIDTH_BYTES, DataType
 _COUNT = struct.Struct(">i")
 
 _ENCODINGS = {1: 0, 4: 1, 8: 2, None: 3}
-"""The encoding of a column in a block, by the width of its values: arrays of bytes, of INT32, of INT64, of strings."""
+"""The number of a TsBlock column's encoding, by the width of its values in bytes. None stands for strings."""
 
 
 def first_reply(
@@ -112,7 +112,7 @@ def block_of(page: Rows, data_types: tuple[DataType, ...]) -> bytes:
 
 
 def _column(column: Column, data_type: DataType) -> tuple[bytes, bytes]:
-    """The null bits and the values of a column.
+    """Encode a column of a TsBlock, and return its null bitmap and its values.
 
     BOOLEAN has a bit for every row. Other types have only the values that exist.
     """

@@ -25,8 +25,9 @@ from iotdb_cluster.types.helpers.sizes import MIB
 REDIRECTED_DEVICES_MAX = 16
 """The most devices in a request that still gets redirects to their leaders.
 
-With more, Java's client would divide each later request among the leaders, which would then decode all requests and log
-smaller entries. Without redirects, all nodes decode requests and join them.
+After redirects for more devices, the Java client would split each later request among the leaders. The leaders would
+then do all the decoding, and log smaller entries. Without redirects, all nodes share the decoding, and join concurrent
+requests.
 """
 
 _OfAnyDevices = structs.TSInsertRecordsReq | structs.TSInsertStringRecordsReq
@@ -122,7 +123,7 @@ class CurrentWriteService:
 
         Raises `PartsRefused` if any row fails.
 
-        With `is_about_many`, the client expects a redirect for each part of the request, not one for all.
+        With `is_about_many`, the client expects a redirect for each row or tablet of the request, not one for all.
         """
         errors = await self._clients.insert_rows(rows, session)
         if errors:

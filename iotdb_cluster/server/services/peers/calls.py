@@ -45,9 +45,10 @@ log = structlog.get_logger()
 REPORTS = (Lane.REPORT, 0)
 PROBES = (Lane.CONTROL, 1)
 LARGE_PROBES = (Lane.CONTROL, 2)
-"""The connection for large probes, which is separate from that for small ones.
+"""The connection for large probes, which test whether large packets reach a node. Small probes have another one.
 
-A lost probe ends its connection. If large packets are lost, no new connection gets through the TLS handshake.
+A lost probe ends its connection. If the network drops large packets, no new connection gets through the TLS handshake.
+So on a shared connection, the small probes would fail, too.
 """
 
 
@@ -208,7 +209,8 @@ class PeerCalls:
     async def read(self, at: Node, method: str, arguments: tuple[Any, ...], timeout_ms: int) -> Any:
         """Call a method that reads from a data group on another node.
 
-        An error with a known kind is raised as its own class.
+        If the other node names the class of an error, the error is raised as that class, and otherwise as
+        `RemoteError`.
         """
         try:
             return await self.transport.call(at, Port.DATA, method, arguments, timeout_ms)
@@ -304,7 +306,8 @@ class PeerCalls:
     def header_of(self, group: GroupId) -> structs.Node | None:
         """Return the `header` struct that names a data group, or None for the meta group.
 
-        Only its identifier matters.
+        A group is named after its first node. The receiver uses only that node's identifier, so the address may be
+        empty.
         """
         if group == META_GROUP:
             return None
@@ -350,7 +353,8 @@ _CLASSES: dict[int, type[RequestError]] = {
     StatusCode.TIME_OUT: OutcomeUnknown,
     StatusCode.NO_LEADER: SlotMoving,
 }
-"""The exception class for each status code that is enough to identify the error of a plan.
+"""The exception class for a plan that another node has refused, for the status codes that identify one class.
 
-A plan that another node answers with 702 had no effect there. So the code is treated like that of a moving slot.
+A plan that another node answers with `NO_LEADER` (702) had no effect there. So it is treated as `SlotMoving`, which
+makes the caller route the plan again.
 """

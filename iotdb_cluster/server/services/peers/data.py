@@ -36,7 +36,7 @@ from iotdb_cluster.types.schema import DataType
 
 
 class DataService(RaftService):
-    """Handles `TSDataService`. The header of a request selects a `DataGroupMember` (`datagroup.member`)."""
+    """Handles `TSDataService`. The field `header` of a request names the data group whose local replica serves it."""
 
     def __init__(self, parts: ClusterPorts) -> None:
         super().__init__(parts, Port.DATA)
@@ -52,7 +52,10 @@ class DataService(RaftService):
         return self._node.readers.open(self._mirrored.local_points(asked, source))
 
     async def query_single_series_by_timestamp(self, request: structs.SingleSeriesQueryRequest, caller: Caller) -> int:
-        """Open a reader for single values. A filter is ignored, as in IoTDB 0.10."""
+        """Open a reader that looks up a series' values by timestamp, and return its id.
+
+        A filter in the request is ignored, as in IoTDB 0.10.
+        """
         member, asked = await self._asked(request)
         if member is None:
             await self._spread_value(asked, 0)  # It checks the type.
@@ -124,7 +127,10 @@ class DataService(RaftService):
         is_paged: bool | None,
         caller: Caller,
     ) -> bytes:
-        """Offer all data of a group that this member has applied, for a backup or to repair another member."""
+        """Make the data files of this node's replica available for download, and return the snapshot of them.
+
+        The snapshot reaches at least the log index `at_least`. It serves a backup, or the repair of another member.
+        """
         member = self._member_here(header)
         if committed is not None:
             self._node.context.runtime.post(member.group, CommitReported(convert.history_of(committed)))
@@ -144,9 +150,10 @@ class DataService(RaftService):
     async def pull_move(
         self, header: structs.Node, move: int, fenced: bool, digest: bytes | None, is_paged: bool | None, caller: Caller
     ) -> structs.PullMoveAnswer:
-        """Offer the files of a slot move to the node that pulls them.
+        """Make the data files of slots that move to another data group available for download, and return their list.
 
-        If the member's log has an install of that move, its files are served, whatever the meta log says.
+        If this member's log has an *install* of that move, which is the entry that adds the files to the receiving
+        group, the files of that entry are served, whatever the meta log says.
         """
         member = self._member_here(header)
         install = member.installs.find(move, digest, None if caller.peer is None else caller.peer.identifier)
@@ -196,7 +203,8 @@ class DataService(RaftService):
     async def _asked(self, request: structs.SingleSeriesQueryRequest) -> tuple[DataGroupMember | None, OpenSeries]:
         """Validate a single-series query, and return the local member that holds the series, and the series to open.
 
-        The member has caught up with its leader by then. It is None if the database is spread.
+        The member has caught up with its leader by then. It is None if the database is spread (sharded) over data
+        groups.
         """
         data_type, cluster = ordinal(DataType, request.dataTypeOrdinal, "dataTypeOrdinal"), self._node.cluster
         paths.check_series(path := paths.stored_path(request.path))
@@ -222,9 +230,10 @@ class DataService(RaftService):
         return member
 
     def _member_here(self, header: structs.Node) -> DataGroupMember:
-        """Return this node's member of the header's data group, or raise `NoReplica` with the addresses of its members.
+        """Return this node's member of the data group that `header` names, or raise `NoReplica` if it has none.
 
-        The call cannot be forwarded, because a reader lives on one node.
+        The error lists the addresses of the group's members. The call cannot be forwarded to them, because an open
+        reader lives on one node.
         """
         member = self._data_member(header)
         if member is None:

@@ -1,4 +1,6 @@
-"""Preserves the class of errors that callers act on between nodes (docs/internals/wire/cluster.md, "Typed errors").
+"""Preserves the exception class of an error that is sent from one node to another, if callers depend on the class.
+
+The class travels as a number, its `ErrorKind` (docs/internals/wire/cluster.md, "Typed errors").
 
 To add such an error, give its class a new `ErrorKind`, and enter the class here.
 """
@@ -37,7 +39,7 @@ _CLASSES: Mapping[int | None, type[RequestError]] = {
 
 
 def kind_to_send(error: RequestError | None, cluster_format: int) -> ErrorKind | None:
-    """Return the kind to send to another node with an error.
+    """Return the `ErrorKind`, which tells another node the exception class of an error.
 
     It is None for a success, for an ordinary error, and if the cluster's format does not support the kind yet.
     """
@@ -52,7 +54,10 @@ def kind_to_send(error: RequestError | None, cluster_format: int) -> ErrorKind |
 
 
 def typed_error(code: int, message: str, kind: int | None) -> RequestError | None:
-    """The error of another node as an instance of its class. None if neither `kind` nor the wording names one."""
+    """Rebuild an error from another node as an instance of its own exception class, or return None if that is unknown.
+
+    The class is recognized by its number `kind`, or else by the code and the wording of the message.
+    """
     if Overloaded.matches(code, message):
         return Overloaded(message)
     error_class = _CLASSES.get(kind) or _CLASSES.get(kind_by_wording(code, message))

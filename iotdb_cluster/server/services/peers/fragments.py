@@ -1,4 +1,7 @@
-"""The calls between nodes for queries: `RemoteFragments` asks, `FragmentService` answers."""
+"""The calls with which a query reads from data groups on other nodes.
+
+`RemoteFragments` makes the calls, and `FragmentService` handles them.
+"""
 
 from collections.abc import Sequence
 from dataclasses import asdict, replace

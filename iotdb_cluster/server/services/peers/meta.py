@@ -35,7 +35,10 @@ class MetaService(RaftService):
         return structs.IdentifierRange(first=identifiers[0], last=identifiers[-1])
 
     async def remove_node(self, struct: structs.Node, caller: Caller) -> int:
-        """Remove the node at this address. The identifier is used only if a node has or had it."""
+        """Remove the node at the address in `struct`, and return the response code.
+
+        The identifier in `struct` is ignored unless a member has it, or a removed node had it.
+        """
         return await self._changes.remove(
             struct.ip, struct.metaPort, NodeId(struct.nodeIdentifier), host_of(caller.name)
         )

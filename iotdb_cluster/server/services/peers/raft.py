@@ -1,4 +1,7 @@
-"""`RaftService` and the extension calls that both ports have (docs/internals/wire/cluster.md)."""
+"""Handles the calls that the meta port and the data port share (docs/internals/wire/cluster.md).
+
+These are the methods of IoTDB 0.10's `RaftService`, and the *extension* calls, which we have added to its interface.
+"""
 
 from collections.abc import Sequence
 from contextlib import nullcontext
@@ -69,7 +72,7 @@ class Caller(Protocol):
     is_proven: bool
     """True once the caller has proved that it knows the cluster's secret."""
     peer: Node | None
-    """The node that the caller has proved to be; None for a tool."""
+    """The node that the caller has proved to be, or None if it is not a node, but for example an operator's command."""
     certificate: dict[str, Any] | None
     """The caller's verified certificate; None without TLS."""
     reads_progress_notes: bool
@@ -103,9 +106,9 @@ class RaftService:
     # -- the member that is called -------------------------------------------------------------------------------------
 
     def _raft_member(self, header: structs.Node | None) -> MetaGroupMember | DataGroupMember | None:
-        """Return this node's member for a Raft call, or None.
+        """Return this node's member of the Raft group that a call is for, or None if the node has no such member.
 
-        The meta port ignores the header (docs/internals/wire/cluster.md).
+        On the data port, `header` names the group. The meta port ignores it (docs/internals/wire/cluster.md).
         """
         if self._port is Port.META:
             return self._node.cluster.member
@@ -328,7 +331,7 @@ class RaftService:
         )
 
     async def _series(self, header: structs.Node | None, path: str) -> Sequence[TimeseriesSchema]:
-        """The series of one group under a path, sorted."""
+        """Return the schemas of the series under a path that the data group named by `header` stores, sorted."""
         paths.check_pattern(path := paths.stored_path(path))
         if isinstance(self._member(header), MetaGroupMember):
             raise UnknownGroup("the meta group has no series: ask on the data port, with a header")
@@ -344,7 +347,10 @@ class RaftService:
     # -- extension: introduction and reports ---------------------------------------------------------------------------
 
     def hello(self, request: structs.HelloRequest, caller: Caller) -> structs.HelloAnswer:
-        """Introduce this node, and prove that it knows the secret. A caller that is refused gets the reason."""
+        """Begin the handshake: introduce this node, and prove that it knows the cluster secret.
+
+        A caller that is refused gets the reason.
+        """
         introductions = self._parts.introductions
         peer = None
         if request.introduction is None:
@@ -365,7 +371,7 @@ class RaftService:
         )
 
     async def prove(self, proof: bytes, caller: Caller) -> None:
-        """Check that the caller knows the secret, and is the node that it says it is."""
+        """End the handshake: check that the caller knows the cluster secret, and is the node that it claims to be."""
         if caller.handshake is None:
             raise NotAuthenticated("prove must follow a hello that was not refused")
         handshake, peer = caller.handshake
@@ -382,7 +388,7 @@ class RaftService:
     def exile(self, identifier: int, caller: Caller) -> None:
         """Handle another node's claim that this node was removed (an extension call).
 
-        This node then checks with its peers.
+        This node does not rely on the claim, but asks its peers whether it is still a member.
         """
         if identifier == self._node.context.me.identifier:
             self._parts.own.check_membership()

@@ -178,9 +178,10 @@ class ClientService(ClientCalls[structs.TSStatus]):
         takes_additions: bool | None,
         session: Session,
     ) -> structs.ClaimedTagKeys:
-        """Register tag keys for many paths, and return those of the database if they have changed (an extension call).
+        """Register tag keys for many paths, and return the database's tag keys unless they still have `known_version`.
 
-        Without claims, it asks no other node.
+        Tag keys name the levels of device paths. This call is our extension of the interface. If `claims` is empty, the
+        node responds from its own state, and asks no other node.
         """
         database = paths.stored_path(database)
         allowed: list[PathKeys] = []
@@ -232,7 +233,8 @@ class ClientService(ClientCalls[structs.TSStatus]):
     ) -> structs.TSExecuteBatchStatementResp:
         """Write many rows of one device, given as columns.
 
-        An error refuses all rows, except that expired ones fail singly.
+        An error refuses all rows, except that rows older than the TTL are refused one by one while the others are
+        written.
         """
         device, rows = self._writable(session, request), request.size
         plan = tablet_plan(
@@ -294,8 +296,9 @@ class ClientService(ClientCalls[structs.TSStatus]):
     def report_refusal(
         self, session_id: int, causes: Sequence[str], forwarded: Mapping[str, str], code: int | None, session: Session
     ) -> None:
-        """Add a write that a gateway or a subscriber has refused to SHOW REFUSED WRITES and the metrics (an extension
-        call).
+        """Add a write that a gateway or an MQTT subscriber has refused to SHOW REFUSED WRITES and to the metrics.
+
+        This call is our extension of the interface.
         """
         self._clients.report_refusal(session, causes, forwarded)
         # Each code becomes a counter, so a caller must not invent codes.
@@ -439,13 +442,16 @@ class ClientService(ClientCalls[structs.TSStatus]):
     # -- shared ------------------------------------------------------------------------------------------------------
 
     def _permitted(self, session: Session, privilege: str, given: str) -> str:
-        """The stored form of a path; raises `NotPermitted` unless the user has a privilege there."""
+        """Return a client's path as the database stores it, or raise `NotPermitted` if the privilege is missing."""
         path = paths.stored_path(given)
         Permissions(self._node, session).require(privilege, [path])
         return path
 
     def _writable(self, session: Session, request: structs.TSInsertReq | structs.TSBatchInsertionReq) -> str:
-        """The stored form of the device; raises `NotPermitted` unless the user may write all measurements."""
+        """Return the request's device path as the database stores it.
+
+        Raises `NotPermitted` unless the user may write all measurements of the request.
+        """
         device = paths.stored_path(request.deviceId)
         Permissions(self._node, session).check_row(device, map(paths.stored_node, request.measurements))
         return device

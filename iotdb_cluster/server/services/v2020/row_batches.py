@@ -1,4 +1,7 @@
-"""Decodes `insertRowInBatch` directly to blocks. Unusual requests are left to the codec, which gives the same rows."""
+"""A fast path that decodes the bytes of an `insertRowInBatch` request directly to blocks of rows.
+
+Unusual requests are left to the general Thrift codec, which gives the same rows.
+"""
 
 import struct
 from collections.abc import Mapping
@@ -35,7 +38,8 @@ class RowBatch:
 def _read_rows(reader: RowNamesReader, data: bytes, at: int, budget: Budget) -> tuple[tuple[RowBatch], int]:
     """Decode the `insertRowInBatch` request at an offset, and return it with the offset after it.
 
-    Raises one of `GAVE_UP` for an unusual one, also for texts that are empty, long or not ASCII.
+    For an unusual request, it raises one of the errors in `GAVE_UP`, and the general Thrift codec takes over. That
+    includes requests with values that are empty, longer than 255 bytes or not ASCII.
     """
     head = reader.read(data, at, Kind.LIST)
     begin, counts = head.end, head.names.counts
@@ -86,7 +90,10 @@ def node_codec(limits: Limits) -> Codec:
 
 
 def rows_of_request(request: structs.TSInsertInBatchReq) -> RowBlocks:
-    """The rows of a request that was decoded to lists. If their lengths differ, all rows are refused."""
+    """Convert a request that the general Thrift codec has decoded to blocks of rows.
+
+    If its lists of devices, timestamps, measurements and values differ in length, all rows are refused.
+    """
     devices, times = request.deviceIds, request.timestamps
     names, values = request.measurementsList, request.valuesList
     try:
@@ -106,7 +113,7 @@ def answer_to_rows(
 ) -> structs.TSExecuteInsertRowInBatchResp | EncodedResult:
     """Build the response of `insertRowInBatch`, with a status per row.
 
-    If all were written, one encoded status is repeated.
+    If all rows were written, the response is built as bytes, by repeating one encoded status, which is faster.
     """
     if not refused:
         return EncodedResult(_ANSWER + LIST_HEAD.pack(Kind.LIST, 2, Kind.STRUCT, count) + _WRITTEN * count + _END)

@@ -1,4 +1,7 @@
-"""A fast path that decodes `insert` and encodes its usual response. The general codec costs a tenth of such a write."""
+"""A fast path that decodes an `insert` request of one row, and encodes its usual response.
+
+The general Thrift codec would take a tenth of the time of such a write.
+"""
 
 import struct
 
@@ -23,7 +26,7 @@ _BEFORE_TIME, _END = _FIELD.pack(Kind.I64, 5), b"\0\0"
 def read_row(longest: int, data: bytes, at: int, budget: Budget) -> tuple[tuple[structs.TSInsertReq], int]:
     """Decode the `insert` request at an offset, and return it with the offset after it.
 
-    Raises one of `GAVE_UP` for an unusual request.
+    For an unusual request, it raises one of the errors in `GAVE_UP`, and the general Thrift codec takes over.
 
     No string may have more than `longest` bytes.
     """

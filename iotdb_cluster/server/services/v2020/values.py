@@ -57,7 +57,10 @@ def next_reply(answer: Answer, pages: Sequence[Rows]) -> structs.TSFetchResultsR
 def _data_sets(
     answer: Answer, pages: Sequence[Rows]
 ) -> tuple[structs.TSQueryDataSet | None, structs.TSQueryNonAlignDataSet | None]:
-    """The page as an aligned or as a non-aligned data set; the other one is None."""
+    """Encode a page of query results, and return it as (aligned data set, None) or as (None, non-aligned data set).
+
+    In an aligned data set, all columns share their timestamps. With DISABLE ALIGN, each column has its own.
+    """
     if not answer.aligned:
         columns = [packed_column(rows, one.data_types[0]) for rows, one in zip(pages, answer.pages, strict=True)]
         times, values = [time for time, _ in columns], [value for _, value in columns]
