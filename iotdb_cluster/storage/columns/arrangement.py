@@ -4,6 +4,8 @@ A table is the cheapest form for each value, but it has a cost for each column a
 neither. So devices get a table where it is well filled, and all other rows share one sparse block.
 
 All rows of a device are in one block, in their order. Only without sparse blocks may they go on in the next one.
+
+A *field* is a measurement's name, type and properties. A row's *shape* is its list of fields.
 """
 
 from collections.abc import Iterator, Sequence
@@ -20,14 +22,17 @@ from iotdb_cluster.storage.columns.shapes import SKIPPED, Shapes
 from iotdb_cluster.types.block import ColumnHead
 
 OWN_TABLE_VALUES = 400
-"""Devices with the same fields get a table of their own if they have so many values."""
+"""The number of values from which devices with the same fields get a table block of their own."""
 VALUES_PER_COLUMN = 8
 CELLS_PER_VALUE = 4
-"""A table has at least so many values for each column, and at most so many cells for each value."""
+"""The most cells per value in a table block. It also needs `VALUES_PER_COLUMN` values per column."""
 FEW_COLUMNS = 64
-"""Rows that all have the same few fields are a table, however few the rows are. These fields keep their order."""
+"""The most fields for which rows that all have the same fields become a table block, however few the rows are.
+
+Such a table keeps the order of the fields.
+"""
 SMALL_TABLE_CELLS = 4_096
-"""Without sparse blocks, a table of this size may have any number of empty cells."""
+"""The number of cells up to which a table may have any number of empty ones, if sparse blocks are not allowed."""
 
 _TYPE_OF = itemgetter(1)
 _KEY_OF = itemgetter(0, 1)
@@ -39,10 +44,10 @@ class ShapedRows:
 
     devices: Sequence[str]
     shapes: Shapes[ColumnHead]
-    """The shape of a row writes at least one value, and has each name once."""
+    """The lists of fields of the rows. Each list writes at least one value, and has each measurement once."""
     shape_of: Positions
     starts: Positions
-    """Where the values of each row begin among those of all rows."""
+    """For each row, the position of its first value among the values of all rows."""
 
 
 def arranged(rows: ShapedRows, *, allows_sparse: bool, only: Sequence[int] | None = None) -> list[BlockLayout]:
@@ -103,9 +108,9 @@ class _Arranger:
 
     @cached_property
     def _kinds(self) -> Positions:
-        """For each row, a hash of the set of its fields. It is 0 for the devices whose rows differ in that.
+        """For each row, a hash of the set of its fields, or 0 if the rows of its device have different sets.
 
-        The hash only chooses the blocks. If two sets have the same one, their table has gaps.
+        The hash only decides which rows share a block. If two sets have the same hash, their table has empty cells.
         """
         mixed = (self._shapes.numbers - SKIPPED) * 0x1E37_79B9_7F4A_7C15
         mixed = (mixed ^ (mixed >> 31)) * 0x3F58_476D_1CE4_E5B9
@@ -117,7 +122,10 @@ class _Arranger:
         return kinds
 
     def _together(self, members: Positions) -> Iterator[BlockLayout]:
-        """Yield one block for some rows, or several tables if that block would have to be sparse and must not be."""
+        """Yield the layout of one block for the rows at the positions `members`.
+
+        If that block would have to be sparse, and sparse blocks are not allowed, yield several table layouts instead.
+        """
         shape_of, starts = self._shape_of[members], self._starts[members]
         if len(self._shapes) == 1 or (shape_of == shape_of[0]).all():
             shape = self._shapes[shape_of[0]]

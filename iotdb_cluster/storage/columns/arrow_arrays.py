@@ -58,7 +58,7 @@ def times_to_arrow(times: Times, precision: Precision) -> Any:
 
 
 def ticks_to_arrow(ticks: Times) -> Any:
-    """Convert divided timestamps to an array of `TICKS_TYPE`."""
+    """Convert ticks (timestamps that were divided by a unit) to an Arrow array of `TICKS_TYPE`."""
     return pa.StructArray.from_arrays([column_to_arrow(Column(ticks), DataType.INT64)], fields=list(TICKS_TYPE))
 
 
@@ -70,24 +70,31 @@ def devices_to_arrow(names: Sequence[str], positions: Values) -> Any:
 
 
 def column_from_arrow(chunked: Any, data_type: DataType | None) -> Column:
-    """Convert a column that was read from a file. `data_type` is None for times. A dictionary stays one."""
+    """Convert an Arrow column that was read from a file to a `Column`. `data_type` is None for timestamps.
+
+    A dictionary-encoded column is not decoded, and becomes `CodedTexts`.
+    """
     array = _whole(chunked)
     return _coded_texts(array) if pa.types.is_dictionary(array.type) else _column(array, data_type)
 
 
 def scaled_type(data_type: DataType) -> Any:
-    """Return the struct type of a FLOAT or DOUBLE column with scaled integers. No tool takes a struct for a number."""
+    """Return the Arrow struct type of a FLOAT or DOUBLE column that stores values as scaled integers.
+
+    The struct has a field for the scaled integers and one for plain values. A struct is used so that other tools do not
+    mistake the integers for the real values.
+    """
     return pa.struct(zip(SCALED_FIELDS, (pa.int64(), ARROW[data_type]), strict=True))
 
 
 def scaled_to_arrow(scaled: Column, plain: Column, data_type: DataType) -> Any:
-    """Convert the two fields of a column of `scaled_type`."""
+    """Combine the scaled integers and the plain values of a column into an Arrow array of `scaled_type`."""
     fields = [column_to_arrow(scaled, DataType.INT64), column_to_arrow(plain, data_type)]
     return pa.StructArray.from_arrays(fields, SCALED_FIELDS)
 
 
 def field_from_arrow(chunked: Any, data_type: DataType) -> Column:
-    """Convert the one field that was read of a column of scaled values or ticks.
+    """Convert a struct column of which only one field was read: scaled values, plain values or ticks.
 
     Raise `MalformedInput` if the column has another type.
     """
@@ -152,7 +159,7 @@ def _dictionary_of(texts: Any) -> TextDictionary:
 
 
 def _coded_texts(array: Any) -> CodedTexts:
-    """Convert a dictionary array. Raise `MalformedInput` for a code without a string."""
+    """Convert an Arrow dictionary array to `CodedTexts`. Raise `MalformedInput` for a code without a string."""
     dictionary = _dictionary_of(array.dictionary)
     indices = _column(array.indices, DataType.INT32)
     codes = indices.values

@@ -42,7 +42,10 @@ class ValueSource(Protocol):
     """The values of all rows of a request, by their positions."""
 
     def numbers(self, positions: Positions, data_type: DataType) -> Values:
-        """Native values, in the shape of `positions`. INT64 also returns the bits of DOUBLE values."""
+        """Return the numbers at `positions` as a native array of the same shape.
+
+        With the type INT64, DOUBLE values may be among them, and are returned as their bits.
+        """
 
     def texts(self, positions: Positions) -> tuple[Positions, Packed]:
         """The sizes of some texts, and their bytes one after the other."""
@@ -142,7 +145,7 @@ class TableLayout(BlockLayout):
         return [None if is_full else own.tobytes() for own, is_full in zip(bits, are_full, strict=True)]
 
     def _texts(self, columns: Sequence[int], values: ValueSource) -> Sequence[Packed]:
-        """The texts of each of some columns: their ends, then they themselves."""
+        """Return the packed content of each of these TEXT columns: the end offsets of its strings, then their bytes."""
         positions = self.positions[columns]
         if self.valid is None:
             sizes, content = values.texts(positions.reshape(-1))

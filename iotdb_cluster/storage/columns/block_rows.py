@@ -28,7 +28,7 @@ from iotdb_cluster.types.schema import WIDTH_BYTES
 _TIME_BYTES = 8
 
 Selection = tuple[Block, Positions]
-"""A new block, and for each of its rows the position that it had before."""
+"""A new block, and for each of its rows the position that the row had in the original rows."""
 
 
 def chosen_rows(block: Block, rows: Positions) -> Block:
@@ -44,7 +44,10 @@ def devices_of_rows(block: Block, rows: Positions) -> tuple[tuple[str, ...], End
 
 
 def filled_cells(block: Block) -> tuple[Sequence[str], Positions, Positions]:
-    """Return the measurements of a block, and the row and the measurement's position of each value, sorted by row."""
+    """Return the measurements of a block, and two arrays that locate each of its values, sorted by row.
+
+    The first array has the row of each value, and the second the position of its measurement.
+    """
     if isinstance(block.columns, CellList):
         cells = CellArrays.of(block.columns)
         return cells.names, cells.rows, cells.name_of.astype(np.intp)
@@ -57,7 +60,7 @@ def filled_cells(block: Block) -> tuple[Sequence[str], Positions, Positions]:
 
 
 def divided_by_device(block: Block, shares: Sequence[Positions]) -> Iterator[Selection]:
-    """Divide a block into one block for each share. A share has the ascending positions of some devices."""
+    """Divide a block into one block for each item of `shares`, which has the ascending positions of some devices."""
     source, ends = _source_of((block,)), np.frombuffer(block.row_ends, ENDS)
     for places in shares:
         rows, own_ends = _rows_of_devices(ends, places)
@@ -75,9 +78,10 @@ def kind_of(block: Block) -> object:
 
 
 def merged_blocks(blocks: Sequence[Block]) -> Selection:
-    """Merge blocks of one kind. The rows of a device keep the order of the blocks, so the last one still counts.
+    """Merge blocks for which `kind_of` is equal into one block, and return it with the origin of each row.
 
-    Positions count through all blocks.
+    The rows of a device keep the order of the blocks, so the last write of a timestamp still wins. The origin of a row
+    is its position among the rows of all given blocks.
     """
     names = list(chain.from_iterable([block.devices for block in blocks]))
     order = sorted(range(len(names)), key=names.__getitem__)
@@ -94,7 +98,7 @@ def _devices_at(block: Block, places: Positions) -> tuple[str, ...]:
 
 
 def _rows_of_devices(ends: Ends, places: Positions) -> tuple[Positions, Ends]:
-    """The rows of the devices at some places, and where the rows of each end among them."""
+    """Return the rows of the devices at the positions `places`, and where each device ends among those rows."""
     has_one_row_each = len(ends) == ends[-1]
     if has_one_row_each:
         return places, np.arange(1, len(places) + 1, dtype=ENDS)
@@ -139,7 +143,7 @@ class _CellSource:
 
 
 class _RowSource:
-    """Builds new blocks from chosen rows of some blocks of one kind. Positions count through all these blocks.
+    """Builds new blocks from chosen rows of blocks with the same columns. Row positions count through all blocks.
 
     Times and numbers of the same width share an array. numpy hands the interpreter lock to another thread in each
     operation, so one operation for all columns costs much less than one for each.
@@ -192,5 +196,5 @@ class _RowSource:
 
 
 def _width_of(column: BlockColumn) -> int | None:
-    """The bytes of each value, or None for strings."""
+    """Return the size in bytes of one value of a column, or None if the column holds strings."""
     return None if column.data_type is None else WIDTH_BYTES.get(column.data_type)

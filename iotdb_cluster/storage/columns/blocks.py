@@ -1,6 +1,9 @@
 """Rows of many devices as arrays: conversion from and to blocks, selection and sorting.
 
 No function loops over rows, except for texts.
+
+In this module, a *part* is one of the `DeviceRows` that are merged, and a *piece* is a range of consecutive rows of a
+part. A *head* is the name, type and properties of a column.
 """
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -25,7 +28,7 @@ Positions = NDArray[np.intp]
 Ends = NDArray[np.int32]
 
 ColumnKey = tuple[str, DataType]
-"""Measurement and type. A series that was deleted and created again may have another type."""
+"""The measurement and type of a column. A series that was deleted and created again may have another type."""
 
 ENDS = np.dtype(np.int32)
 
@@ -34,7 +37,7 @@ _BLOCK_BYTES = 1000
 
 _LAYOUT_OF = attrgetter("dtype", "strides")
 _JOINED_AT_ONCE = 1 << 20
-"""Copying so many values keeps other threads waiting for a few milliseconds."""
+"""The most values that are copied while holding the interpreter lock. Other threads wait a few milliseconds."""
 
 KEY_OF_HEAD = itemgetter(0, 1)
 
@@ -139,9 +142,10 @@ class DeviceRows:
         return DeviceRows(self.devices[first : last + 1], ends, self.times[low:high], _sliced(self.columns, low, high))
 
     def of_devices(self, first: int, end: int) -> "DeviceRows":
-        """The rows of the devices at these positions, at least one.
+        """Return the rows of the devices from position `first` up to `end`, which must include at least one device.
 
-        `NumberArrays` stay such, and are copied. For a few rows, an array for each column would cost more than that.
+        `NumberArrays` are copied and keep their class, because for a few rows an array per column would cost more than
+        the copy.
         """
         low, high = self.bounds(first)[0], self.ends.item(end - 1)
         if type(self.columns) is not NumberArrays:
@@ -185,7 +189,7 @@ def counts_of(ends: Ends) -> NDArray[np.int32]:
 
 
 def rows_by_device(ends: Ends, rows: Positions) -> Iterator[tuple[int, Positions]]:
-    """Divide ascending positions of rows by their device. Each part comes with the position of that device."""
+    """Group ascending row positions by device, and yield the position of each device with its rows."""
     places, begins = np.unique(ends.searchsorted(rows, "right"), return_index=True)
     return zip(places.tolist(), np.split(rows, begins[1:]), strict=False)
 
@@ -196,7 +200,8 @@ def rows_by_device(ends: Ends, rows: Positions) -> Iterator[tuple[int, Positions
 def rows_of(block: Block, devices: tuple[str, ...] = ()) -> DeviceRows:
     """Convert a block whose columns all have a type. The arrays share its memory, except for TEXT and BOOLEAN.
 
-    `devices` are equal to those of the block. The rows keep these objects instead.
+    If `devices` is given, it must equal the block's devices. The result then uses these string objects in place of the
+    block's own.
     """
     columns: Mapping[ColumnKey, Column]
     if type(block.columns) is NumberColumns:
@@ -277,16 +282,19 @@ def present_of(column: BlockColumn, rows: int) -> Mask | None:
 
 
 def joined(parts: Sequence[DeviceRows]) -> DeviceRows:
-    """Merge parts into rows sorted by device and time. At equal times, the last value of each column counts."""
+    """Merge several `DeviceRows` into one, sorted by device and time.
+
+    If a device has several rows with one timestamp, the last value of each column counts.
+    """
     order = MergedOrder(parts)
     return order.all_rows() if len(order) else DeviceRows((), np.empty(0, ENDS), np.empty(0, TIME), {})
 
 
 class MergedOrder:
-    """The rows of several parts, sorted by device and time. `rows` copies the columns of one range at a time.
+    """The merged order, by device and time, of the rows of several `DeviceRows` (the *parts*).
 
-    If a device has several rows with one time, the last value of each column counts. Columns that a part lacks have no
-    value in its rows.
+    The values are only copied when `rows` asks for a range. If a device has several rows with one time, the last value
+    of each column counts. Columns that a part lacks have no value in its rows.
     """
 
     def __init__(self, parts: Sequence[DeviceRows]) -> None:
@@ -296,7 +304,7 @@ class MergedOrder:
         self.devices, codes = _common_devices(self._parts, self._starts)
         self.times = _concatenated(times, TIME)
         self._order: Positions | None = None
-        """The positions of the sorted rows in the joined parts; None if these are sorted."""
+        """For each sorted row, its position in the concatenated inputs. It is None if those are sorted already."""
         self._last: Positions | None = None
         """The positions in `_order` of the last row of each time; None if each device has each time once."""
         if not _is_sorted(codes, self.times):
@@ -324,7 +332,7 @@ class MergedOrder:
 
     @cached_property
     def keys(self) -> tuple[ColumnKey, ...]:
-        """All columns of the parts, sorted."""
+        """The measurement and type of each column that any of the merged inputs has, sorted."""
         parts = self._parts if self._numbers is None else self._parts[:1]
         sparse = [part.columns for part in parts if isinstance(part.columns, SparseColumns)]
         tables = [part.columns for part in parts if not isinstance(part.columns, SparseColumns)]
@@ -332,7 +340,10 @@ class MergedOrder:
 
     @cached_property
     def is_sparse(self) -> bool:
-        """True if `rows` returns sparse rows. Points are counted only if one for each row would be too few."""
+        """True if `rows` returns `SparseColumns`.
+
+        The points are counted only if the result would be sparse with one point per row.
+        """
         shape = len(self), len(self.keys)
         return is_sparse(len(self), *shape) and is_sparse(sum([part.points for part in self._parts]), *shape)
 
@@ -342,7 +353,10 @@ class MergedOrder:
 
     @cached_property
     def _numbers(self) -> list[NumberColumns] | None:
-        """The columns of the parts, if all are `NumberArrays` with the same heads. These are copied as one table."""
+        """The columns of each input, if all are `NumberArrays` with the same names and types, and otherwise None.
+
+        Such columns are copied together, as one two-dimensional array.
+        """
         sources = [part.columns.source for part in self._parts if type(part.columns) is NumberArrays]
         heads = [each.heads for each in sources]
         return sources if sources and heads.count(heads[0]) == len(self._parts) else None
@@ -404,7 +418,10 @@ class MergedOrder:
         return DeviceRows(self.devices[first : last + 1], ends, times, columns)
 
     def _excerpt(self, taken: Positions) -> "tuple[list[_RowRange], Positions]":
-        """The ranges of the parts that contain some rows, and the positions of these rows in the joined ranges."""
+        """Return the row range of each input that spans the rows `taken`, and the new positions of those rows.
+
+        `taken` counts through all concatenated inputs. The new positions count through the concatenated ranges.
+        """
         if len(taken) == self._starts[-1]:
             return self._row_ranges(self._starts[:-1], self._starts[1:]), taken
         parts = self._part_of[taken]
@@ -417,7 +434,10 @@ class MergedOrder:
         return self._row_ranges(begins, ends), taken + shifts[parts]
 
     def _row_ranges(self, begins: Positions, ends: Positions) -> "list[_RowRange]":
-        """The ranges from `begins` to `ends`, which are positions in the joined parts. Empty ones are left out."""
+        """Convert each input's range of rows from positions in the concatenated inputs to a `_RowRange`.
+
+        Empty ranges are left out.
+        """
         used = np.flatnonzero(ends > begins)
         starts = self._starts[used]
         return list(zip(used.tolist(), (begins[used] - starts).tolist(), (ends[used] - starts).tolist(), strict=True))
@@ -434,10 +454,13 @@ class MergedOrder:
 
 
 _RowRange = tuple[int, int, int]
-"""Consecutive rows of a part: its position, the first row and the end."""
+"""Consecutive rows of one input of a merge: the position of the input, the first row and the end."""
 
 _ColumnSlice = tuple[Mapping[ColumnKey, Column], int, int]
-"""Consecutive rows of a part: its columns, the first row and the end. For sparse rows, the columns are cut already."""
+"""Consecutive rows of one input of a merge: its columns, the first row and the end.
+
+For sparse rows, the columns are cut to these rows already.
+"""
 
 
 def _table_of_row_ranges(sources: Sequence[NumberColumns], row_ranges: Sequence[_RowRange]) -> NDArray[np.int64]:
@@ -453,7 +476,11 @@ def _table_of_row_ranges(sources: Sequence[NumberColumns], row_ranges: Sequence[
 
 
 def _edges_of_runs(rows: Positions, parts: NDArray[np.int32]) -> Positions:
-    """Keep only both ends of each run of consecutive rows of one part. They include its least and greatest row."""
+    """Shorten `rows` by keeping only the first and last number of each stretch that counts up by one.
+
+    `parts` says which input of the merge each row comes from, and a stretch also ends where the input changes. So the
+    result still has the least and the greatest row of each input, and is cheaper to sort.
+    """
     continues = (rows[1:] == rows[:-1] + 1) & (parts[1:] == parts[:-1])
     is_edge = np.ones(len(rows), np.bool_)
     is_edge[1:-1] = ~(continues[:-1] & continues[1:])
@@ -482,9 +509,10 @@ def _sparse_columns(
 def _column(
     pieces: Sequence[_ColumnSlice], key: ColumnKey, taken: Positions | None, run_ends: Positions | None
 ) -> Column:
-    """The values at the positions `taken` in the joined pieces, or all values.
+    """Concatenate one column of some row ranges (`pieces`), and select the positions `taken`, or all for None.
 
-    If `run_ends` is given, it has the last position of each run of equal times. Only the last value of a run is kept.
+    If `run_ends` is given, it has the last position of each group of selected rows with the same device and timestamp.
+    Only the last value of each group is kept.
     """
     values, valid = joined_column(pieces, key)
     if taken is not None:
@@ -499,7 +527,10 @@ def _column(
 
 
 def joined_column(pieces: Sequence[_ColumnSlice], key: ColumnKey) -> tuple[Values, Mask | None]:
-    """The values of one column in all pieces, and the rows with a value; None if all rows have one."""
+    """Concatenate one column of some row ranges (`pieces`). Return its values and a mask of the rows that have one.
+
+    The mask is None if all rows have a value.
+    """
     found = [(columns.get(key), low, high) for columns, low, high in pieces]
     values = [blank(high - low, key[1]) if column is None else column.values[low:high] for column, low, high in found]
     if key[1] is DataType.BOOLEAN:
@@ -533,7 +564,10 @@ def _concatenated(arrays: Sequence[Values], dtype: np.dtype[np.generic]) -> Valu
 
 
 def _by_device(parts: list[DeviceRows]) -> list[DeviceRows]:
-    """Sort tablets by device, which usually sorts all rows: the tablets of one device stay in their order."""
+    """Sort the inputs of a merge by device, if each has only one device, as a tablet does.
+
+    That usually sorts all rows, because the tablets of one device stay in their order.
+    """
     if all(len(part.devices) == 1 for part in parts):
         parts.sort(key=lambda part: part.devices)
     return parts
@@ -551,7 +585,10 @@ def _neighbours(codes: Ends, times: Times) -> tuple[Mask, Mask]:
 
 
 def _common_devices(parts: Sequence[DeviceRows], starts: Positions) -> tuple[tuple[str, ...], Ends]:
-    """All devices, sorted, and the position of its device for each row. `starts` has the first row of each part."""
+    """Return the sorted devices of all `parts`, and for each row the position of its device among them.
+
+    `starts` has the position of each part's first row among all rows.
+    """
     # Hashing a tuple visits each of its names. So each tuple is hashed once, and is known by a number afterwards.
     different: dict[tuple[str, ...], int] = {}
     numbers = [different.setdefault(part.devices, len(different)) for part in parts]

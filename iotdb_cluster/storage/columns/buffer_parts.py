@@ -1,4 +1,4 @@
-"""Copies many parts of a buffer at once."""
+"""Copies many byte ranges of a buffer at once."""
 
 import numpy as np
 import pyarrow as pa
@@ -8,14 +8,14 @@ from iotdb_cluster.storage.columns.arrow_functions import TakeOptions, call_func
 from iotdb_cluster.types.block import Packed
 
 _SMALL_BYTES = 20_000
-"""Arrow copies texts faster than numpy, but a call takes 0.05 ms."""
+"""The size of a copy from which Arrow is used. It copies faster than numpy, but each call takes 0.05 ms."""
 _UNCHECKED = TakeOptions(boundscheck=False)
 
 
 def joined_parts(
     data: NDArray[np.uint8], starts: NDArray[np.intp], sizes: NDArray[np.intp]
 ) -> tuple[NDArray[np.int32], Packed]:
-    """Copy parts of `data` one after the other. Also return the end of each part in the copy."""
+    """Concatenate the byte ranges of `data` with these starts and sizes. Return the end of each, and the bytes."""
     ends = np.cumsum(sizes, dtype=np.int32)
     if ends[-1] < _SMALL_BYTES:
         # For each byte of the copy, its position in `data`.

@@ -22,7 +22,10 @@ from iotdb_cluster.types.helpers.bounded_cache import BoundedCache
 from iotdb_cluster.types.schema import DataType
 
 SHARED_MAX_VALUES = 800
-"""Larger layouts seldom repeat, because a collector cuts its batches anywhere."""
+"""The most values in a sparse block whose layout is cached and shared with other blocks.
+
+Larger layouts seldom repeat, because a collector cuts its batches anywhere.
+"""
 _SHARED_MAX_BYTES = 128 << 10
 _CACHE_BYTES = 4 << 20
 _LAYOUT_BYTES = 3_000
@@ -31,7 +34,10 @@ _STRING_BYTES = 80
 
 
 class TypedPlaces(NamedTuple):
-    """Where the values of one type are. Many blocks share these arrays, so nobody may change them."""
+    """The positions, rows and measurements of the values of one type in a sparse block.
+
+    Many blocks share these arrays, so nobody may change them.
+    """
 
     positions: Positions | slice
     rows: Positions
@@ -54,7 +60,7 @@ class CellLayout:
     ) -> None:
         self.names = names
         self.is_shared = False
-        """The next block with this layout will probably get the same object."""
+        """True if the layout is cached, so that the next block with an equal layout will probably get this object."""
         self._kinds = PLAIN_KINDS + special_kinds
         self._ends = np.frombuffer(ends, np.int32)
         self._name_of = np.frombuffer(name_of, np.int32)
@@ -95,7 +101,7 @@ class CellLayout:
         return {DataType(number): (types == number).nonzero()[0] for number in numbers}
 
     def sparse_columns(self, cells: CellList) -> SparseColumns:
-        """Convert the values of a block with this layout, as memory holds them."""
+        """Convert the values of a sparse block with this layout to `SparseColumns`, as the memtable holds them."""
         all_bits = np.frombuffer(cells.values, np.int64)
         by_type: dict[DataType, Cells] = {}
         for data_type, (positions, rows, name_of) in self._places.items():

@@ -61,7 +61,7 @@ class CellArrays:
 
     @classmethod
     def joined(cls, parts: Sequence["CellArrays"]) -> "CellArrays":
-        """The rows of some parts, one part after the other."""
+        """Concatenate the rows of several `CellArrays`, and renumber their measurements and types to match."""
         if len(parts) == 1:
             return parts[0]
         all_names = list(chain.from_iterable([part.names for part in parts]))
@@ -112,7 +112,10 @@ class CellArrays:
         return np.array([data_type for data_type, _ in self.kinds], np.uint8)[self.kind_of]
 
     def kinds_among(self, special_kinds: tuple[CellKind, ...]) -> NDArray[np.uint8]:
-        """Return `kind_of` renumbered for a list with other `special_kinds`, which must include those of this list."""
+        """Return `kind_of` renumbered for a list with other `special_kinds`, which must include those of this list.
+
+        A *kind* is the data type and the series properties of a value. The special ones are those beyond `PLAIN_KINDS`.
+        """
         if special_kinds[: len(self.special_kinds)] == self.special_kinds:
             return self.kind_of
         return np.array(list(map((PLAIN_KINDS + special_kinds).index, self.kinds)), np.uint8)[self.kind_of]
@@ -143,7 +146,10 @@ class CellArrays:
         return starts
 
     def chosen(self, positions: Positions, counts: Positions) -> "CellArrays":
-        """The values at some positions, as rows with `counts` of them. Names that lose all values are left out."""
+        """Select the values at `positions`, and form rows of which row i has `counts[i]` values.
+
+        Measurements that lose all their values are left out.
+        """
         name_of = self.name_of[positions]
         is_used = np.bincount(name_of, minlength=len(self.names)) > 0
         names = self.names

@@ -25,7 +25,7 @@ from iotdb_cluster.types.schema import DataType
 Hashes = NDArray[np.uint64]
 
 _MULTIPLIERS = (np.uint64(0xBF58476D1CE4E5B9), np.uint64(0x94D049BB133111EB))
-"""Those of the generator SplitMix64, whose last step makes each bit depend on all others."""
+"""The multipliers of the generator SplitMix64, whose last step makes each bit depend on all others."""
 
 
 def digests_of(rows: DeviceRows, *, by_series: bool) -> Iterator[RangeDigest]:
@@ -66,7 +66,7 @@ def checksum_of(rows: DeviceRows) -> Checksum:
 
 
 def with_hashed_texts(rows: DeviceRows) -> DeviceRows:
-    """Replace each text by its hash of 8 bytes. The rows keep their checksum, and are good for nothing else."""
+    """Replace each text by its hash of 8 bytes. The result has the same checksum, and serves only to compute it."""
     if isinstance(rows.columns, SparseColumns):
         cells = dict(rows.columns.cells)
         if (texts := cells.get(DataType.TEXT)) is not None:
@@ -89,12 +89,15 @@ def row_hashes(of_devices: Hashes, times: Times) -> Hashes:
 
 
 def salts_of(keys: Sequence[ColumnKey]) -> Hashes:
-    """A hash of each measurement and type."""
+    """Return the salt of each column: a hash of its measurement and type, which goes into the hashes of its points."""
     return np.array([_salt(key) for key in keys], np.uint64)
 
 
 def point_hashes(of_rows: Hashes, salts: Hashes | np.uint64, values: Values, data_type: DataType) -> Hashes:
-    """A hash of each value with its row and its salt. One salt may stand for all."""
+    """Return the hash of each point, made of its value, the hash of its row and the salt of its column.
+
+    `salts` may be one number, which then applies to all values.
+    """
     hashes = bits_of_values(values, data_type)
     hashes += of_rows ^ salts
     return _mixed(hashes)

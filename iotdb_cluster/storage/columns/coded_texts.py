@@ -26,7 +26,10 @@ class TextDictionary:
         return object_array([data[start:end] for start, end in pairwise(self.offsets.tolist())])
 
     def decode(self, codes: Values) -> Values:
-        """Return the strings of some codes. It creates one object per code or per entry, whichever are fewer."""
+        """Return the strings of some codes.
+
+        It creates one `bytes` object per given code or one per dictionary entry, whichever makes fewer objects.
+        """
         if len(codes) >= len(self):
             return self.entries().take(codes)
         data = self.data

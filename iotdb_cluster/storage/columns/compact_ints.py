@@ -18,7 +18,7 @@ class CompactInts:
 
     @classmethod
     def of(cls, numbers: Times) -> "CompactInts":
-        """Copy at least one number."""
+        """Create a compact copy of `numbers`, which must not be empty."""
         least = numbers.min()
         # The difference of two times may exceed int64, but not uint64.
         differences = (numbers - least).view(np.uint64)
@@ -30,5 +30,5 @@ class CompactInts:
         return found
 
     def at(self, position: int) -> int:
-        """One number. This is faster than an array of one."""
+        """Return the number at one position. This is faster than indexing with an array of one position."""
         return self.least + self.differences.item(position)

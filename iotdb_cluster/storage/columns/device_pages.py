@@ -1,4 +1,8 @@
-"""The results of requests about many devices: their kinds, and pages of their rows."""
+"""The results of requests about many devices: their schemas, and pages of their rows.
+
+A device's *kind* is its set of measurements and types, with its tag keys. A *page* is the part of a scan's rows that
+fits into one response.
+"""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
@@ -15,7 +19,7 @@ from iotdb_cluster.types.paths import name_of, nodes_of
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Devices:
-    """Some devices with their kinds. Thousands of devices often have the same one."""
+    """Device paths with the kind of each: its measurements, types and tag keys. Thousands often share one kind."""
 
     paths: tuple[str, ...]
     kinds: tuple[DeviceKind, ...]
@@ -23,7 +27,7 @@ class Devices:
     """For each path, the position of its kind in `kinds`."""
 
     def tags(self, position: int) -> dict[str, str]:
-        """The tags for which the levels of a device's path stand."""
+        """Return the tags of the device at a position. Their values are the last nodes of the device's path."""
         keys = self.kinds[self.kind_of[position]].tag_keys
         nodes = nodes_of(self.paths[position])
         return dict(zip(keys, map(name_of, nodes[len(nodes) - len(keys) :]), strict=True))
@@ -38,7 +42,10 @@ class DevicePage:
     times: Times
     columns: Mapping[ColumnKey, Column]
     resume: int | None = None
-    """The last of the devices may have more rows, from this time on. With an aggregation, all devices may."""
+    """The timestamp from which the page's last device may have more rows, or None if that device is complete.
+
+    With an aggregation, all devices of the page may have more rows from then on.
+    """
 
     @property
     def size_bytes(self) -> int:
@@ -59,7 +66,10 @@ class DevicePage:
 
 
 def joined_pages(pages: Sequence[DevicePage], *, resume: int | None) -> DevicePage:
-    """Join pages of the same devices whose times follow each other. Those with rows must have the same columns."""
+    """Join pages that have the same devices and consecutive time ranges into one page.
+
+    All pages with rows must have the same columns.
+    """
     filled = [page for page in pages if len(page.times)] or pages[:1]
     if len(filled) == 1:
         return replace(filled[0], resume=resume)

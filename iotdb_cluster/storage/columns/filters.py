@@ -122,7 +122,10 @@ def is_time_range(condition: Filter) -> bool:
 
 
 def _needs_both(condition: And | Or, *, negated: bool) -> bool:
-    """True if a point must match both sides. By De Morgan's laws, a negated OR is an AND of its negated sides."""
+    """Tell whether a point must match both sides of an AND or OR.
+
+    By De Morgan's laws, a negated OR is an AND of its negated sides.
+    """
     return isinstance(condition, Or if negated else And)
 
 

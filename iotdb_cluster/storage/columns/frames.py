@@ -10,11 +10,11 @@ from iotdb_cluster.storage.columns.values import TIME, Times, Value, Values, pyt
 
 Mask = NDArray[np.bool_]
 Rows = Mask | NDArray[np.intp] | slice
-"""A choice of rows: true for each of them, their positions, or a range."""
+"""A choice of rows: a mask, an array of positions, or a slice."""
 
 COLUMN_BYTES = 300
 _TEXT_BYTES = 90
-"""A `bytes` object without its content, and the list slots that refer to it."""
+"""The estimated memory of a `bytes` object without its content, plus the list slots that refer to it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,7 +90,7 @@ class Column:
         return self.with_valid(~hidden if self.valid is None else self.valid & ~hidden)
 
     def expanded(self) -> "Column":
-        """Return the column with plain arrays. Subclasses compute their arrays again for each use."""
+        """Return a plain `Column` with stored arrays. Subclasses compute their arrays again for each use."""
         return self if type(self) is Column else Column(self.values, self.valid)
 
 

@@ -12,15 +12,20 @@ from iotdb_cluster.types.precision import Precision
 UNITS_NS = {"s": 10**9, "ms": 10**6, "us": 10**3, "ns": 1}
 
 _FIRST_RECENT_NS = 1_009_843_200 * 10**9
-"""The start of 2002. Tests often write the second 1 in nanoseconds, and that number of seconds is in 2001."""
+"""The earliest timestamp that counts as recent: the start of 2002.
+
+Tests often write the timestamp of one second in nanoseconds, 1,000,000,000. Read as seconds, that number is in 2001,
+and it must not count as a mistake.
+"""
 _AHEAD_NS = 366 * 86_400 * 10**9
 _ELAPSED_MAX_NS = 3_653 * 86_400 * 10**9
 
 
 def mistaken_units(times: Times, unit_ns: int, cluster: Precision, now_ns: int) -> dict[int, str]:
-    """Find the times that would be recent in a coarser unit than `unit_ns`, and return that unit by their positions.
+    """Find the timestamps that would be recent dates in a coarser unit than `unit_ns`, the unit that they claim.
 
-    It is empty if the cluster keeps all digits, because such times can still be corrected.
+    The result maps the position of each such timestamp to the name of the coarser unit. It is empty if the cluster's
+    precision keeps all digits, because the timestamps can then still be corrected.
     """
     if unit_ns >= UNITS_NS[cluster] or not len(times) or int(times.min()) > _last_mistaken(unit_ns, now_ns):
         return {}

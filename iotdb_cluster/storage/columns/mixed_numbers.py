@@ -10,7 +10,7 @@ from iotdb_cluster.types.schema import DataType
 
 
 class IntegerRounded(ValueError):
-    """A column of the type DOUBLE cannot hold an integer. Each reader has its own remedy."""
+    """The error that an integer would be rounded in a DOUBLE column. Each caller adds its own advice."""
 
     def __init__(self, name: str, integer: int) -> None:
         super().__init__(

@@ -30,7 +30,11 @@ def blocks_without_empty_cells(rows: DeviceRows) -> list[Selection]:
 
 
 def rearranged(blocks: Sequence[Block], *, allows_sparse: bool) -> list[Selection]:
-    """The rows of typed blocks with the same rules, as `arranged` divides them. Positions count through all blocks."""
+    """Divide the rows of some blocks into new blocks, as `arranged` does, and return each with its rows' origins.
+
+    The blocks must have the same write rules, and all their columns must have a type. The origin of a row is its
+    position among the rows of all given blocks.
+    """
     cells = CellArrays.joined(list(map(_cells_of, blocks)))
     kinds = cells.kinds
     keys, numbers = np.unique(cells.name_of.astype(np.intp) * len(kinds) + cells.kind_of, return_inverse=True)
@@ -45,7 +49,10 @@ def rearranged(blocks: Sequence[Block], *, allows_sparse: bool) -> list[Selectio
 
 
 def _cells_of(block: Block) -> CellArrays:
-    """The values of any typed block. Those of a table keep the order of its columns."""
+    """Return the values of a sparse or table block in sparse form. All its columns must have a type.
+
+    Within a row, the values of a table block keep the order of its columns.
+    """
     if isinstance(block.columns, CellList):
         return CellArrays.of(block.columns)
     names, row_of, column_of = filled_cells(block)

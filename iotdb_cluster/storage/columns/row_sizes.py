@@ -12,7 +12,7 @@ from iotdb_cluster.storage.columns.values import Values
 from iotdb_cluster.types.schema import DataType
 
 _OBJECT_BYTES = 40
-"""A `bytes` object without its content."""
+"""The estimated memory of a `bytes` object without its content."""
 
 
 def has_texts(rows: DeviceRows) -> bool:

@@ -1,4 +1,8 @@
-"""Runs of values, such as the points of each window, and one partial aggregate for each run."""
+"""Computes aggregates for *runs*: ranges of consecutive rows, such as the points of each time window.
+
+A *partial aggregate*, such as a sum or a least value, is a result for one run that can be combined with those of other
+runs.
+"""
 
 from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
@@ -12,19 +16,26 @@ from iotdb_cluster.storage.columns.values import Times, Values
 from iotdb_cluster.types.devices import LOW_BITS
 
 SKIPPED_POINTS = 4_096
-"""Runs are copied before they are reduced if this saves so many points, and three quarters of all."""
+"""The number of values outside the runs above which the runs are copied together before they are aggregated.
+
+These values must also be more than three quarters of the column.
+"""
 
 PARTIALS = ("sum", "least", "greatest", "first", "last")
 """The names of the partial aggregates, in the order in which data files have them."""
 
 _CHOSEN_BY_ROW = frozenset({"first", "last"})
-"""These need no look at the values, so the codes of strings serve as well."""
+"""The aggregates that pick a value by its row alone. So they also work on the dictionary codes of strings."""
 
 Positions = NDArray[np.int64]
 
 
 class RunStatistics(NamedTuple):
-    """For each run with points: its position among all runs, count, first and last time, and partial aggregates."""
+    """The statistics of some runs (ranges of consecutive rows), as arrays with an item for each run that has points.
+
+    The items are the run's position among all runs, its count of points, its first and last timestamp, and its partial
+    aggregates by name.
+    """
 
     runs: Positions
     counts: Positions
@@ -38,7 +49,7 @@ class RunStatistics(NamedTuple):
 
 
 def joined_runs(found: Sequence[RunStatistics]) -> RunStatistics:
-    """The runs of at least one `RunStatistics`, one after the other. All have the same partial aggregates."""
+    """Concatenate one or more `RunStatistics`, which must all have the same partial aggregates."""
     if len(found) == 1:
         return found[0]
     return RunStatistics(
@@ -58,7 +69,7 @@ def equal_numbers(numbers: Positions) -> Iterator[tuple[int, Positions]]:
 
 
 class Runs:
-    """Computes aggregates for runs of rows, given where each run begins and ends.
+    """Computes aggregates for runs (ranges of consecutive rows), given where each run begins and ends.
 
     All columns must have the same length.
     """
@@ -69,7 +80,7 @@ class Runs:
         self._begins = begins
         self._ends = ends
         self._bounds: Positions | None = None
-        """The argument of `reduceat`: begins and ends in turn. So every second result is that of a gap."""
+        """The indexes for `reduceat`: begins and ends, alternating. So every second result belongs to a gap."""
         self._copied: Positions | None = None
         """The positions of the values that are copied first, or None. `_bounds` then count in the copy."""
 

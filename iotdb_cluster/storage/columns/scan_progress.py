@@ -1,4 +1,7 @@
-"""Follows a scan of devices from page to page. The nodes keep nothing open, so the caller remembers what is left."""
+"""Follows a scan of devices from page to page. The nodes keep nothing open, so the caller remembers what is left.
+
+A *page* is one response. A request *offers* some devices, and the page has the rows of as many of them as fit.
+"""
 
 from dataclasses import dataclass, replace
 
@@ -10,7 +13,11 @@ from iotdb_cluster.storage.columns.values import TIME, Times
 from iotdb_cluster.types.devices import SCAN_MAX_DEVICES, SCAN_MAX_LIMIT, DeviceScan, RowLimit
 
 _LEAST_OFFER = 16
-"""A page costs some work for each device of its request, even if few fit. So their number follows the pages."""
+"""The fewest devices that a request names, if that many are left.
+
+A node does some work for each device of a request, even if few fit into the response. So the number of devices per
+request adapts to how many fitted before.
+"""
 _GROWTH = 4
 
 
@@ -31,7 +38,7 @@ class ScanProgress:
         self._groups = None if scan.aggregation is None else np.array(scan.aggregation.groups, np.int64)
         order = np.arange(len(scan.devices)) if self._groups is None else np.argsort(self._groups, kind="stable")
         self._remainders = [_Remainder(order, scan.first)] if len(order) and scan.first <= scan.last else []
-        """The last one is read first."""
+        """The devices that are still to be read, as a stack: the last item is read first."""
         self._offer = SCAN_MAX_DEVICES
         self._best_times = np.empty(0, TIME)
         """With a limit: the times of the newest or oldest rows so far, sorted."""
@@ -51,9 +58,9 @@ class ScanProgress:
         return replace(scan, devices=devices, first=max(scan.first, remainder.first), aggregation=aggregation)
 
     def advance(self, places: Positions, page: DevicePage, *, is_full: bool) -> Positions:
-        """Record a response, whose devices had the positions `places` in the request.
+        """Record the response to the last request, and return the positions of its devices in the whole scan.
 
-        Return their positions in the scan.
+        `places` are the positions of these devices in the request.
         """
         remainder = self._remainders[-1]
         read: Positions = remainder.positions[places]

@@ -11,12 +11,15 @@ from iotdb_cluster.storage.columns.runs import Positions
 from iotdb_cluster.types.schema import DataType
 
 ROW: ColumnKey = ("", DataType.BOOLEAN)
-"""Stands for a column that has a value in each row that exists. No measurement has this name."""
+"""The key of an imaginary column that has a value in each row that exists. No measurement has this name."""
 
 
 @dataclass(frozen=True, slots=True, eq=False)
 class SeriesTable:
-    """Many series, each as the positions of its device and of its column. Devices and keys are distinct."""
+    """A list of series, in which series i is the column `keys[key_of[i]]` of the device `devices[device_of[i]]`.
+
+    A key is a measurement with its type. `devices` and `keys` have no duplicates.
+    """
 
     devices: Sequence[str]
     keys: Sequence[ColumnKey]
@@ -25,14 +28,14 @@ class SeriesTable:
 
     @classmethod
     def of_column(cls, devices: Sequence[str], key: ColumnKey) -> "SeriesTable":
-        """The same column of each device."""
+        """Create a table with one series per device, all with the measurement and type `key`."""
         return cls(devices, [key], np.arange(len(devices)), np.zeros(len(devices), np.int64))
 
     def __len__(self) -> int:
         return len(self.key_of)
 
     def take(self, positions: Positions) -> "SeriesTable":
-        """The series at some positions, with only their devices and keys."""
+        """Return a table of the series at some positions, without the devices and columns that they do not use."""
         devices, device_of = np.unique(self.device_of[positions], return_inverse=True)
         keys, key_of = np.unique(self.key_of[positions], return_inverse=True)
         names = [self.devices[at] for at in devices.tolist()]

@@ -18,12 +18,15 @@ from iotdb_cluster.storage.columns.runs import Positions
 F_co = TypeVar("F_co", bound=Hashable, covariant=True)
 
 SKIPPED = -1
-"""The number in the place of a value that is not written."""
+"""The field number that marks a value of a row which is not to be written."""
 
 
 @dataclass(frozen=True)
 class Shapes(Generic[F_co]):
-    """Lists of fields. Shape i has the numbers from `bounds[i]` to `bounds[i + 1]` of `numbers`."""
+    """Many lists of fields (*shapes*), stored as one array of field numbers.
+
+    Shape i has the numbers from `bounds[i]` up to `bounds[i + 1]` of `numbers`.
+    """
 
     fields: Sequence[F_co]
     numbers: Positions
@@ -32,7 +35,7 @@ class Shapes(Generic[F_co]):
 
     @classmethod
     def of(cls, shapes: Sequence[Sequence[F_co | None]]) -> "Shapes[F_co]":
-        """Number the fields of some lists. None skips a value."""
+        """Create the shapes from lists of fields. None in a list marks a value that is not to be written."""
         listed = list(chain.from_iterable(shapes))
         fields = [each for each in dict.fromkeys(listed) if each is not None]
         number_of = dict[F_co | None, int](zip(fields, range(len(fields)), strict=True))
@@ -59,7 +62,7 @@ class Shapes(Generic[F_co]):
         return self.lengths if is_written.all() else self.sums(is_written)
 
     def sums(self, amounts: np.ndarray) -> Positions:
-        """For each shape, the sum of `amounts`, which has an item for each of `numbers`. It wraps around."""
+        """Add up `amounts`, which has an item for each of `numbers`, within each shape. Sums may wrap around."""
         totals = np.zeros(len(amounts) + 1, np.intp)
         np.cumsum(amounts, out=totals[1:])
         at_bounds = totals[self.bounds]

@@ -16,12 +16,18 @@ from iotdb_cluster.storage.columns.values import Times, Values, blank, native
 from iotdb_cluster.types.schema import DataType
 
 COLUMNS_MAX = 256
-"""Devices share a file up to so many columns. Each row group of a wider one is short, and pays for each column."""
+"""The most columns up to which different devices share a data file.
+
+In a wider file, each row group has few rows, but still pays the overhead of each column.
+"""
 CELLS_PER_POINT, WIDE_CELLS_PER_POINT = 32, 4
-"""With more cells for each point, rows are sparse. The second number is for more than `COLUMNS_MAX` columns."""
+"""The number of cells per point above which rows are stored in sparse form.
+
+The second number applies to rows with more than `COLUMNS_MAX` columns.
+"""
 
 _CELL_BYTES = 32
-"""The row and the column of a value, and its share of their index."""
+"""The estimated memory per value for its row number, its column number and its share of the index by column."""
 
 
 def is_sparse(points: int, rows: int, columns: int) -> bool:
@@ -102,7 +108,11 @@ class SparseColumn(Column):
 
 
 class SparseColumns(Mapping[tuple[str, DataType], Column]):
-    """The columns of `count` rows that have a value. The cells of each type are sorted by row, and so are its names."""
+    """The columns of `count` rows, of which only the filled cells are stored. Columns without values are left out.
+
+    `cells` has the values of each data type, sorted by row. The list of measurement names in each `Cells` is sorted
+    alphabetically.
+    """
 
     def __init__(self, count: int, cells: Mapping[DataType, Cells]) -> None:
         self.count, self.cells = count, cells
@@ -126,7 +136,7 @@ class SparseColumns(Mapping[tuple[str, DataType], Column]):
         return self.column(*key)
 
     def column(self, name: str, data_type: DataType) -> Column:
-        """A column of one of the types in `cells`. It may have no value."""
+        """Return the column of a measurement, which may be entirely empty. `data_type` must be a key of `cells`."""
         cells = self.cells[data_type]
         at = cells.positions_of(name)
         return SparseColumn(self.count, data_type, cells.rows[at], cells.values[at])
@@ -146,7 +156,10 @@ class SparseColumns(Mapping[tuple[str, DataType], Column]):
         return SparseColumns(high - low, {of: replace(cells, rows=cells.rows - low) for of, cells in found.items()})
 
     def without(self, gone: Sequence[tuple[str | None, int, Mask]]) -> "SparseColumns":
-        """Remove values: of a measurement, or of all for None, in the rows that a mask marks from some row on."""
+        """Return the columns without the values that `gone` marks.
+
+        Each item of `gone` has a measurement (None for all), a first row, and a mask over the rows from there on.
+        """
         left: dict[DataType, Cells] = {}
         for data_type, cells in self.cells.items():
             keep = np.ones(len(cells.rows), np.bool_)
@@ -159,7 +172,7 @@ class SparseColumns(Mapping[tuple[str, DataType], Column]):
 
 
 def cells_of(columns: Mapping[tuple[str, DataType], Column], count: int) -> Iterator[tuple[DataType, Cells]]:
-    """The values in the columns of `count` rows by type, sorted by row."""
+    """Yield each data type with the filled cells of that type, sorted by row. The columns have `count` rows."""
     if isinstance(columns, SparseColumns):
         yield from columns.cells.items()
         return
@@ -172,7 +185,10 @@ def cells_of(columns: Mapping[tuple[str, DataType], Column], count: int) -> Iter
 
 
 def keys_of(parts: Iterable[SparseColumns]) -> set[tuple[str, DataType]]:
-    """The columns of all parts. Those of one block share its names, each of which is then visited only once."""
+    """Return the measurement and type of each column that has a value in any of these `SparseColumns`.
+
+    Slices of one block share its list of names, which is then visited only once.
+    """
     alike: dict[tuple[DataType, int], list[Cells]] = {}
     for part in parts:
         for data_type, cells in part.cells.items():
@@ -184,7 +200,7 @@ def keys_of(parts: Iterable[SparseColumns]) -> set[tuple[str, DataType]]:
 
 
 def _renumbered(parts: Sequence[Cells]) -> tuple[list[str], list[NDArray[np.int32]]]:
-    """Sort the names that have a value, and number the columns of each part by them.
+    """Return the sorted names that have a value in any of the `Cells`, and their column numbers within that list.
 
     Blocks with the same layout share their list of names, so each list is visited once.
     """
@@ -201,7 +217,7 @@ def _renumbered(parts: Sequence[Cells]) -> tuple[list[str], list[NDArray[np.int3
 
 
 def _used_names(parts: Sequence[Cells]) -> dict[int, str]:
-    """The names that have a value, by their position. All parts have the same list of names."""
+    """Return the measurements that have a value, by position. All these `Cells` must share one list of names."""
     used = np.flatnonzero(np.bincount(np.concatenate([part.columns for part in parts]))).tolist()
     return dict(zip(used, map(parts[0].names.__getitem__, used), strict=True))
 

@@ -20,7 +20,7 @@ _NUMBERS = {data_type: np.dtype(f"u{width}") for data_type, width in WIDTH_BYTES
 
 
 class Tablet(NamedTuple):
-    """A tablet as a client of either interface sends it. `types` are the numbers of types."""
+    """A tablet (rows of one device, by column) as old and current clients send it. `types` are numeric type codes."""
 
     device: str
     measurements: Sequence[str]
@@ -39,7 +39,10 @@ class Tablet(NamedTuple):
 def split_columns(
     data: bytes, at: int, names: Sequence[str | None], data_types: Sequence[DataType], rows: int
 ) -> tuple[tuple[Packed, ...], int]:
-    """Views of the columns that begin at an offset, and the offset after them. Raises `MalformedInput`."""
+    """Split a tablet's bytes from the offset `at` into a view per column, and also return the offset after them.
+
+    Raises `MalformedInput` if the bytes are too few or a text has a negative length.
+    """
     view, columns = memoryview(data), list[Packed]()
     for name, data_type in zip(names, data_types, strict=True):
         width = WIDTH_BYTES.get(data_type)
@@ -65,7 +68,7 @@ def _end_of_texts(data: bytes, at: int, count: int) -> int:
 
 
 def block_values(column: Packed, data_type: DataType, rows: int) -> Packed:
-    """The values of a tablet's column as a block has them."""
+    """Convert a tablet's column from its big-endian wire format to the format of a block's column."""
     if data_type is DataType.TEXT:
         return packed_texts(unpacked_column(column, data_type, rows, "texts").tolist())
     numbers = bytearray(column)
@@ -86,7 +89,10 @@ def number_block(
 
 
 def names_of(plan: InsertPlan | TabletPlan) -> tuple[str, tuple[str, ...]]:
-    """The device and measurements of a plan of 2020, in which any name may be null. Raises `ValueRefused`."""
+    """Return the device and measurements of an insert from a client of IoTDB 0.10.
+
+    That client may send null for any name. Raises `ValueRefused` if a name is missing.
+    """
     if not plan.device:
         raise ValueRefused("the insert has no device")
     if not plan.measurements or None in plan.measurements:
@@ -95,7 +101,10 @@ def names_of(plan: InsertPlan | TabletPlan) -> tuple[str, tuple[str, ...]]:
 
 
 def block_of_tablet(plan: TabletPlan) -> Block:
-    """Convert a tablet of 2020. If a measurement comes twice, its last column counts. Raises `ValueRefused`."""
+    """Convert a tablet from a client of IoTDB 0.10 to a block. Raises `ValueRefused` for an invalid tablet.
+
+    If a measurement comes twice, its last column counts.
+    """
     (device, names), rows = names_of(plan), plan.rows
     if WIDE_NUMBERS.issuperset(plan.data_types) and len(set(names)) == len(names):
         heads = tuple(zip(names, plan.data_types, repeat(())))

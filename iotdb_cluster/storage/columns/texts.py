@@ -22,7 +22,10 @@ from iotdb_cluster.types.schema import DataType
 _INTEGER_CHARACTERS = b"0123456789-"
 _DECIMAL_CHARACTERS = b"0123456789+-.eE"
 _ODD_LETTERS = {DataType.INT32: b"xX", DataType.INT64: b"xX", DataType.FLOAT: b"nN", DataType.DOUBLE: b"nN"}
-"""One of them is in each text that is a number for Arrow, but not a decimal one."""
+"""For each type, letters that reveal a text which Arrow accepts as a number although it is not decimal.
+
+Examples are `0x10` and `nan(1)`. Each such text contains one of the letters.
+"""
 _OPTIONS = {data_type: CastOptions(target_type=ARROW[data_type]) for data_type in _ODD_LETTERS}
 
 
@@ -41,9 +44,9 @@ class Texts:
         return self.data[start : int(self.ends[row])].decode("utf-8", "surrogateescape")
 
     def are_alike(self) -> bool:
-        """Tell whether all texts are whole numbers, or all have a decimal point.
+        """Tell whether all texts are whole numbers, or all are numbers with a decimal point.
 
-        It also says no if only a loop could tell.
+        The result is also False if only a check of each single text could tell.
         """
         if self.present is not None or self.data.translate(None, _DECIMAL_CHARACTERS):
             return False

@@ -165,7 +165,7 @@ WIDER: dict[DataType, frozenset[DataType]] = {
     DataType.INT64: frozenset({DataType.DOUBLE}),
     DataType.FLOAT: frozenset({DataType.DOUBLE}),
 }
-"""The types of series that take typed values of another type, as in Apache IoTDB."""
+"""For each type of a value, the other types of series that accept it, as in Apache IoTDB."""
 
 _WHOLE = {DataType.BOOLEAN: (0, 2), DataType.INT32: (-(2**31), 2**31), DataType.INT64: (-(2**63), 2**63)}
 """The least whole number of each type, and the one after the greatest."""

@@ -1,4 +1,8 @@
-"""Converts the points that a series got before it was widened (docs/internals/storage.md, "Widened series")."""
+"""Converts the points that a series got before it was widened (docs/internals/storage.md, "Widened series").
+
+To *widen* a series is to change its type to a larger one, such as INT32 to INT64. Its older points stay stored in the
+*narrow* type, and readers convert them.
+"""
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
@@ -17,7 +21,7 @@ from iotdb_cluster.types.schema import DataType, Measurement
 from iotdb_cluster.types.widening import NARROWER, check_not_widened, former_types, wider_types
 
 WideKeys = frozenset[ColumnKey]
-"""Some widened series of a device, each with its present type."""
+"""Some series of a device whose type was widened, each as its measurement and its present type."""
 
 _UNCHANGED = -1
 
@@ -35,7 +39,10 @@ def are_rounded(integers: Column) -> Mask:
 
 
 def check_no_wider(columns: Mapping[ColumnKey, Column], key: ColumnKey, expected: Mask | bool = True) -> None:
-    """Raise `TypeChanged` if a scan has returned a wider type in the rows for which a reader expects that of `key`."""
+    """Raise `TypeChanged` if a scan has returned values of the measurement of `key` in a wider type than `key` has.
+
+    Only the rows in the mask `expected` are checked.
+    """
     name, data_type = key
     for wider in wider_types(data_type):
         if (name, wider) in columns and (_valid_of(columns[name, wider]) & expected).any():
@@ -54,7 +61,7 @@ class WidenedSeries:
 
     @cached_property
     def _types(self) -> Mapping[ColumnKey, Mapping[str, DataType]]:
-        """For each narrow column, the devices whose values in it must be converted, with their present types."""
+        """For each measurement and former type, the devices whose values need converting, with their present types."""
         types: dict[ColumnKey, dict[str, DataType]] = {}
         for device, keys in self.of_device.items():
             for name, data_type in keys:
@@ -66,7 +73,7 @@ class WidenedSeries:
         return bool(self.of_device) and not self.of_device.keys().isdisjoint(devices)
 
     def present_key(self, device: str, stored: ColumnKey) -> ColumnKey:
-        """The column to which the values of a device in a stored column belong."""
+        """Return the measurement and present type of a device's values that are stored in the column `stored`."""
         return stored[0], self._types.get(stored, {}).get(device, stored[1])
 
     def with_former_keys(self, keys: Sequence[ColumnKey]) -> frozenset[ColumnKey]:
@@ -75,13 +82,16 @@ class WidenedSeries:
         return frozenset([*keys, *self._types.keys() & narrower])
 
     def check_current(self, key: ColumnKey, devices: Iterable[str]) -> None:
-        """Raise `TypeChanged` if one of these devices has a wider type by now than a reader expects."""
+        """Raise `TypeChanged` if one of these devices now has the measurement of `key` in a wider type than `key`."""
         if types := self._types.get(key):
             for device in filter(types.__contains__, devices):
                 check_not_widened(series_path(device, key[0]), key[1], types[device])
 
     def classes_in(self, stored: Iterable[ColumnKey]) -> Mapping[WideKeys, frozenset[str]]:
-        """Group the devices by the conversions that these columns need for them. Those that need none are left out."""
+        """Group the devices by the type conversions that their values in the `stored` columns need.
+
+        Each group is keyed by the measurements and their present types. Devices that need no conversion are left out.
+        """
         narrow = frozenset(self._types.keys() & stored)
         if narrow not in self._classes:
             needed: dict[str, set[ColumnKey]] = {}
@@ -139,7 +149,10 @@ def _by_type(targets: NDArray[np.int8]) -> Iterator[tuple[DataType, Mask]]:
 
 
 def with_moved_values(rows: DeviceRows, key: ColumnKey, data_type: DataType, is_moved: Mask) -> DeviceRows:
-    """Move the values of some rows from a column to the empty cells of the column of a wider type."""
+    """Move the values in the rows `is_moved` from the column `key` to that measurement's column of a wider type.
+
+    Where the wider column already has a value, that value stays.
+    """
     narrow = rows.columns.get(key)
     if narrow is None or not (is_filled := _valid_of(narrow) & is_moved).any():
         return rows
