@@ -61,7 +61,9 @@ class ArchiveFile:
 
 
 class LogArchive:
-    """Manages the files of one group's log archive. Use it in turns; only `read` and `size_bytes` are for any thread.
+    """Manages the files of one group's log archive, which keeps dropped entries for followers that lag.
+
+    Use it only in the turns (event-loop iterations) of the node's runtime. Any thread may use `read` and `size_bytes`.
 
     Invariant: the files follow each other without a gap. `submit` writes and removes them in the order of the calls.
     """
@@ -141,7 +143,7 @@ class LogArchive:
         return bisect_left(self._files, index, key=lambda file: file.last)
 
     def _load(self) -> None:
-        """Take over the newest files without a gap, and remove all others."""
+        """Find the archive's files. Keep those after the last gap in the entry indexes, and remove all others."""
         names = self._disk.list_directory(self._directory)
         for found in filter(None, map(_NAME.fullmatch, names)):
             path, first, last = f"{self._directory}/{found[0]}", int(found[1]), int(found[2])

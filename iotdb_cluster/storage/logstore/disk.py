@@ -104,9 +104,9 @@ class RealAppendFile:
     def _check_earlier_writes(self) -> None:
         """Sync the file through its second descriptor, and so raise if an earlier write has failed.
 
-        A network file system may report the failure of an earlier write with a later one. Repeating the later one would
-        hide that, and so would a sync of the same descriptor. But Linux reports such a failure once to each opening of
-        a file, and the witness has not heard of it yet.
+        A network file system may report the failure of an earlier write as the result of a later write. Repeating the
+        later write would hide that failure, and so would a sync of the same descriptor. But Linux reports such a
+        failure once to each opening of a file, and the second descriptor (the witness) has not been told yet.
         """
         os.fdatasync(self._witness)
 
@@ -391,7 +391,8 @@ class RealDisk:
     def probe_free_space(self, most_bytes: int) -> None:
         """Test, before a node starts, whether the disk grants enough space to rewrite its files, up to `most_bytes`.
 
-        The last process may have exited because space was refused. This one must not begin the same work again.
+        The previous process may have exited because the disk refused space. The new process must not begin the same
+        work and fail again.
         """
         with _as_storage_failure("free bytes", str(self.root)):
             self.ballast.probe(min(most_bytes, self._opened_bytes + _LEAST_PROBE_BYTES))

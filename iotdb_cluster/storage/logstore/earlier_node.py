@@ -28,16 +28,16 @@ def earlier_nodes(disk: Disk) -> list[str]:
 
 
 def earlier_stores(disk: Disk) -> list[str]:
-    """The directories of the data groups of all earlier nodes."""
+    """Return the directories of the data groups that earlier nodes have left in this node's directory."""
     parents = [f"{name}/data" for name in earlier_nodes(disk)]
     stores = [(parent, name) for parent in filter(disk.exists, parents) for name in disk.list_directory(parent)]
     return [f"{parent}/{name}" for parent, name in stores if name.removeprefix("-").isdecimal()]
 
 
 def is_partly_aside(disk: Disk, identifier: NodeId) -> bool:
-    """Return True if a crash has interrupted `set_node_aside`.
+    """Tell whether a crash has interrupted `set_node_aside` while it moved this node's files into a subdirectory.
 
-    No new log may be created then, because the remaining files would go to a second directory.
+    No new log may be created then, because the remaining files would go to a second subdirectory.
     """
     return not disk.exists("raft") and disk.exists(next(_names(identifier)))
 
@@ -65,7 +65,10 @@ def set_node_aside(disk: Disk, earlier: NodeId | None, successor: Identity) -> s
 
 
 def _destination(disk: Disk, earlier: NodeId | None, present: Sequence[str]) -> str:
-    """The first subdirectory in which no file would be replaced, or the one that has all files already."""
+    """Choose the subdirectory for an earlier node's files: the first one in which no file would be replaced.
+
+    If an interrupted call has already put all files into a subdirectory, return that one.
+    """
     names = _names(earlier)
     previous, aside = None, next(names)
     while any(disk.exists(f"{aside}/{name}") for name in (IDENTITY_FILE, *present)):

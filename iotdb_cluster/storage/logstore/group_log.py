@@ -1,6 +1,7 @@
-"""The journal's index of one group: its base, its entries, and which segment holds each entry.
+"""The journal's index of one group: its base, its entries, and which segment (log file) holds each entry.
 
-The *base* is everything but the entries: term, vote, snapshot point, and the mark of an earlier replica.
+The *base* is all of the group's state but the entries: term, vote, the last entry of the snapshot, and the *mark*. The
+mark is the term, vote and last entry that an earlier, dropped replica of the group has left on this node.
 """
 
 from collections import Counter
@@ -29,9 +30,10 @@ from iotdb_cluster.types.membership import Membership
 class RecoveredGroup:
     """The log, term, vote and snapshot point of one group, as they were last saved.
 
-    If not `present`, the replica was dropped and only `mark` is left. `snapshot_membership` is None while the log
-    begins at index 1. `entries` follow `snapshot` without a gap. `commit_index` may lag, and `history` may be outdated.
-    Both outlast a drop.
+    If not `present`, the replica was dropped, and `mark` has its last term, vote and entry id. `snapshot_membership` is
+    None while the log begins at index 1. `entries` follow `snapshot` without a gap. `commit_index` may lag, and
+    `history` (the terms of the entries that the log no longer has) may be outdated. These two fields are kept when the
+    replica is dropped.
     """
 
     present: bool
@@ -46,7 +48,10 @@ class RecoveredGroup:
 
 @dataclass(slots=True)
 class _Run:
-    """Consecutive entries in one segment, from `first` to the next run. They take `size` bytes there."""
+    """Consecutive entries that lie in the segment `sequence`, where they take `size` bytes.
+
+    They begin at the index `first`, and end where the next `_Run` of the log begins.
+    """
 
     first: LogIndex
     sequence: int
@@ -86,7 +91,7 @@ class GroupLog:
         self.group = group
         self.base = base
         self.base_sequence = base_sequence
-        """The number of the segment that holds a complete copy of the base. Later segments may change parts of it."""
+        """The number of the segment with a complete copy of `base`. Later segments may change parts of `base`."""
         self.commit_index: LogIndex = 0
         self.history: History = ()
         self._use = use

@@ -56,9 +56,12 @@ class Identity:
     joins: bool = False
     """True if the node asks to be added to an existing cluster, and never bootstraps one."""
     format: int = FORMAT_2
-    """The directory's format. No file has a later one, and releases that cannot read it must not open the directory."""
+    """The version of the directory's on-disk format. No file in the directory has a later format.
+
+    Releases that cannot read this format must not open the directory.
+    """
     release: str | None = None
-    """The release that raised the format."""
+    """The software release that last raised the directory's `format`."""
     unfit: str | None = None
     """The reason why a replica in this directory must never run again, with the remedy. It needs format 5."""
 
@@ -170,9 +173,10 @@ class IdentityStore:
             )
 
     def record_start(self, random: int, address: LocalAddress | None = None) -> Identity:
-        """Add a new start to the identity's list. Raises `StartRefused` if the node was removed from its cluster.
+        """Record a new start of the node's process. Raises `StartRefused` if the node may not start any more.
 
-        The list has no limit. Without its oldest starts, an old copy would be accepted after enough starts of its own.
+        The list of starts has no limit. If its oldest starts were dropped, a directory that was restored from an old
+        copy would be accepted after enough starts of its own.
         """
         self.check_may_start()
         current = self.current
@@ -238,7 +242,7 @@ class IdentityStore:
     def record_unfit(self, why: str) -> None:
         """Record why this directory must never start again.
 
-        At its next start, the nodes that know the reason may be down.
+        The reason is stored here because the nodes that know it may be down at this node's next start.
         """
         self.require_format(Feature.LOG_CHECKS.first_format)
         self._write(replace(self.current, unfit=why))

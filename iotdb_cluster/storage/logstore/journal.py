@@ -67,7 +67,10 @@ An earlier sync could delay the next write.
 """
 
 _SMALL_BATCH_BYTES = 8_192
-"""The largest batch that counts as small. Zeros ahead of a larger one would cost about as much as they save."""
+"""The largest batch that counts as small, so that the segment is filled with zeros ahead of the writes.
+
+For larger batches, writing the zeros would cost about as much as it saves.
+"""
 
 FILL_AFTER_BATCHES = 32
 """The number of small batches in a row after which a segment is filled ahead with zeros.
@@ -77,7 +80,7 @@ More small batches are then likely to follow.
 
 
 class _Writer:
-    """Appends batches to the newest segment of the log.
+    """Appends batches (the records of one write) to the newest segment file of the log.
 
     Invariant: everything before `durable_to` was synced. Outside of a sync only marks and notes follow it.
     """
@@ -89,7 +92,10 @@ class _Writer:
         self.durable_to = end.length
 
     def write(self, data: bytearray, needed_from: int) -> None:
-        """Write a batch. `data` begins with room for its header."""
+        """Append a batch without a sync. `data` begins with space for the batch's header, which is filled in here.
+
+        `needed_from` is the number of the oldest segment that a start must read.
+        """
         end = self._finish(data, needed_from)
         self.file.write(data)
         self.end = end
@@ -146,18 +152,21 @@ class Journal:
         self._small_batches = 0
         """How many small batches were written since the last large one."""
         self._has_mark = True
-        """True if a mark follows the last batch, which shows that the batch was synced."""
+        """True if a mark (a batch without log records) follows the last batch, and so proves that it was synced."""
         self._quiet_at = -1
         """The length of the newest segment after the last `maintain`. While it stays the same, the log is quiet."""
         self._now_ms = 0
         self._begun_ms = 0
         """When the newest segment began."""
         self.format = FORMAT_2
-        """The lowest format that the cluster is known to have. Notes stay in memory until it allows writing them."""
+        """The format version that the cluster is known to have reached.
+
+        Commit indexes and histories stay in memory until this format allows writing them.
+        """
         self._new_commits: set[GroupId] = set()
         self._new_histories: set[GroupId] = set()
         self._notes_sync_at_ms: int | None = None
-        """When to sync the notes that were written while the log was quiet, or None if there are none."""
+        """When to sync the commit indexes and histories that were written while the log was idle, if there are any."""
         self._spares: list[str] = []
         """Files of removed segments. New segments overwrite them, which makes their syncs faster."""
         self._damaged_up_to = 0
@@ -232,7 +241,7 @@ class Journal:
         return base.hard_state
 
     def drop_group(self, group: GroupId, mark: LeftMark) -> None:
-        """Drop the replica and keep only its `mark` and its notes."""
+        """Drop a group's replica, except for its commit index, history and `mark` (its term, vote and last entry)."""
         self._save(ResetRecord(group, GroupBase(present=False, hard_state=mark.hard_state, mark=mark)))
         # The base is now in the newest segment, so nothing of this group is carried over from older ones.
         log = self._state.groups[group]
@@ -259,21 +268,21 @@ class Journal:
             self._guarded(self._write_batch)
 
     def maintain(self, now_ms: int) -> bool:
-        """Do one bounded step of housekeeping between turns. True if more is to be done now.
+        """Do one bounded step of housekeeping between two turns of the runtime. Return True if more is due now.
 
         A step begins a new segment, or copies data out of the oldest one. If nothing was written since the last call,
-        it marks the log as durable, and writes the notes.
+        it records that the log is durable, and writes the new commit indexes and histories.
         """
         self._now_ms = now_ms
         self.sync()
         return self._guarded(self._housekeeping)
 
     def needs(self, sequence: int) -> bool:
-        """True if a start would read this segment."""
+        """Tell whether the segment with the number `sequence` would be read if the node restarted now."""
         return sequence >= self._state.needed_from
 
     def durable_lengths(self) -> dict[int, int]:
-        """For each segment that a start would read, the length of the part that no longer changes."""
+        """Return, by number, the segments that a restart would read, each with the length that is synced and final."""
         lengths = self._state.older | {self._current.header.sequence: self._current.durable_to}
         return {sequence: length for sequence, length in lengths.items() if self.needs(sequence)}
 
@@ -285,7 +294,10 @@ class Journal:
         verify_segment(self._disk, self._directory, sequence, length)
 
     def replace_segments(self, up_to: int) -> None:
-        """Let `maintain` remove a damaged segment and those before it. It carries their data over from memory."""
+        """Let `maintain` remove the damaged segment `up_to` and all older ones.
+
+        The data that groups still need from them is written to the newest segment, from the copy in memory.
+        """
         self._damaged_up_to = max(self._damaged_up_to, up_to)
 
     def close(self) -> None:
@@ -485,12 +497,15 @@ class Journal:
         return self._disk.free_bytes() >= count + self._settings.quiet_slack_bytes
 
     def _is_mostly_old(self, length: int) -> bool:
-        """True if the newest segment should end early, because little of the log is still needed."""
+        """Tell whether the newest segment, of `length` bytes, should end early, because most of the log is obsolete."""
         slack = self._settings.quiet_slack_bytes
         return length > slack and self.total_bytes > 2 * (self._state.use.total + slack)
 
     def _write_mark(self) -> None:
-        """Record that everything before is durable, and add the notes. Nobody waits for them, so there is no sync."""
+        """Append a mark: a batch which proves that all earlier batches were synced.
+
+        It includes the new commit indexes and histories. Nobody waits for these, so the mark itself is not synced.
+        """
         if self._has_notes and self._notes_sync_at_ms is None:
             self._notes_sync_at_ms = self._now_ms + NOTES_SYNC_MS
         parts = [batch_room()]
@@ -509,7 +524,10 @@ class Journal:
         return self._now_ms - self._begun_ms < self._settings.busy_segment_ms
 
     def _free_space(self) -> None:
-        """Give back the space that the next writes would reuse, unless it is as little as `_fill_ahead` keeps."""
+        """Delete the spare segment files, and cut off the space that is allocated after the end of the newest segment.
+
+        That space stays if it is as small as the zeros that `_fill_ahead` writes.
+        """
         if self._current.file.bytes_ahead() > 2 * self._settings.fill_step_bytes:
             self._current.file.cut()
         while self._spares:
@@ -535,7 +553,11 @@ class Journal:
 
     @property
     def _segment_limit(self) -> int:
-        """The size at which a segment ends. It must be far larger than the bases and histories of all groups."""
+        """The size at which a new segment begins.
+
+        It must be far larger than the state that is copied for all groups when an old segment is removed: their terms,
+        votes, snapshot points and histories.
+        """
         logs = self._state.groups.values()
         carried = sum(_BASES_BYTES + 4 * TERM_START_BYTES * len(log.history) for log in logs)
         return max(self._settings.segment_max_bytes, carried)

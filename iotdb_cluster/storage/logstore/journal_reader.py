@@ -17,8 +17,8 @@ from iotdb_cluster.types.identity import GroupId
 class Recovered:
     """The state of the log that was read from all its segments.
 
-    `older` maps every segment but the newest to its size. A crash may leave some below `needed_from`; they do not
-    count. `newest` is None for an empty directory.
+    `older` maps the number of every segment but the newest to its size. `needed_from` is the oldest segment that is
+    still needed. A crash may leave older ones, which are not replayed. `newest` is None for an empty directory.
     """
 
     groups: dict[GroupId, GroupLog] = field(default_factory=dict)

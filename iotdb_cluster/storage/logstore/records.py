@@ -1,4 +1,4 @@
-"""The records of a batch. Each call that saves something for a group adds one record.
+"""The records that the Raft log writes to disk. Each call that saves something for a group adds one to a batch.
 
 Layout, big-endian: `u32 length | u8 kind | i64 group | payload`. The length counts everything after itself.
 """
@@ -42,10 +42,10 @@ class RecordKind(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class GroupBase:
-    """The state of a group without its entries.
+    """The saved Raft state of a group, apart from its entries.
 
-    If not `present`, the replica was dropped and only `mark` is valid. `membership` is in force at `snapshot`; None
-    while the log begins at index 1.
+    If not `present`, the replica was dropped, and only `mark` (its last term, vote and entry id) is valid. `membership`
+    is in force at `snapshot`. It is None while the log begins at index 1.
     """
 
     present: bool = True
@@ -89,9 +89,9 @@ class ResetRecord:
 
 @dataclass(frozen=True, slots=True)
 class CarriedRecord:
-    """A copy of data from an old segment: the current `base` and some entries.
+    """A copy of a group's `base` and of some of its entries, written so that an old segment can be removed.
 
-    It changes nothing. Unlike `EntriesRecord` it never truncates the log.
+    It does not change the group's state. Unlike `EntriesRecord`, it never truncates the log.
     """
 
     group: GroupId

@@ -26,7 +26,10 @@ from iotdb_cluster.types.identity import GroupId, LogIndex
 
 
 class _GroupReplay:
-    """One group during the replay. `base_sequence` is None until a complete base was read."""
+    """The state of one group while the log's records are replayed.
+
+    `base_sequence` is None until a record with the group's complete `GroupBase` was read.
+    """
 
     def __init__(self) -> None:
         self.base = GroupBase()
@@ -121,7 +124,7 @@ class Replay:
             replay.apply(record, sequence)
 
     def unfinished(self) -> dict[GroupId, tuple[GroupBase, list[Entry]]]:
-        """The base and the entries of each group, without a check that they are complete."""
+        """Return the state (term, vote, snapshot point) and the entries of each group, even if some are missing."""
         return {group: (replay.base, replay.entries()) for group, replay in sorted(self._groups.items())}
 
     def finish(self, use: SegmentUse) -> dict[GroupId, GroupLog]:

@@ -1,4 +1,7 @@
-"""Reads what is left of a damaged log, for a rescue. A node never runs on it, because it may lack votes and entries."""
+"""Reads what is left of a damaged Raft log, to rescue its data.
+
+A node never runs on the result, because it may lack votes and entries.
+"""
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
@@ -94,7 +97,10 @@ def _batches(data: bytes, sequence: int) -> Iterator[list[Record] | None]:
 
 
 def _is_replayed(replay: Replay, records: Sequence[Record], sequence: int) -> bool:
-    """Apply the records, and return False if they contradict older ones that a lost record had replaced."""
+    """Apply the records of a batch to `replay`, and return False if they contradict the records before them.
+
+    That happens if a record in between, which had replaced the earlier entries, is lost.
+    """
     try:
         replay.apply(iter(records), sequence)
     except MalformedInput:

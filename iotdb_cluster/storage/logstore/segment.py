@@ -47,7 +47,10 @@ def sequence_of(name: str) -> int | None:
 
 @value
 class SegmentEnd:
-    """Length of a segment and checksum of its last header, which the next segment continues."""
+    """The length of a segment file, and the checksum of the last header in it.
+
+    The next batch or segment repeats that checksum, which forms a chain.
+    """
 
     length: int = 0
     chain: int = 0
@@ -57,7 +60,8 @@ class SegmentEnd:
 class SegmentHeader:
     """The header at the beginning of a log segment.
 
-    `previous` is the durable end of the segment before it. `needed_from` is the oldest segment that still counts.
+    `previous` is the durable end of the segment before it. `needed_from` is the number of the oldest segment that a
+    restart must read.
     """
 
     sequence: int
@@ -85,7 +89,7 @@ class SegmentHeader:
 
 @dataclass(frozen=True, slots=True)
 class Batch:
-    """An undamaged batch. Its records are `data[start:end]` of the segment."""
+    """The place of an undamaged batch (the records of one write) in a segment. Its records are `data[start:end]`."""
 
     position: int
     start: int
@@ -139,7 +143,7 @@ def finish_batch(data: bytearray, header: SegmentHeader, end: SegmentEnd, *, dur
 def _checksum_in_turn(data: memoryview) -> int:
     """Compute a CRC-32 without releasing the interpreter lock.
 
-    Getting the lock back would take longer than the checksum, while all writes wait for this one.
+    Getting the lock back would take longer than the checksum, and all writes of the node wait for this thread.
     """
     checksum = 0
     for start in range(0, len(data), _CHECKED_AT_ONCE):
@@ -148,10 +152,10 @@ def _checksum_in_turn(data: memoryview) -> int:
 
 
 def read_segment(path: str, data: bytes, sequence: int) -> SegmentScan:
-    """Find the batches of a segment.
+    """Find the undamaged batches at the beginning of a segment file.
 
-    Raise `Corruption` if a later mark proves that damaged data was durable. Other damage is reported as `torn`, and the
-    caller decides.
+    Raise `Corruption` if the header of a later batch proves that the damaged data had been synced. Other damage may be
+    a write that a crash has interrupted. It is reported as `torn`, and the caller decides.
     """
     header = _read_header(path, data, sequence)
     batches: list[Batch] = []

@@ -17,18 +17,24 @@ class JournalSettings:
 
     segment_max_bytes: int = 32 * MIB
     carry_over_step_bytes: int = 1 * MIB
-    """Most bytes that one `maintain` rewrites, so that it does not delay a turn."""
+    """The most bytes that one `maintain` copies out of the oldest segment, so that it does not delay the runtime."""
     quiet_slack_bytes: int = 2 * MIB
     spares_max_count: int = 3
     """The maximum number of files of removed segments that are kept to be overwritten by new segments."""
     busy_segment_ms: int = 10_000
-    """The spare files of old segments are removed if the newest segment is not full after this time."""
+    """The time within which a segment must fill for the log to count as busy.
+
+    Only a busy log keeps the files of removed segments for reuse.
+    """
     small_segments_max_count: int = 8
-    """Limit on small segments. Every start begins a new segment, however small the last one is."""
+    """The number of small segments above which the oldest segment is copied away and removed.
+
+    Small segments pile up because a restart begins a new segment, however small the last one is.
+    """
 
     @property
     def fill_step_bytes(self) -> int:
-        """The number of zeros by which the newest segment is filled ahead at a time, while batches are small."""
+        """The number of zero bytes written ahead at a time, so that small writes do not grow the segment file."""
         return min(MIB // 4, self.segment_max_bytes // 4)
 
     def __post_init__(self) -> None:

@@ -1,4 +1,4 @@
-"""Times a sync beside the log, for a node whose log is idle."""
+"""Measures how long a sync of the log's disk takes, with a separate file, for a node whose log is idle."""
 
 from contextlib import closing
 

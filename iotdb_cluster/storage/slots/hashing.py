@@ -90,9 +90,8 @@ class SlotMap:
     """Maps databases and devices to their slots.
 
     An ordinary database has one of the 10,000 slots of IoTDB 0.10. A sharded (spread) database has a slot for each of
-    its buckets, numbered after those.
-
-    `spread` only grows, even if a database is dropped. So the map of a data group is a prefix of the meta group's.
+    its buckets (hash partitions of its devices), numbered from 10,000 on. `spread` lists these databases. It only
+    grows, even if a database is dropped. So the list of a data group is a prefix of the meta group's list.
     """
 
     spread: tuple[str, ...] = ()

@@ -99,10 +99,10 @@ class Move:
 
 @dataclass(frozen=True, slots=True)
 class MoveRecord:
-    """The state of a move according to the meta log.
+    """The state of a move of slots according to the meta log.
 
-    `copied`: the target has the bulk of the data, so the fence will be short. `ended`: groups that have applied their
-    last step.
+    `copied` is True once the target has the initial copy of the data, so that writes need to be stopped only briefly.
+    `ended` has the groups that have applied their last step of the move.
     """
 
     move: Move
@@ -138,7 +138,7 @@ class MoveBook:
 
     @property
     def targets(self) -> dict[Slot, NodeId]:
-        """The target group's header for each slot of an undecided move."""
+        """The header (first node) of the target group for each slot whose move is not yet completed or aborted."""
         undecided = [record.move for record in self.records if record.decision is None]
         return {slot: NodeId(move.target) for move in undecided for slot in move.slots}
 
@@ -149,7 +149,10 @@ class MoveBook:
 
     @property
     def owed_discards(self) -> dict[GroupId, int]:
-        """The groups that have not reported the DISCARD of an aborted move yet, each with the oldest such move."""
+        """The target groups of aborted moves that have not reported the deletion of their copy (DISCARD) yet.
+
+        Each group is mapped to the number of its oldest such move.
+        """
         owed: dict[GroupId, int] = {}
         for record in self.records:
             if record.decision is Decision.ABORTED and record.move.target not in record.ended:
@@ -179,7 +182,7 @@ class MoveBook:
         return MoveBook((*self.records, MoveRecord(move)), move.number)
 
     def report_copied(self, number: int) -> "MoveBook":
-        """Return the book after the report that the target has the bulk of the data, so that the source may fence."""
+        """Return the book after the report that a move's target has the initial copy, so the source may stop writes."""
         return self._changed(number, lambda record: replace(record, copied=True))
 
     def decide(self, number: int, decision: Decision) -> "MoveBook":
@@ -190,9 +193,10 @@ class MoveBook:
         return self._changed(number, lambda record: replace(record, ended=record.ended | {group}))
 
     def is_readable_behind_fence(self, number: int) -> bool:
-        """True if the source may serve a strong read of a slot that this move has fenced.
+        """Tell whether the source may serve a strong read of a slot whose writes the move `number` has stopped.
 
-        Call it only on a meta state confirmed by ReadIndex. An unknown move is over, so the reader is redirected.
+        It may until the meta log makes the target the owner. Call this method only on a meta state confirmed by
+        ReadIndex. A move that the book does not list is over, so the reader is redirected.
         """
         record = self.record(number)
         return record is not None and record.decision is not Decision.FLIPPED
@@ -223,7 +227,10 @@ class SlotState:
 
     @property
     def is_serving(self) -> bool:
-        """True if reads and writes are accepted: neither fenced nor waiting to be opened."""
+        """True if the group accepts reads and writes for the slot.
+
+        It does not after it has stopped the writes as a move's source, or before it opens the slot as the target.
+        """
         return self.is_held and (self.step is None or self.step in SERVING_AFTER)
 
     @property
@@ -298,7 +305,7 @@ class GroupSlots:
 
     @cached_property
     def runs(self) -> tuple[tuple[Slot, int, SlotState], ...]:
-        """First slot, length and state of each run of known slots with the same state, ascending."""
+        """The slots of `known` as ascending ranges with equal states, each as first slot, length and state."""
         runs: list[tuple[Slot, int, SlotState]] = []
         first, count, last = 0, 0, NEVER_HELD
         for slot in sorted(self.known):
@@ -323,7 +330,7 @@ class GroupSlots:
         return all(self.state_of(slot).rank >= (move, LAST_RANK) for slot in slots)
 
     def are_installed(self, move: Move) -> bool:
-        """True if this move's install is the last step of each of its slots."""
+        """Tell whether this move's INSTALL, which adds the copied files, is the last step of each of its slots."""
         states = map(self.state_of, move.slots)
         return all(state.move == move.number and state.step is MoveStep.INSTALL for state in states)
 
@@ -341,9 +348,10 @@ class GroupSlots:
 
 
 def due_steps(slots: GroupSlots, book: MoveBook, group: GroupId) -> tuple[tuple[MoveStep, Move], ...]:
-    """The steps that the leader of `group` should propose next. An install also waits for its files.
+    """Return the steps of moves that the leader of `group` should propose next.
 
-    The owners in the partition table do not matter: a leader with an old meta log would then discard moved slots.
+    Before INSTALL, the caller must also wait for the copied files. The owners in the partition table are not used,
+    because a leader with an outdated meta log would then discard slots that have moved to its group.
     """
     due: list[tuple[MoveStep, Move]] = []
     for record in book.records:
@@ -364,7 +372,11 @@ class Report(Enum):
 
 
 def due_reports(slots: GroupSlots, book: MoveBook, group: GroupId) -> tuple[tuple[Report, Move], ...]:
-    """The reports that the leader of `group` should make, according to the steps *applied* in its own log."""
+    """Return what the leader of `group` should report to the meta group about its moves.
+
+    FLIP says that the target has installed the data, and ENDED that the group has done its last step. Only steps that
+    are *applied* in the group's own log count.
+    """
     due: list[tuple[Report, Move]] = []
     for record in book.records:
         if record.move.role_of(group) is None:

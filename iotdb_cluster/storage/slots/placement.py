@@ -1,4 +1,9 @@
-"""Plans which data group should own each slot, by the size of its data (docs/internals/moves.md, "Placement")."""
+"""Plans which data group should own each slot, by the size of its data (docs/internals/moves.md, "Placement").
+
+A data group is named by its *header*, which is its first node. A sharded (spread) database has a slot for each
+*bucket*, a hash partition of its devices. A slot's *weight* is its size as used for balancing, and a group's *load* is
+the sum of its slots' weights.
+"""
 
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
@@ -32,9 +37,10 @@ A heavier slot would only reverse the imbalance.
 """
 
 _HEADER_OFFSET = 2**32
-"""The offset that is subtracted from a header to get a label that differs from 0 and from all move numbers.
+"""The offset that turns a group's header (a node id) into a label for `Placement.splits`.
 
-Headers are signed 32-bit numbers, so the result is always negative.
+Headers are signed 32-bit numbers, so subtracting the offset always gives a negative label. That differs from the other
+labels, which are 0 and move numbers.
 """
 
 _TOLERANCE = 20
@@ -73,7 +79,8 @@ class Placement:
     def after_flip(self, slots: Iterable[Slot], owner: NodeId) -> "Placement":
         """Return the placement after `slots` have moved to `owner`.
 
-        The plan forgets buckets that have arrived. Other slots stay in it, or balancing by number could move them on.
+        The slots of buckets that have reached their planned owner are dropped from `wanted`. Ordinary hash slots stay
+        in `wanted`, because the balancing by number of slots could otherwise move them away again.
         """
         done = {slot for slot in slots if slot >= SLOT_COUNT and self.wanted.get(slot) == owner}
         return replace(self, wanted={slot: header for slot, header in self.wanted.items() if slot not in done})
@@ -104,7 +111,11 @@ class Placement:
         return BUCKETS if limit in (ALL_GROUPS, AUTO_GROUPS) else limit
 
     def to_regroup(self, table: PartitionTable, staying: Sequence[NodeId]) -> list[str]:
-        """The databases with `AUTO_GROUPS` that are not in the fewest groups that fill all nodes evenly."""
+        """Return the databases with `AUTO_GROUPS` that should move to other data groups.
+
+        They are those whose present groups are not a smallest set of groups that gives all `staying` nodes equal
+        shares.
+        """
         choices = even_choices(staying, table.replica_num)
         return [
             database
@@ -132,9 +143,9 @@ class Placement:
     ) -> dict[Slot, NodeId]:
         """Compute the next `wanted`, the planned owner of each slot.
 
-        Unsharded databases are balanced among all groups, and each sharded one among its own groups.
-
-        `spare_bytes` has the free disk of the nodes that may take part in regrouping. It needs all of them.
+        Unsharded databases are balanced among all groups, and each sharded one among its own groups. `spare_bytes` has
+        the free disk space of each node that may take part in moving an `AUTO_GROUPS` database to other groups. Such a
+        move is planned only if all `staying` nodes are listed.
         """
         owners, wanted = book.owners_after(table.owners), dict(self.wanted)
         due_databases = self.due
@@ -175,7 +186,7 @@ class Placement:
         choices: Sequence[Sequence[NodeId]],
         budget: DiskBudget,
     ) -> dict[Slot, NodeId] | None:
-        """Plan a database's buckets for the choice of groups that already holds most of its data.
+        """Assign a database's buckets to the set of groups, among `choices`, that already holds most of its data.
 
         Returns the owner of each bucket, or None if a node lacks the disk space for that.
         """
@@ -226,7 +237,10 @@ class Placement:
 
 
 def spaced(ring: Sequence[NodeId], first: NodeId, limit: int) -> list[NodeId]:
-    """Up to `limit` headers, far apart on the ring, so that their groups share few nodes."""
+    """Choose up to `limit` data groups, beginning with `first`, and return their headers (first nodes).
+
+    The headers lie far apart on the ring, so that the groups share few nodes. A limit of 0 stands for one per bucket.
+    """
     count, start = min(limit or BUCKETS, len(ring)), ring.index(first) if first in ring else 0
     return [ring[(start + step * len(ring) // count) % len(ring)] for step in range(count)]
 
@@ -234,7 +248,10 @@ def spaced(ring: Sequence[NodeId], first: NodeId, limit: int) -> list[NodeId]:
 def _fullest_groups(
     weights: Mapping[Slot, int], owners: Sequence[NodeId], staying: Sequence[NodeId], preferred: Sequence[NodeId]
 ) -> list[NodeId]:
-    """Choose as many groups as `preferred` has, first those that hold most of these slots, so that little moves."""
+    """Choose as many groups as `preferred` has, taking those that hold the most weight of these slots.
+
+    So little data moves. Among groups that hold equally much, those in `preferred` come first.
+    """
     held = {header: sum([weight for slot, weight in weights.items() if owners[slot] == header]) for header in staying}
     return sorted(staying, key=lambda header: (-held[header], header not in preferred))[: len(preferred)]
 

@@ -9,7 +9,10 @@ from iotdb_cluster.storage.slots.table import PartitionTable, SlotTransfer, bala
 from iotdb_cluster.types.identity import GroupId, NodeId, Slot
 
 UNDECIDED_MOVES_MAX = 4
-"""The maximum number of undecided moves. It is small, so that each move fences its slots only briefly."""
+"""The maximum number of moves that run at once, before the meta log completes or aborts them.
+
+It is small, so that each move stops the writes to its slots only briefly.
+"""
 
 SLOTS_PER_MOVE = 256
 
@@ -21,7 +24,8 @@ def missing_transfers(
 ) -> tuple[SlotTransfer, ...]:
     """Return the transfers that carry out the plan `wanted`, and give the `staying` nodes equal numbers of hash slots.
 
-    Undecided moves count as done, so their slots are not moved again. Buckets come in transfers of their own.
+    Running moves count as done, so their slots are not moved again. The slots of sharded databases are never in the
+    same transfer as ordinary hash slots.
     """
     headed, in_moves, count = book.owners_after(table.owners), book.targets, table.slot_count
     buckets = [wanted.get(slot, owner) for slot, owner in enumerate(headed[count:], count)]
@@ -35,10 +39,11 @@ def missing_transfers(
 
 
 def next_moves(missing: Iterable[SlotTransfer], book: MoveBook) -> tuple[SlotTransfer, ...]:
-    """The moves to start now, of at most `SLOTS_PER_MOVE` slots each.
+    """Return the moves to start now, of at most `SLOTS_PER_MOVE` slots each.
 
-    They alternate between the pairs of groups. At most `UNDECIDED_MOVES_MAX` moves are undecided at any time.
-    No move starts into a group that owes a DISCARD. If it cannot commit, each attempt would leave another staged copy.
+    They alternate between the pairs of groups. At most `UNDECIDED_MOVES_MAX` moves are undecided at any time. No move
+    starts into a group that has yet to delete its copy from an aborted move (DISCARD). If that group cannot commit
+    entries, each attempt would leave another copy on its disks.
     """
     owed = book.owed_discards
     undecided = sum(record.decision is None for record in book.records)

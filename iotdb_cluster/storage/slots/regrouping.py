@@ -17,9 +17,10 @@ def even_count(node_count: int, replica_num: int) -> int:
 
 
 def even_choices(ring: Sequence[NodeId], replica_num: int) -> list[list[NodeId]]:
-    """Return every set of headers whose groups fill all nodes evenly with the fewest groups.
+    """Return every smallest set of data groups that gives all nodes the same number of replicas.
 
-    A group consists of consecutive nodes of the ring, so these headers lie at equal distances.
+    Each group is given by its header (first node). A group consists of consecutive nodes of the ring, so the headers of
+    a set lie at equal distances.
     """
     distance = gcd(len(ring), replica_num)
     return [list(ring[first::distance][:BUCKETS]) for first in range(distance)]
@@ -35,7 +36,7 @@ NO_LINKERS: Linkers = {}
 
 
 class DiskBudget:
-    """Tracks how much disk space each node can still spend on regrouping databases.
+    """Tracks how much disk space each node can still spend on moving databases to other data groups.
 
     A move keeps its old copy until the new one is complete.
     """

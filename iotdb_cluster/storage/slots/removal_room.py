@@ -13,10 +13,11 @@ from iotdb_cluster.types.identity import NodeId, Slot
 def bytes_needed(
     roster: Roster, placement: Placement, book: MoveBook, removed: NodeId, *, has_links: bool
 ) -> dict[NodeId, int]:
-    """Return, for each remaining node, the least additional disk space that it needs at the peak of a removal.
+    """Return, for each remaining node, the least additional disk space that it needs at the peak of a node's removal.
 
-    First the groups replace the removed member, and then its slots move. Unless it `has_links`, a member of both groups
-    of a move holds its data twice for a while. At best, one move ends before the next one needs room.
+    First the groups replace the removed member, and then the slots of the removed node's own group move. Without hard
+    links (`has_links`), a node that is in both the source and the target group of a move holds the data twice for a
+    while. The estimate assumes the best case, in which each move ends before the next one needs space.
     """
     after = replace(roster, leaving=roster.leaving | {removed})
     planned = placement.after_ring_change().plan(roster.table, after.staying, book, {})

@@ -1,4 +1,7 @@
-"""The ring: nodes in the order of their identifiers. A group is a header and the nodes after it."""
+"""The ring: the nodes in the circular order of their identifiers.
+
+A data group consists of the node that names it, called its *header*, and the nodes after the header.
+"""
 
 from bisect import bisect_left
 from collections.abc import Iterable, Sequence

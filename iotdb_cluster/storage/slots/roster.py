@@ -78,9 +78,10 @@ class Roster:
         return tuple(header for header in self.table.headers if header not in self.leaving)
 
     def wanted_members(self, header: NodeId) -> frozenset[NodeId] | None:
-        """The members that a group should have: the first staying nodes from the header's place on the ring.
+        """Return the members that a group should have: the first staying nodes from its header's place on the ring.
 
-        None if the header leaves and owns no slot. Its group ends with it.
+        The result is None if the header (the node that names the group) is leaving and owns no slot. The group then
+        ends when that node is gone.
         """
         if header not in self._wanted:
             self._wanted[header] = self._find_wanted(header)
@@ -112,7 +113,10 @@ class Roster:
         return None
 
     def is_drained(self, identifier: NodeId) -> bool:
-        """True if a leaving node owns no slot and is in no group but its own, which ends with it."""
+        """Tell whether a leaving node owns no slot, and is a member of no data group but the one that it heads.
+
+        That group ends when the node is gone.
+        """
         if identifier in self.table.identifiers and self.table.slots_of(identifier):
             return False
         return all(identifier not in record.members for record in self.groups if record.header.identifier != identifier)
@@ -171,7 +175,7 @@ class Roster:
         is_urgent: bool,
         moving: str | None = None,
     ) -> "Roster":
-        """Apply a TAKEOVER: the predecessors begin to leave, and their joining successor gets its place on the ring.
+        """Apply a TAKEOVER entry: the replaced nodes begin to leave, and the joining `successor` is put on the ring.
 
         The successor is still a learner of the meta group. Its own data group starts with the nodes that stay.
         The errors, `is_urgent` and `moving` are as in `after_removing`.
@@ -201,9 +205,9 @@ class Roster:
         The same number again changes nothing. Raises `MetadataRefused` for an impossible number, or `ChangeRunning` if
         another change must end first.
 
-        Groups that still change their members do not matter: if a new member dies, the number must be lowered again.
-        With `may_relieve`, a lower number does not wait for a removal either, which may lack disk space for the present
-        number.
+        The entry does not wait for groups that still change their members, because it must be possible to lower the
+        number again if a new member dies. With `may_relieve`, a lower number does not wait for a node's removal either,
+        because the removal may lack the disk space for the present number of replicas.
         """
         most = len(self.staying)
         if not 1 <= count <= most:

@@ -3,6 +3,9 @@
 A group is a header and the next nodes on the ring, and the ring is sorted by identifier. So a new node chooses its
 neighbours by the range from which it draws its identifier. No log entry depends on these functions: a later release
 may choose differently.
+
+A *zone* is a set of machines that can fail together. A ring is *safe* if every group keeps a majority when any one zone
+is lost.
 """
 
 from bisect import bisect_left
@@ -36,7 +39,7 @@ The rest of the gap is left to later successors.
 """
 
 Order = tuple[str, ...]
-"""The zones of the nodes, in the order of the ring."""
+"""The failure zone of each node, in the order of the ring."""
 
 
 class Place(NamedTuple):
@@ -68,7 +71,11 @@ def is_safe(order: Order, replica_num: int) -> bool:
 
 
 class _Rating(NamedTuple):
-    """A rating of how well a ring spreads its groups over zones. A better ring compares as less."""
+    """A rating of how well a ring spreads its groups over failure zones. A better ring compares as less.
+
+    The fields say whether the loss of one zone can stop a data group, how many nodes are `_misplaced`, how many groups
+    such a loss can stop, and how closely nodes of one zone follow each other.
+    """
 
     is_unsafe: bool
     misplaced: int
@@ -83,12 +90,10 @@ def _rating(order: Order, replica_num: int) -> _Rating:
 
 
 def _misplaced(order: Order) -> int:
-    """Count the nodes that must move before more nodes can complete the ring of zones A, B, C, A, B, C.
+    """Count the nodes that must move before added nodes can complete the repeating pattern of zones A, B, C, A, B, C.
 
-    The count is 0 unless there are two or three zones.
-
-    No other ring of three zones is safe. To count only the unsafe groups would lead into rings that no later node
-    can repair.
+    The count is 0 unless there are two or three zones. With three zones, only this pattern survives the loss of any
+    zone. A rating that counted only the endangered groups would lead to rings that no later node can repair.
     """
     counts = Counter(order)
     if not 1 < len(counts) <= LEAST_REPLICAS:
@@ -123,17 +128,24 @@ def best_range(ring: Sequence[Place], zone: str, replica_num: int, old: NodeId |
 
 
 def is_best_place(ring: Sequence[Place], new: Place, replica_num: int, old: NodeId | None = None) -> bool:
-    """Return True if no other identifier would give the new node a better place on the ring."""
+    """Tell whether a new node's identifier spreads the groups over failure zones as well as any other would.
+
+    `old` is the node that it replaces, if any. If the place right after `old` is among the best, only that place
+    counts.
+    """
     if after_old := _after_old(ring, new.zone, replica_num, old):
         return new.identifier in after_old
     return _gives_best_ring(ring, new, replica_num)
 
 
 def _after_old(ring: Sequence[Place], zone: str, replica_num: int, old: NodeId | None) -> range | None:
-    """The identifiers right after a node that is replaced, if no other place gives a better ring.
+    """Return the identifiers right after the replaced node `old`, or None if another place spreads the zones better.
 
-    There, the new node takes the old one's seat in every group, also in the group of that header. From before it,
-    that group would need a further node, which is dead if the whole zone is lost. The removal would then wait for it.
+    It is also None without an `old`, or if too few identifiers are free there.
+
+    Right after the old node, the new node takes its seat in every group, including the group that the old node heads.
+    If the new node stood before it, that group would need one more node, which is dead if the whole zone is lost. The
+    removal of the old node would then wait for that dead node.
     """
     if old is None:
         return None
@@ -143,7 +155,10 @@ def _after_old(ring: Sequence[Place], zone: str, replica_num: int, old: NodeId |
 
 
 def _widest_best(ring: Sequence[Place], zone: str, replica_num: int) -> range:
-    """The middle half of the widest gap among those that give the best ring."""
+    """Return the identifiers for a new node in `zone`: the middle half of a gap between two nodes of the ring.
+
+    Among the gaps in which the node spreads the groups best over failure zones, the widest is chosen.
+    """
     order = order_of(ring)
     bounds = (IDENTIFIERS.start - 1, *sorted(place.identifier for place in ring), IDENTIFIERS.stop)
     gaps = [range(max(low + 1, IDENTIFIERS.start), high) for low, high in pairwise(bounds)]
@@ -210,9 +225,10 @@ def nodes_to_move(ring: Sequence[Place], replica_num: int) -> list[NodeId] | Non
 
 @lru_cache(maxsize=16)  # A gateway judges the same ring every few seconds.
 def _improved(order: Order, replica_num: int) -> tuple[Order, tuple[int, ...]]:
-    """Move nodes to their best places until the ring is safe, or no move helps.
+    """Reorder the nodes of a ring, one at a time, until every data group survives the loss of any one failure zone.
 
-    Returns the new order, and the original positions of the moved nodes.
+    It stops earlier if no single move improves the ring's `_rating`. Returns the new order of zones, and the original
+    positions of the moved nodes.
     """
     origins, moved = list(range(len(order))), []
     while (move := _next_move(order, replica_num)) is not None:
@@ -223,7 +239,11 @@ def _improved(order: Order, replica_num: int) -> tuple[Order, tuple[int, ...]]:
 
 
 def _next_move(order: Order, replica_num: int) -> tuple[int, int, Order] | None:
-    """The position of a node that has a better place, that place, and the ring afterwards."""
+    """Find a node whose move to another place on the ring spreads the groups better over failure zones.
+
+    Returns its position, its new position and the resulting order of zones. Returns None if all data groups already
+    survive the loss of any zone, or if no move helps.
+    """
     present = _rating(order, replica_num)
     if not present.is_unsafe:
         return None
@@ -240,9 +260,9 @@ def _next_move(order: Order, replica_num: int) -> tuple[int, int, Order] | None:
 def nodes_to_add(zones: Sequence[str], replica_num: int) -> tuple[Counter[str], list[int]]:
     """Return the fewest additional nodes with which a ring can survive the loss of any zone.
 
-    The result has their number for each present zone, and for each new zone.
-
-    A zone may have only a minority of each group. So its share of all nodes must not exceed that share of a group.
+    The result has the number of nodes to add to each present zone, and a list with the size of each new zone. A zone
+    may have only a minority of each group's members. So its share of all nodes must not exceed the share that such a
+    minority has of a group.
     """
     replica_num = max(replica_num, LEAST_REPLICAS)
     minority = (replica_num - 1) // 2
