@@ -43,7 +43,7 @@ class Deletion:
     exceptions: frozenset[str] = frozenset()
     """The devices, and the patterns with `**`, that the deletion spares because they have a longer TTL.
 
-    Only a path that ends in `DEVICES_BELOW` has any. They need `Feature.DELETION_EXCEPTIONS`.
+    Only a deletion whose path ends in `DEVICES_BELOW` has exceptions. They need `Feature.DELETION_EXCEPTIONS`.
     """
 
     @property
@@ -62,9 +62,10 @@ class Deletion:
         return clean < self.number and self.since <= last and first <= self.until
 
     def is_expiry(self, expiry_times: Container[int]) -> bool:
-        """Return True if this deletion comes from a TTL, which will repeat it with a later end.
+        """Tell whether this deletion comes from a TTL, which will repeat it with a later end.
 
-        `expiry_times` are those of `DeviceExpiry.all_times`.
+        `expiry_times` are the timestamps up to which the database's TTLs have deleted points
+        (`DeviceExpiry.all_times`).
         """
         return self.since == LEAST_TIME and self.until in expiry_times
 
@@ -92,7 +93,7 @@ class DeletionList:
             self.add(deletion)
 
     def add(self, deletion: Deletion) -> None:
-        """Add the newest deletion, and drop those that it makes redundant."""
+        """Add the newest deletion, and drop the older deletions of the same path that it includes."""
         self.last = max(self.last, deletion.number)
         pattern = Pattern.parse(deletion.path)
         near = self._by_prefix.setdefault(fixed_nodes(pattern), [])
@@ -118,7 +119,7 @@ def spans_left(
 ) -> list[Span]:
     """Return the time ranges from `first` to `last` that the deletions leave in a file or block.
 
-    `clean` is the number of the last deletion that was applied to it, or None if all were applied.
+    `clean` is the number of the last deletion that was already applied to the file or block, or None if all were.
     """
     gone = () if clean is None else ((d.since, d.until) for d in deletions if d.number > clean)
     return spans_without(gone, first, last)
@@ -142,7 +143,10 @@ def concerns(deletion: Deletion, database: str) -> bool:
 
 
 def without_deleted(rows: DeviceRows, clean: int, deletions: Iterable[Deletion]) -> DeviceRows:
-    """Apply the deletions whose number is above `clean` to rows."""
+    """Return the rows without the points that `deletions` remove, and without rows that lose all their values.
+
+    Deletions up to the number `clean` were applied before, and are skipped.
+    """
     later = [deletion for deletion in deletions if deletion.number > clean]
     if not later or not len(rows):
         return rows

@@ -46,8 +46,8 @@ def fixed_nodes(pattern: Pattern) -> tuple[str, ...]:
 def _matching_devices(devices: tuple[str, ...], pattern: Pattern) -> Iterator[tuple[Mask, str]]:
     """Yield masks of the sorted devices that match a pattern, each with the matching measurement or `WILDCARD`.
 
-    Only devices at and below the pattern's fixed nodes can match. If at most two `*` follow these nodes, a binary
-    search is enough, and no device is tested.
+    Only devices at and below the pattern's path before its first wildcard can match. If nothing but one or two `*`
+    follows that path, a binary search is enough, and no device is tested.
     """
     fixed = fixed_nodes(pattern)
     path, rest = ".".join(fixed), pattern.nodes[len(fixed) :]
@@ -88,7 +88,10 @@ def _measurement_of(pattern: Pattern, device: str) -> str | None:
 
 @lru_cache(64)
 def buckets_of(devices: tuple[str, ...]) -> NDArray[np.uint8]:
-    """The bucket of each device. Most files of a database have the same devices."""
+    """Return the bucket (hash partition) of each device.
+
+    The result is cached, because most files of a database have the same devices.
+    """
     return np.array([bucket_of(device) for device in devices], np.uint8)
 
 

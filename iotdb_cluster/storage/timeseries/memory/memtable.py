@@ -2,6 +2,9 @@
 
 A block is sorted by device, but not by time. A reader collects its points from all blocks. Each block has a fixed cost
 for a reader, so a reader first joins the new blocks into larger ones, for the benefit of all readers.
+
+To *join* blocks is to merge their rows into one block. Rows that arrive one at a time *wait* in a list until there are
+enough for a block. A row's *shape* is its list of measurements and types.
 """
 
 import struct
@@ -37,23 +40,23 @@ from iotdb_cluster.types.schema import DataType
 
 ROWS_PER_BLOCK = 512
 WAITING_BYTES = 8 << 20
-"""The memory of waiting single rows at which they become a block, even if they are fewer than `ROWS_PER_BLOCK`.
+"""The memory at which buffered single rows are turned into a block, even if they are fewer than `ROWS_PER_BLOCK`.
 
-A block is far smaller. Without this limit, the rows of a wide device would fill the memory before they are enough for
-scaling and statistics.
+A block takes far less memory. Without this limit, the rows of a wide device would fill the memtable, and be flushed,
+before they are enough for the file to store scaled integers and statistics.
 """
 
 _SINGLE_ROW_VALUES = 64
 """The most values for which a sparse block of one row is stored as a single row.
 
-With more, its shape would cost more than the block, and may never come again.
+With more values, the row's `RowShape` would cost more than the block, and no other row may ever share it.
 """
 
 _COPIED_BYTES = 16_384
 """The size from which a block with strings is copied when it is stored.
 
-Strings are copies already, but the other arrays are views that keep their whole log entry in memory, uncounted. For
-smaller blocks, the time of the copy would matter more.
+The strings are copies already. But the other arrays are views that keep the whole log entry in memory, and that memory
+is not counted. For smaller blocks, the time of the copy would matter more than the memory.
 """
 
 _ROW_BYTES = 160
@@ -61,9 +64,9 @@ _VALUE_BYTES = 40
 
 JOINED_CELLS = 1 << 20
 JOINED_CELLS_PER_POINT = 4
-"""The most cells per point in a joined block that has more than `JOINED_CELLS` cells.
+"""The most cells per point in a block of more than `JOINED_CELLS` cells that is made by merging blocks.
 
-Sparse rows have no empty cells.
+A result that is stored in sparse form has no empty cells, and is exempt up to `JOINED_CELLS` points.
 """
 
 _SEARCHED_ROWS = 256
@@ -73,13 +76,13 @@ Fewer rows are copied faster than they are searched.
 """
 
 NEW_BLOCKS = 4
-"""The number of new blocks since the last join at which a reader joins them."""
+"""The number of newly added blocks at which the next reader merges them into larger ones."""
 
 JOINED_BYTES = 8 << 20
-"""The most bytes that one join copies. The fixed cost of a block of this size no longer matters."""
+"""The most bytes of blocks that are merged into one. At this size, a block's fixed cost no longer matters."""
 
 _OLDER_FACTOR = 16
-"""An older block is not joined again while it has more than this many times the rows of the newer blocks."""
+"""The factor by which an older block's rows must exceed those of the newer blocks to stay out of their merge."""
 
 
 class RowShape(NamedTuple):
@@ -115,7 +118,10 @@ class BlockIndex(NamedTuple):
 
 
 class MemoryBlock:
-    """Rows that arrived together or were joined. `clean` is the number of the last deletion that was applied."""
+    """A block of the memtable: rows that arrived together, or that were merged from several blocks.
+
+    `clean` is the number of the last deletion before these rows. Only later deletions affect them.
+    """
 
     def __init__(self, rows: DeviceRows, clean: int) -> None:
         self.rows = rows
@@ -127,7 +133,8 @@ class MemoryBlock:
     def latest(self) -> int:
         """The greatest timestamp in the block. The first reader computes it, not the writer.
 
-        numpy lets other threads run meanwhile, and the thread that applies all entries would have to wait for them.
+        numpy releases the interpreter lock for that, and the thread that applies all entries would have to wait to get
+        it back.
         """
         return int(self.rows.times.max())
 
@@ -169,7 +176,10 @@ class WaitingRows(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class SeriesMemory:
-    """A view of one series in one memory table at one moment. `rows` are newer than the blocks."""
+    """A view of one series in one memtable at one moment.
+
+    `rows` are the single rows that are not in a block yet. They are newer than the blocks.
+    """
 
     device: str
     measurement: str
@@ -298,7 +308,7 @@ class MemoryTable:
         return grown + self._append(rows, clean)
 
     def settle(self) -> int:
-        """Turn the waiting rows into a block. Return by how many bytes the memory grew. Usually it shrinks."""
+        """Turn the buffered single rows into a block. Return by how many bytes the memory grew, usually below zero."""
         if not self.rows:
             return 0
         rows, self.rows = self.rows, []
@@ -307,9 +317,9 @@ class MemoryTable:
         return self._append(arrays_of_rows(rows), self.clean) - before
 
     def put_back(self, older: "MemoryTable") -> int:
-        """Move the rows of a failed flush's table in front of this table's rows.
+        """Move the rows of the memtable `older`, whose flush has failed, in front of this table's rows.
 
-        Return the bytes that this one gained.
+        Return the bytes that this table gained.
         """
         older.settle()
         blocks, older.blocks = older.blocks, []
@@ -346,14 +356,22 @@ class MemoryTable:
         return [*self.blocks, WaitingRows(tuple(self.rows), self.clean)] if self.rows else [*self.blocks]
 
     def parts(self) -> list[tuple[DeviceRows, int]]:
-        """All rows, oldest first, each part with the number of the last deletion before it."""
+        """Return the rows of each block, oldest first, each with the number of the last deletion before them.
+
+        The buffered single rows come last, converted to arrays.
+        """
         parts = [(block.rows, block.clean) for block in self.blocks]
         return [*parts, (arrays_of_rows(self.rows), self.clean)] if self.rows else parts
 
     # -- joining -------------------------------------------------------------------------------------------------------
 
     def begin_joins(self) -> list[list[MemoryBlock]]:
-        """Return the runs of neighbouring blocks that a reader must join, each into one block."""
+        """Return lists of adjacent blocks that the caller should merge, each into one block, to speed up all reads.
+
+        The result is empty until `NEW_BLOCKS` blocks were added. Then the call resets that count, so that other readers
+        do not get the same work. The caller passes each merged result to `finish_join`. Until then the blocks stay in
+        place.
+        """
         if self._new_blocks < NEW_BLOCKS:
             return []
         end = len(self.blocks)
@@ -367,7 +385,10 @@ class MemoryTable:
         return [run for run in runs if len(run) > 1]
 
     def _begin_of_run(self, end: int, first_new: int) -> int:
-        """Find the oldest block that can be joined with all those after it and before the position `end`."""
+        """Return the position of the oldest block that can be merged with all later blocks before the position `end`.
+
+        The blocks from `first_new` on were added since the last merge.
+        """
         newest = self.blocks[end - 1]
         rows = len(newest.rows)
         points = newest.points
@@ -388,7 +409,10 @@ class MemoryTable:
         return 0
 
     def finish_join(self, before: Sequence[MemoryBlock], rows: DeviceRows, clean: int) -> int:
-        """Replace blocks by their joined rows, if they are still here. Return by how many bytes the memory grew."""
+        """Replace the blocks `before` by one block of their merged `rows`, if they are still in this table.
+
+        Return by how many bytes the memory grew.
+        """
         at = self.blocks.index(before[0]) if before[0] in self.blocks else 0
         if self.blocks[at : at + len(before)] != before:
             return 0
@@ -438,9 +462,10 @@ def _columns_of(rows: Sequence[Row]) -> Mapping[ColumnKey, Column]:
 
 
 def _cells_by_type(rows: Sequence[Row]) -> Iterator[tuple[DataType, Cells]]:
-    """Yield the values of single rows as sparse cells, one set for each data type.
+    """Yield the values of single rows as sparse cells, one `Cells` for each data type.
 
-    This runs in a turn, for up to 200,000 values. An object for each would start long garbage collections.
+    This runs in the node's event loop, for up to 200,000 values. An object for each value would start long garbage
+    collections.
     """
     shapes = {id(row[2]): row[2] for row in rows}
     keys = [key for shape in shapes.values() for key in shape.keys]

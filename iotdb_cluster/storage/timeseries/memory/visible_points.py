@@ -1,8 +1,8 @@
 """Computes the checksum of those points of some blocks that no deletion hides, and no later point replaces.
 
-Jobs prove their results with it, so it must not repeat their faults. They sort rows, remove cells and join columns.
-This module does none of that, and uses none of their code for it. It adds up the hashes of all values where they lie,
-and subtracts those of the values that a later one replaces.
+Background jobs verify their output with this checksum, so it must not repeat their bugs. The jobs sort rows, remove
+cells and join columns. This module does none of that, and uses none of their code for it. It adds up the hashes of all
+values where they lie, and subtracts the hashes of the values that a later one replaces.
 """
 
 from collections.abc import Hashable, Iterable, Iterator, Sequence
@@ -26,7 +26,7 @@ from iotdb_cluster.types.schema import DataType
 _BATCH_CELLS = 1 << 19
 """The number of cells up to which small blocks with the same columns are hashed together.
 
-Each call of numpy takes time.
+That saves the fixed cost of a numpy call per block.
 """
 
 _SPARSE_BATCH_POINTS = 1 << 16
@@ -158,7 +158,11 @@ class _Blocks:
             yield _Points(rows[own], self._number_of(key), hashes)
 
     def _sparse_batches(self) -> dict[tuple[int, DataType], list[tuple[Cells, int]]]:
-        """Group the cells of sparse blocks by the number of a batch and their type, each with its block's first row."""
+        """Divide the cells of the sparse blocks into batches of about `_SPARSE_BATCH_POINTS` points.
+
+        The result is keyed by batch number and data type. Each `Cells` comes with the position of its block's first
+        row.
+        """
         batches: dict[tuple[int, DataType], list[tuple[Cells, int]]] = {}
         points = 0
         for rows, start in zip(self._blocks, self._starts.tolist(), strict=True):

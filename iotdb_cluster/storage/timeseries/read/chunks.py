@@ -1,4 +1,9 @@
-"""Files and blocks in memory as sources of chunks: rows of many devices that are read together."""
+"""Gives readers one interface to data files and to blocks in memory.
+
+A *source* is a data file or a block in memory. A *chunk* is what is decoded at once: a row group of a file, or a whole
+block. A *part* is a range of consecutive rows of one device in a chunk. A *table of parts* is an integer array with a
+line for each part, and the columns `SOURCE` to `LAST`.
+"""
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Container, Hashable, Iterator, Sequence
@@ -23,10 +28,10 @@ from iotdb_cluster.types.helpers.frozen import value
 from iotdb_cluster.types.schema import DataType
 
 SOURCE, CHUNK, DEVICE, BEGIN, END, NUMBER, WHOLE, FIRST, LAST = range(9)
-"""The column numbers in a table of parts. A part is a run of rows of one device, and the table has a line for each.
+"""The column numbers in a table of parts, which has a line for each part (consecutive rows of one device).
 
 The columns say where the part is, and give its first and last timestamp. `NUMBER` is its position among the parts of
-its source. `WHOLE` is 1 if all its points count, and 0 if not.
+its file or block. `WHOLE` is 1 if all its points are wanted and none may be deleted or replaced, and otherwise 0.
 """
 
 NO_PARTS = np.empty((0, 9), np.int64)
@@ -49,7 +54,10 @@ class Bounds(NamedTuple):
 
 
 class Source(Protocol):
-    """A file, or a block in memory. Its rows lie in chunks, sorted by device and time."""
+    """A data file or a block in memory, as readers see it.
+
+    Its rows lie in chunks (row groups, or the whole block), sorted by device and time.
+    """
 
     clean: int
     """The number of the last deletion that was applied to the source's rows."""
@@ -72,7 +80,7 @@ class Source(Protocol):
         """
 
     def is_filled(self, parts: Positions, key: ColumnKey) -> bool:
-        """Return True if all rows of these parts are known, without reading them, to have a value in a column."""
+        """Tell whether each row in these row ranges (`parts`) is known, without a read, to have a value in a column."""
 
     def rows(self, chunk: int) -> int:
         """The number of rows that must be decoded to read a chunk."""
@@ -98,7 +106,7 @@ class FileSource:
         return self._opened
 
     def has_statistics(self, rows: Positions) -> Mask:
-        """Return a mask that says, for parts with these numbers of rows, whether the file has statistics for them."""
+        """Tell, for each length in `rows`, whether the file has statistics for a device's row range of that length."""
         return np.asarray(self.reader.has_statistics(rows))
 
     def parts_of(self, devices: tuple[str, ...]) -> Positions:
@@ -138,11 +146,11 @@ class FileSource:
         return self._fills(parts, key) <= {Fill.ALL}
 
     def is_empty(self, parts: Positions, key: ColumnKey) -> bool:
-        """True if no row of these parts has a value of a column."""
+        """Tell, by the file's index, whether no row in these row ranges (`parts`) has a value in the column `key`."""
         return self._fills(parts, key) <= {Fill.NONE}
 
     def is_filled_without(self, parts: Positions, measurements: Container[str]) -> Mask:
-        """Return a mask of the parts in which some measurement outside of `measurements` has a value in each row."""
+        """Return a mask of the row ranges (`parts`) in which a measurement outside of `measurements` fills each row."""
         index = self.reader.index
 
         def has_full_column(pattern: str) -> bool:
@@ -164,16 +172,19 @@ class FileSource:
         return self.reader.index.row_groups[chunk]
 
     def key_of(self, chunk: int) -> Hashable:
-        """Return a cache key for a chunk, which is equal only if the chunk shows the same values."""
+        """Return a cache key for a row group of this file. Equal keys mean that row groups show the same values."""
         return self.file.directory_path, chunk
 
     def statistics(self, parts: Positions, key: ColumnKey, names: Sequence[str]) -> RunStatistics | None:
-        """The statistics of a column in parts that have some. None if the file does not have the column."""
+        """Return the stored statistics of a column in these row ranges (`parts`), or None if the file lacks the column.
+
+        The ranges must be long enough to have statistics (`has_statistics`).
+        """
         has_column = self.reader.index.position_of(key) is not None
         return self.reader.statistics(parts[:, NUMBER], key, names) if has_column else None
 
     def bounds(self, parts: Positions, key: ColumnKey) -> Bounds:
-        """What is known of the values of a column in some parts, without decoding them."""
+        """Return the least and greatest values of a column in these row ranges (`parts`), as far as statistics tell."""
         no_values = blank(0, key[1])
         is_empty = self.is_empty(parts, key)
         if is_empty or key[1] is DataType.TEXT:
@@ -202,7 +213,7 @@ class BlockSource:
     def block(self) -> DeviceRows:
         """The block's rows, converted to the present types of their series.
 
-        Only a query that reads values pays for that.
+        The conversion runs on first use, so a query that reads no values does not pay for it.
         """
         return self._widened.convert(self.stored)
 
@@ -255,7 +266,7 @@ class Chunk:
     parts: Positions
 
     def rows_between(self, first: int | Times, last: int | Times) -> tuple[Positions, Positions]:
-        """Return, for each part, the begin and end of its rows with timestamps from `first` to `last`."""
+        """Return the begin and end of the rows with timestamps from `first` to `last` in each range of `parts`."""
         times = self.source.times(self.number)
         begins, ends = self.parts[:, BEGIN].copy(), self.parts[:, END].copy()
         # A range of times mostly cuts a chunk on one side at most.
@@ -267,7 +278,10 @@ class Chunk:
 
 
 def chunks_of(parts: Positions, sources: Sequence[Source], columns: int = 2) -> Iterator[Chunk]:
-    """Split a table of parts wherever the source or the chunk changes. With `columns=1`, only the source counts."""
+    """Split a table of row ranges (`parts`) into a `Chunk` for each stretch that lies in one row group or block.
+
+    With `columns=1`, it is split only where the file or block changes.
+    """
     if len(parts):
         numbers = parts[:, SOURCE] if columns == 1 else parts[:, SOURCE] << 32 | parts[:, CHUNK]
         changes = (numbers[1:] != numbers[:-1]).nonzero()[0] + 1
@@ -276,7 +290,7 @@ def chunks_of(parts: Positions, sources: Sequence[Source], columns: int = 2) -> 
 
 
 def between(parts: Positions, first: int | Times, last: int | Times) -> Positions:
-    """Return a copy of a table of parts, narrowed to the timestamps from `first` to `last`.
+    """Return a copy of a table of parts (row ranges of single devices), narrowed to the times `first` to `last`.
 
     Parts that lose timestamps are no longer marked as `WHOLE`.
     """

@@ -30,7 +30,8 @@ _DELETED_SPANS_MAX = 256
 class Database:
     """The points of one database. If it is deleted and created again, it gets a new object.
 
-    From oldest to newest: the files by version, `frozen` (being flushed), `active`.
+    From oldest to newest, the points are in `files` (by version), in the memtable `frozen`, which is being flushed, and
+    in the memtable `active`, which takes the writes.
     """
 
     path: str
@@ -51,7 +52,7 @@ class Database:
     deleted_spans: list[Span] = field(default_factory=list)
     """The time ranges in which points were deleted since the last flush began.
 
-    The next flush checks only their files.
+    The next flush looks for deleted points only in the files of these ranges.
     """
     continues_epochs: bool = False
     """True if the next flush may continue the database's record of changed time ranges (its epochs).

@@ -11,6 +11,9 @@ combined.
 For example, a file has the rows of a device at the times 1 to 100, and memory has a newer row at 50. That row *covers*
 the file's part, which is then no longer *whole*: its statistics cannot be used, and the values that the newer row
 replaces are hidden when the part is decoded.
+
+A *batch* is a time range with the files that have points in it, and a *walk* goes through a long range batch by batch.
+A *band* is a group of a wide device's measurements that is stored in files of its own, called *tiles*.
 """
 
 from collections.abc import Callable, Container, Hashable, Iterator, Sequence
@@ -63,10 +66,10 @@ from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.spans import Span
 
 Wanted = Callable[[], SeriesTable]
-"""A function that returns the series which a walk through the files still looks for."""
+"""A function that returns the series which a reader still looks for, so that files without them can be skipped."""
 
 _PARTS_OF_A_FILE_BATCH = 1 << 18
-"""The most parts in the table of one batch of files, which then takes about 20 MB.
+"""The most row ranges (parts) that are listed for one batch of files. Their table then takes about 20 MB.
 
 With very many devices, a batch therefore has fewer files.
 """
@@ -83,8 +86,9 @@ class Dependency(NamedTuple):
 class DatabaseReader:
     """Reads some devices of one database, as they were when the reader was opened.
 
-    A table of parts takes memory for each device in each file. So a caller asks for the parts of one batch of files
-    after the other (`walk`, `spans`). Each call of `parts` or `last_parts` makes the tables of earlier calls invalid.
+    A read begins with a *table of parts*, which lists the row ranges of each device in each file and memory block. That
+    table takes memory for each device in each file. So a caller asks for the parts of one batch of files after the
+    other (`walk`, `growing_batches`). Each call of `parts` or `last_parts` makes the tables of earlier calls invalid.
     """
 
     def __init__(self, view: DatabaseView, access: FileAccess, summaries: SummaryDirectory | None = None) -> None:
@@ -96,9 +100,8 @@ class DatabaseReader:
         self.widened = view.widened
         """The series whose type was widened.
 
-        A caller that has looked up its series earlier must check their types here.
-
-        In a former type, a series looks empty.
+        A caller that has looked up its series earlier must check their types here, because a read of a series in a
+        former type finds no values.
         """
         self.timeline = Timeline(view.database, view.files, summaries, self.devices)
         self._view = view
@@ -106,16 +109,23 @@ class DatabaseReader:
         self._deletions = view.deletions
         self.lookup = deletion_lookup(self.devices, view.deletions)
         self._is_unread: Mask | None = None
-        """A mask of the measurements of `lookup` whose values the caller does not use, or None if it uses all."""
+        """A mask over `lookup.measurements` of those whose values the caller does not use, or None if it uses all."""
         self._files: list[FileSource] = []
-        """The files of the last table of parts."""
+        """The files to which the most recently built table of parts (row ranges) refers."""
         self._blocks = [BlockSource(_block_of(each), view.widened) for each in view.memory]
         self._sources: list[Source] = [*self._blocks]
-        """The files and memory blocks of the last table of parts, oldest first."""
+        """The files and memory blocks to which the most recently built table of parts refers, oldest first."""
         self._covered, self._covers = np.empty(0, np.int64), NO_PARTS
-        """The sorted keys of parts, and for each key the rows of a newer part within that part's time range."""
+        """The sorted `part_keys` of the parts that newer rows may replace, and for each key the range of those rows.
+
+        A key is repeated if several newer parts have rows within its time range.
+        """
         self._sharing = self._covered
-        """The sorted keys of the parts that may share rows: covered parts, their covers, and overlapping bands."""
+        """The sorted `part_keys` of the parts that may have a device and timestamp in common with another part.
+
+        These are the parts that newer rows may replace, the parts with those newer rows, and the overlapping parts of
+        files that hold different measurements of one device (bands).
+        """
         self._on_close: Callable[[], None] | None = None
 
     def when_closed(self, action: Callable[[], None]) -> None:
@@ -143,15 +153,18 @@ class DatabaseReader:
     def walk(
         self, first: int, last: int, wanted: Wanted | None = None, *, newest_first: bool = False
     ) -> Iterator[FileBatch]:
-        """Divide a range of times into file batches whose parts fit into memory. See `Timeline.walk`."""
+        """Divide a time range into batches of so few files that the list of their row ranges fits into memory.
+
+        See `Timeline.walk`.
+        """
         most_files = min(self.timeline.files.settings.batch_files, 1 + _PARTS_OF_A_FILE_BATCH // len(self.devices))
         points = None if wanted is None else WantedPoints(wanted)
         return self.timeline.walk(first, last, points, newest_first=newest_first, most_files=most_files)
 
     def growing_batches(self, first: int, last: int, wanted: Wanted, *, newest_first: bool) -> Iterator[FileBatch]:
-        """Divide a time range into batches like `walk`, but begin small, for a search that mostly ends early.
+        """Divide a time range into batches of files like `walk`, but begin small, for a search that mostly ends early.
 
-        Each batch meets about twice as many new sources as the one before it.
+        Each batch reaches about twice as many new files and memory blocks as the one before it.
         """
         for file_batch in self.walk(first, last, wanted, newest_first=newest_first):
             needed = file_batch._replace(files=()) if self._is_deleted(file_batch, wanted) else file_batch
@@ -181,7 +194,7 @@ class DatabaseReader:
         )
 
     def rows_of(self, places: Positions | None = None) -> SeriesTable:
-        """Return the table of series that asks a walk for all rows of the devices at `places`, or of all devices."""
+        """Return the `SeriesTable` that makes `walk` look for any row of the devices at `places`, or of all devices."""
         places = np.arange(len(self.devices)) if places is None else places
         return SeriesTable.of_column([self.devices[at] for at in places.tolist()], ROW)
 
@@ -190,10 +203,9 @@ class DatabaseReader:
     ) -> Positions:
         """Return the table of parts (row ranges of single devices) between two timestamps, both included.
 
-        With `places`, it has only the parts of the devices at these positions.
-
-        `FIRST` and `LAST` are the bounds of what counts. So a part may begin with earlier rows and end with later ones.
-        The caller may name the `files` of a batch.
+        With `places`, it has only the parts of the devices at these positions. A part's `FIRST` and `LAST` are cut to
+        the wanted timestamps, but its `BEGIN` and `END` are not. So a part may begin with earlier rows and end with
+        later ones. `files` are the files to read, if the caller knows them from `walk`.
         """
         self._begin_table(first, last, files)
         places = np.arange(len(self.devices)) if places is None else places
@@ -206,9 +218,9 @@ class DatabaseReader:
     def last_parts(
         self, first: int, last: int, files: Sequence[DataFile] | None = None, *, places: Positions | None = None
     ) -> Positions:
-        """Return a table of parts like `parts`, but for each device only from the time at which its last part begins.
+        """Return the row ranges like `parts`, but for each device only from the time at which its last range begins.
 
-        The newest sources usually have the last rows of all devices, so the others need not be opened.
+        The newest files and blocks usually have the last rows of all devices, so the older files need not be opened.
         """
         self._begin_table(first, last, files)
         places = np.arange(len(self.devices)) if places is None else places
@@ -225,7 +237,10 @@ class DatabaseReader:
         return self._with_covers(between(table, begins[table[:, DEVICE]], last))
 
     def stored_parts(self, file_batch: FileBatch, places: Positions) -> Iterator[tuple[Source, Positions]]:
-        """Yield each source with its parts for a batch, for an estimate. Newer sources may replace their points."""
+        """Yield each file of a batch and each memory block with its row ranges (parts) for the devices at `places`.
+
+        The result serves for estimates only, because it does not mark the points that newer files or blocks replace.
+        """
         self._begin_table(*file_batch)
         for number, source in enumerate(self._sources):
             if len(parts := self._parts_in(number, places, file_batch.first, file_batch.last)):
@@ -237,7 +252,7 @@ class DatabaseReader:
         return max([self.timeline.files.max_time, *(block.max_time for block in self._blocks)])
 
     def first_stored_time(self, first: int, last: int) -> int | None:
-        """Return a lower bound on the timestamps of the rows in a range, or None if no source overlaps it."""
+        """Return a lower bound on the timestamps of the rows in a range, or None if no file or block overlaps it."""
         sources: list[DataFile | BlockSource] = [*self._blocks, *self.timeline.first_files(first, last)]
         times = [each.min_time for each in sources if each.min_time <= last and first <= each.max_time]
         return max(first, min(times)) if times else None
@@ -270,7 +285,10 @@ class DatabaseReader:
         return row_digests(ChosenRows(block.stored, block.clean, rows, devices) for block, rows, devices in chosen)
 
     def _rows_in_memory(self, first: int, last: int) -> Iterator[tuple[BlockSource, Positions, Positions]]:
-        """The blocks that reach into a range, with their rows in it, and the position of the device of each row."""
+        """Yield each memory block that overlaps a time range, with its rows in the range and the device of each row.
+
+        A device is given by its position in `devices`.
+        """
         for block in self._blocks:
             if block.min_time <= last and first <= block.max_time:
                 parts = between(block.parts_of(self.devices), first, last)
@@ -288,7 +306,10 @@ class DatabaseReader:
         self._covers = NO_PARTS
 
     def _parts_in(self, number: int, places: Positions, first: int, last: int) -> Positions:
-        """The parts of some devices in one source, without those that a deletion removes whole."""
+        """Return the row ranges (parts) of the devices at `places` in the file or memory block `number`.
+
+        They are cut to the timestamps from `first` to `last`. Ranges that a deletion removes entirely are left out.
+        """
         source = self._sources[number]
         if source.min_time > last or source.max_time < first or first > last:
             return NO_PARTS
@@ -306,7 +327,7 @@ class DatabaseReader:
         return np.delete(parts, np.concatenate(removed), axis=0) if removed else parts
 
     def _relevant_hits(self, source: Source, parts: Positions) -> Iterator[Hits]:
-        """Return the deletions that overlap these parts.
+        """Return the deletions that overlap these row ranges (`parts`) of a file or memory block.
 
         The deletion of a series that the caller does not read is included only if it may remove whole rows.
         """
@@ -318,16 +339,20 @@ class DatabaseReader:
         return (hits.where(~(is_unread[hits.measurements] & keeps_rows[hits.places])) for hits in batches)
 
     def _keeps_rows(self, source: Source, parts: Positions) -> Mask:
-        """Return a mask of the parts whose index proves that deletions of single series leave a value in each row."""
+        """Return a mask of the row ranges (`parts`) in which deletions of single series leave a value in each row.
+
+        Only what the file's index proves counts.
+        """
         deleted = self.lookup.single_measurements(self.lookup.hits(source, parts))
         if deleted and isinstance(source, FileSource):
             return source.is_filled_without(parts, deleted)
         return np.full(len(parts), not deleted)
 
     def _with_sorted_memory(self, table: Positions, first: int, last: int) -> Positions:
-        """Return the table with the memory rows of out-of-order devices merged into one sorted block.
+        """Return a table of parts (row ranges) in which each device's rows in memory are sorted and do not overlap.
 
-        Otherwise hundreds of blocks might overlap.
+        The memory rows of devices that were written out of order are merged into one new sorted block. Otherwise
+        hundreds of blocks might overlap.
         """
         in_memory = table[:, SOURCE] >= len(self._files)
         ordered, is_overlapped = by_device(table[in_memory])
@@ -347,17 +372,18 @@ class DatabaseReader:
         return np.concatenate((table, between(self.add_rows(rows), first, last)))
 
     def add_rows(self, rows: DeviceRows) -> Positions:
-        """Add sorted rows as a new source that stands in for other parts, and return their parts.
+        """Add sorted rows to the reader as a new memory block, and return their row ranges (parts).
 
-        No deletion applies to these rows.
+        The caller uses these in place of the parts from which it has built the rows. No deletion applies to the rows.
         """
         self._sources.append(BlockSource(MemoryBlock(rows, max([each.number for each in self._deletions], default=0))))
         return self._parts_in(len(self._sources) - 1, np.arange(len(self.devices)), LEAST_TIME, GREATEST_TIME)
 
     def _with_covers(self, table: Positions) -> Positions:
-        """Mark the parts within whose time range a newer source has rows, and return the table.
+        """Mark the row ranges (parts) of `table` whose points newer rows may replace, and return the table.
 
-        Only the timestamps of the newer source are read.
+        A part is marked if a newer file or block has rows of its device within its time range. Only the timestamps of
+        the newer rows are read.
         """
         order, is_overlapped = by_device(table)
         if not is_overlapped.any():
@@ -383,21 +409,24 @@ class DatabaseReader:
 
     @property
     def may_replace_points(self) -> bool:
-        """True if a part of the last table may replace points of another one.
+        """True if one row range may overwrite points of another, in the latest result of `parts` or `last_parts`.
 
-        Even if this is False, parts may still have different columns of the same row.
+        Even if this is False, two ranges may still hold different columns of the same row.
         """
         return len(self._covered) > 0
 
     def may_share_rows(self, parts: Positions) -> Mask:
-        """Return a mask of the parts whose rows may have cells in another source, too."""
+        """Return a mask of the row ranges (`parts`) whose rows may also have cells in another file or memory block."""
         if not len(self._sharing):
             return np.zeros(len(parts), np.bool_)
         keys = part_keys(parts)
         return self._sharing.searchsorted(keys) < self._sharing.searchsorted(keys, "right")
 
     def with_exact_rows(self, parts: Positions, check: Callable[[], None]) -> Positions:
-        """Return the parts with `BEGIN` and `END` narrowed to their rows from `FIRST` to `LAST`, without empty ones."""
+        """Narrow each row range (part) to the rows with timestamps from its `FIRST` to its `LAST`, and drop empty ones.
+
+        `check` is called between row groups, and may stop the read.
+        """
         is_cut = parts[:, WHOLE] == 0
         if not is_cut.any():
             return parts
@@ -411,24 +440,25 @@ class DatabaseReader:
         return found
 
     def chunks(self, parts: Positions) -> Iterator[Chunk]:
-        """Split a table of parts by the chunks in which they lie."""
+        """Split a table of row ranges (`parts`) by the row group or memory block in which they lie."""
         return chunks_of(parts, self._sources)
 
     def files(self, parts: Positions) -> Iterator[tuple[FileSource, Positions]]:
-        """Split a table of parts by the files in which they lie, and skip those in memory."""
+        """Split a table of row ranges (`parts`) by the file in which they lie, and skip the ranges in memory."""
         for chunk in chunks_of(parts, self._sources, 1):
             if isinstance(chunk.source, FileSource):
                 yield chunk.source, chunk.parts
 
     def in_memory(self, parts: Positions) -> Positions:
-        """The parts of a table that are in no file."""
+        """Return those row ranges of `parts` that lie in memory blocks, and not in files."""
         found: Positions = parts[parts[:, SOURCE] >= len(self._files)]
         return found
 
     def is_untouched(self, source: Source, parts: Positions) -> Mask:
-        """Return a mask of a source's parts in which no point from `FIRST` to `LAST` can be deleted or replaced.
+        """Return a mask of the row ranges (`parts`) in which no wanted point can be deleted or replaced.
 
-        Unlike `WHOLE`, it is also true for a part of which only some times are wanted.
+        All ranges must lie in `source`, and their wanted points are those from `FIRST` to `LAST`. Unlike `WHOLE`, the
+        mask is also true for a range of which only some timestamps are wanted.
         """
         is_untouched: Mask = parts[:, WHOLE] == 1
         if is_untouched.all():
@@ -439,7 +469,10 @@ class DatabaseReader:
         return is_untouched
 
     def is_covered(self, parts: Positions) -> Mask:
-        """Return a mask of the parts within whose time range a newer source has rows of the same device."""
+        """Return a mask of the row ranges (`parts`) whose points a newer file or block may replace.
+
+        That is so if the newer one has rows of the same device within the range's first and last timestamp.
+        """
         keys = part_keys(parts)
         return self._covered.searchsorted(keys) < self._covered.searchsorted(keys, "right")
 
@@ -473,7 +506,11 @@ class DatabaseReader:
             yield is_hidden if is_hidden.any() else None
 
     def _deleted_rows(self, source: Source, parts: Positions, times: Times, names: set[str]) -> dict[str, Mask]:
-        """The deleted rows in some parts of a chunk: of the named measurements, and of all for `WILDCARD`."""
+        """Return, for each measurement in `names`, a mask of its deleted rows in a row group or memory block.
+
+        The mask under `WILDCARD` has the rows in which all measurements are deleted. Only the row ranges `parts` are
+        examined, and measurements without deleted rows are left out.
+        """
         deleted: dict[str, Mask] = {}
         for hits in self.lookup.hits(source, parts):
             begins, ends = parts[hits.places, BEGIN], parts[hits.places, END]
@@ -498,7 +535,11 @@ class DatabaseReader:
         return bool(self.lookup.single_measurements(self.lookup.hits(chunk.source, unproven)))
 
     def _repeated(self, parts: Positions, times: Times) -> Iterator[tuple[Chunk, Positions, Positions]]:
-        """Yield each newer chunk that repeats a device and timestamp of these parts, and the rows on both sides."""
+        """Yield each newer row group or block that has a device and timestamp in common with the row ranges `parts`.
+
+        It comes with the positions of these rows in the older chunk, whose timestamps are `times`, and in the newer
+        one.
+        """
         low, high = (self._covered.searchsorted(part_keys(parts), side) for side in ("left", "right"))
         covers = self._covers[ranges(low, high - low)]
         for newer in self.chunks(covers[np.lexsort((covers[:, CHUNK], covers[:, SOURCE]))]):
@@ -513,8 +554,8 @@ class DatabaseReader:
     def key_of(self, chunk: Chunk) -> Hashable:
         """Return the cache key for results over a chunk's visible rows, or None if they are not worth caching.
 
-        Only parts of files that are read with all their timestamps have a key, and no newer source may replace their
-        points.
+        Only a row group of a file has a key, and only if each of its wanted row ranges is read with all its timestamps,
+        and no newer file or block may replace its points.
         """
         source, parts = chunk.source, chunk.parts
         if not isinstance(source, FileSource):
@@ -536,7 +577,10 @@ class DatabaseReader:
         return source.key_of(chunk.number), len(parts), digest.digest()
 
     def fits_cache(self, parts: Positions, columns: int) -> bool:
-        """Return True if all that must be decoded for these parts fits into the cache, for the next query to find."""
+        """Tell whether the cache can hold the timestamps and `columns` columns of the row groups of these row ranges.
+
+        Only then is it worth keeping them for the next query.
+        """
         column_bytes = sum(
             chunk.source.reader.column_bytes(chunk.number)
             for chunk in self.chunks(parts)
@@ -546,9 +590,10 @@ class DatabaseReader:
 
 
 def _growing_spans(file_batch: FileBatch, blocks: Sequence[BlockSource], *, newest_first: bool) -> Iterator[Span]:
-    """Divide the time range of a batch from one end, at the edge of its second, third, fifth source, and so on.
+    """Divide the time range of a batch of files into growing ranges, from its newest or its oldest end.
 
-    So each range meets about twice as many sources as the one before it.
+    The cuts are where the second, third, fifth, ninth file or block is reached, and so on. So each range meets about
+    twice as many of them as the one before it.
     """
     first, last, files = file_batch
     sources: list[DataFile | BlockSource] = [*files, *blocks]
@@ -568,7 +613,7 @@ def _growing_spans(file_batch: FileBatch, blocks: Sequence[BlockSource], *, newe
 
 
 def _are_in_order(sources: Sequence[Source]) -> bool:
-    """True if each source is sorted, and no two have a time in common. Then no parts need to be compared."""
+    """Tell whether each file or block is sorted, and no two overlap in time. Then no row can replace another."""
     if any(isinstance(each, BlockSource) and not each.is_sorted for each in sources):
         return False
     spans = sorted([(each.min_time, each.max_time) for each in sources])
@@ -591,5 +636,5 @@ def _block_of(memory: MemoryBlock | WaitingRows) -> MemoryBlock:
 
 
 def part_keys(parts: Positions) -> Positions:
-    """Return a unique number for each part of a table."""
+    """Return a number that identifies each part (row range of one device) of a table among those of all its sources."""
     return parts[:, SOURCE] << 32 | parts[:, NUMBER]

@@ -48,16 +48,16 @@ def is_deleted_whole(file: DataFile, deletions: Sequence[Deletion]) -> bool:
 def uncounted(file: DataFile) -> DataFile:
     """Return the file with its count of deleted rows cleared, because a new deletion may affect it.
 
-    A survey will count the rows again.
+    A background job (a survey) will count the rows again from the file's index.
     """
     return file if file.facts is None else replace(file, facts=replace(file.facts, deleted=None))
 
 
 def surveyed(file: DataFile, index: FileIndex, known: DatabaseDeletions = _NO_DELETIONS) -> DataFile:
-    """Return the file with its facts filled in from its index, including the estimate of its deleted rows.
+    """Return the file with its `facts` filled in from its index, including the estimate of its deleted rows.
 
-    If the deletions turn out to remove nothing, the file counts as having applied them, and gets their last number as
-    its `clean`.
+    If the deletions in `known` turn out to remove nothing, the file counts as having applied them: its `clean` becomes
+    the number of the last deletion.
     """
     facts = file.facts or facts_of(index, file.size)
     file = replace(file, facts=replace(facts, deleted=NO_DELETED_ROWS))
@@ -89,7 +89,10 @@ def _summed(counts: Sequence[tuple[Deletion, float]], file: DataFile, expiry_tim
 
 
 def _is_release(deletion: Deletion, file: DataFile) -> bool:
-    """True if a deletion removes whole buckets, as the release of a move does. A copy may have cut its times."""
+    """Tell whether a deletion removes whole buckets from a file, as when a group drops the data that it has moved away.
+
+    The deletion need only cover the file's time range, because a copy may have narrowed its timestamps.
+    """
     has_all_times = deletion.since <= file.min_time and file.max_time <= deletion.until
     return has_all_times and deletion.buckets is not None and is_prefix(deletion.path, file.database)
 
@@ -103,7 +106,7 @@ def _has_all_devices(deletion: Deletion, file: DataFile) -> bool:
 def _deleted_rows(index: FileIndex, deletion: Deletion) -> float:
     """Estimate how many rows of a file a deletion removes. A result of zero is exact.
 
-    A row counts in part if it keeps other values.
+    A row that loses only one of its measurements counts as a fraction.
     """
     parts, count = index.parts, 0.0
     for is_matching, measurement in affected_devices(index.devices, deletion.target):
@@ -119,7 +122,11 @@ def _deleted_rows(index: FileIndex, deletion: Deletion) -> float:
 
 
 def _shares_of_column(index: FileIndex, fills: Times, measurement: str) -> NDArray[np.float64]:
-    """For each of these fill patterns, the share of a measurement in all columns with values."""
+    """Return, for each fill pattern in `fills`, the share of one measurement among the columns that have values.
+
+    A fill pattern says which columns have values in a device's rows of a row group. The share is 0 if the measurement
+    has none.
+    """
     if measurement not in index.columns:
         return np.zeros(len(fills))
     positions = [index.columns[measurement][0], *[at for key, at in index.doubled.items() if key[0] == measurement]]

@@ -58,7 +58,7 @@ class DeletionLookup:
         self._last_number = max([row[1] for row in rows], default=None)
         table = np.array(sorted(rows), np.int64).reshape(-1, 5)
         self._sets, self._numbers, self._since, self._until, self._measurements = table.T.copy()
-        """Parallel arrays with an entry for each device set and each of its deletions, sorted by set."""
+        """Parallel arrays with an entry for each deletion and each set of devices that it affects, sorted by set."""
         self._set_count = len(numbers_of_sets)
         members = [np.frombuffer(positions, np.intp) for positions in numbers_of_sets]
         self._sets_of_devices, self._device_bounds = _sets_by_device(members, len(devices))
@@ -67,7 +67,10 @@ class DeletionLookup:
         return self._last_number is not None and bool(((self._since <= last) & (self._until >= first)).any())
 
     def hits(self, source: Source, parts: Positions) -> Iterator[Hits]:
-        """Yield the deletions that overlap a source's parts between their `FIRST` and `LAST`, usually in one batch."""
+        """Yield the deletions that affect these row ranges (`parts`) of a file or block, usually as a single `Hits`.
+
+        Only each range's timestamps from `FIRST` to `LAST` count.
+        """
         return self.hits_after(source.clean, source.min_time, source.max_time, parts)
 
     def hits_of_devices(self, clean: int, first: int, last: int, devices: Positions) -> Iterator[Hits]:
@@ -78,12 +81,15 @@ class DeletionLookup:
         return self.hits_after(clean, first, last, parts)
 
     def single_measurements(self, batches: Iterable[Hits]) -> set[str]:
-        """The measurements that some hits delete by name."""
+        """Return the measurements that these `Hits` delete by name. Deletions of all measurements do not count."""
         numbers = {number for hits in batches for number in np.unique(hits.measurements).tolist()}
         return {self.measurements[number] for number in numbers - {ALL_MEASUREMENTS}}
 
     def hits_after(self, clean: int, first: int, last: int, parts: Positions) -> Iterator[Hits]:
-        """Yield the deletions after the number `clean` that overlap these parts, which lie from `first` to `last`."""
+        """Yield the deletions with a number above `clean` that affect these row ranges (`parts`).
+
+        All the ranges must lie within the timestamps from `first` to `last`.
+        """
         if self._last_number is None or self._last_number <= clean or not len(parts):
             return
         is_in_span = (self._since <= last) & (self._until >= first)
@@ -105,7 +111,11 @@ class DeletionLookup:
                 )
 
     def _sets_of(self, devices: Positions) -> tuple[Positions, Positions]:
-        """For each pair of a device and one of its sets: the position in `devices`, and the number of the set."""
+        """Find the device sets to which each of `devices` belongs. A device set is the devices that a deletion affects.
+
+        Returns two parallel arrays with an item for each membership: the position in `devices`, and the number of the
+        set.
+        """
         begins = self._device_bounds[devices]
         counts = self._device_bounds[devices + 1] - begins
         return np.arange(len(devices)).repeat(counts), self._sets_of_devices[ranges(begins, counts)]
@@ -127,7 +137,10 @@ def _by_target(deletions: Sequence[Deletion]) -> dict[Target, list[Deletion]]:
 
 
 def _sets_by_device(members: Sequence[Positions], device_count: int) -> tuple[Positions, Positions]:
-    """Invert the devices of each set. The sets of device i lie from `bounds[i]` up to `bounds[i + 1]`."""
+    """Invert `members`, which has the devices of each device set, and return the set numbers and their bounds.
+
+    The numbers of the sets that contain device i lie from `bounds[i]` up to `bounds[i + 1]`.
+    """
     devices = np.concatenate([np.empty(0, np.intp), *members])
     sets = np.arange(len(members)).repeat(np.array(list(map(len, members)), np.intp))
     bounds = np.append(0, np.bincount(devices, minlength=device_count).cumsum())

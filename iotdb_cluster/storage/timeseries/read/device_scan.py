@@ -1,4 +1,4 @@
-"""Reads the rows of many devices of one database as a page, without a loop over devices or rows.
+"""Reads a page (one response) of the rows of many devices of one database, without a loop over devices or rows.
 
 A scan keeps no state between pages. Each page says how far it came, and the next request begins there.
 """
@@ -37,7 +37,10 @@ from iotdb_cluster.types.devices import DeviceScan, RowChoice
 
 @dataclass(frozen=True, slots=True)
 class DeviceScanner:
-    """Reads one page of a scan. `check` is called between chunks, and may stop the scan."""
+    """Reads one page of a scan: as many rows as fit into a response.
+
+    `check` is called between row groups and memory blocks, and may stop the scan.
+    """
 
     scan: DeviceScan
     open_devices: OpenDevices
@@ -121,7 +124,10 @@ class DeviceScanner:
 
 
 def _newest_parts(pages: PageReader, search: RowSearch) -> Positions:
-    """The parts with the newest row of each device. Those of silent devices may lie years before the others."""
+    """Return the row ranges (parts) with the newest row of each device, narrowed to the timestamp of that row.
+
+    For a device that has stopped writing, this row may be years older than those of the others.
+    """
     has_row, newest = search.newest_times()
     (places,) = has_row[pages.in_request].nonzero()
     batch = pages.reader.timeline.at_times(np.unique(newest[has_row]).tolist())
@@ -131,9 +137,9 @@ def _newest_parts(pages: PageReader, search: RowSearch) -> Positions:
 
 
 def _with_known_rows(pages: PageReader, parts: Positions, limits: PageLimits) -> Positions:
-    """Replace parts of a single row by rows that are built from the file's statistics, which saves decoding.
+    """Replace the row ranges (`parts`) that hold a single wanted row by rows built from the file's statistics.
 
-    That is done only if these rows fit into a page, and no other columns decide whether they exist.
+    That saves decoding. It is done only if these rows fit into a page, and no other columns decide whether they exist.
     """
     columns = pages.columns
     count = int(np.count_nonzero(parts[:, FIRST] == parts[:, LAST]))

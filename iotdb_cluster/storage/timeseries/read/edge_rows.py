@@ -18,7 +18,7 @@ from iotdb_cluster.types.schema import DataType
 
 
 def with_edge_rows(reader: DatabaseReader, parts: Positions, keys: Sequence[ColumnKey]) -> Positions:
-    """Replace the file parts of which only the first or last row is wanted by rows built from statistics.
+    """Replace each row range (part) of a file whose first or last row alone is wanted by a row built from statistics.
 
     The new rows are in memory, and have only the columns `keys`.
     """
@@ -66,9 +66,9 @@ def _rows_of(reader: DatabaseReader, file: FileSource, edges: Positions, keys: S
 
 
 def _texts_of(reader: DatabaseReader, file: FileSource, edges: Positions, key: ColumnKey) -> Column:
-    """Read a text column's values for the first or last rows of parts, because statistics have no strings.
+    """Read a text column's value in the first or last row of each row range in `edges`, as statistics have no strings.
 
-    The index says in which row each of them lies.
+    The file's index gives the position of each of these rows.
     """
     stored = file.reader.index.parts
     values, valid = blank(len(edges), key[1]), np.ones(len(edges), np.bool_)

@@ -14,7 +14,7 @@ _EXACT_FILES = 512
 class Extent:
     """The amount of data that a read of a series must process.
 
-    `rows_in_files` counts all rows of each part of a file that must be read.
+    `rows_in_files` counts all the device's rows in each row group that must be read, even those outside the time range.
     """
 
     files: frozenset[str] = frozenset()
@@ -33,7 +33,8 @@ class Extent:
 def extent_of(view: SeriesView, access: FileAccess, first: int, last: int) -> Extent:
     """Estimate how much a reader of this series must read between two timestamps, both included.
 
-    Loading the indexes of years would take minutes. So after the first files, one of each kind stands for many.
+    Loading the indexes of years would take minutes. So after the first `_EXACT_FILES` files, only samples are examined,
+    and each stands for the following files with similar measurements (the same `facts.kind`).
     """
     files: set[str] = set()
     rows = 0

@@ -1,4 +1,7 @@
-"""Finds the last points of many series, a chunk and a column at a time."""
+"""Finds the last points of many series, working on one column of one row group or memory block at a time.
+
+The terms *chunk* and *part* are explained in `chunks.py`.
+"""
 
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import ExitStack, closing
@@ -35,7 +38,7 @@ _LAST_VALUE = ("last",)
 
 
 class LastPoints:
-    """Collects the last point of each series of a table. Where `is_found` is False, time and value are meaningless."""
+    """Collects the last point of each series of a `SeriesTable`. Time and value count only where `is_found` is True."""
 
     def __init__(self, series: SeriesTable, count_strings: Callable[[int], None] = lambda size: None) -> None:
         """Begin with no points. `count_strings` is called with the growth of the found strings in bytes.
@@ -51,7 +54,7 @@ class LastPoints:
         """One array of values for each data type. Each series has its value in the array of its own type."""
 
     def put(self, positions: Positions, other: "LastPoints") -> None:
-        """Take over the points of another table, whose series are at these positions here."""
+        """Copy the points of `other` into this object. `positions` says where each series of `other` is here."""
         self.is_found[positions], self.times[positions] = other.is_found, other.times
         for data_type, values in other.values.items():
             self.put_values(positions, values, data_type)
@@ -64,7 +67,11 @@ class LastPoints:
 
 
 class _Wanted(NamedTuple):
-    """The series of one column in a chunk: their positions in the table, and those of their parts in the chunk."""
+    """The series to search for in one column of a row group or memory block.
+
+    `series` has their positions in the `SeriesTable`, and `places` the position of each one's row range in
+    `Chunk.parts`.
+    """
 
     series: Positions
     places: Positions
@@ -86,10 +93,11 @@ class LastPointSearch:
     """The rule that says which rows exist. It is needed if `ROW` is among the keys."""
 
     def run(self, wanted: Positions, decided_by: Positions | None = None) -> None:
-        """Find the last points of the series at these positions.
+        """Find the last points of the series at the positions `wanted` of the `SeriesTable`.
 
-        The search for a series ends once it has a point. `decided_by` may name, for each series of the table, another
-        wanted series of its device whose point ends it. Points before that one may then be missed.
+        The search goes back in time, and ends for a series once that series has a point. `decided_by` may name, for
+        each series of the table, another wanted series of the same device. The search for a series then ends once the
+        named series has a point, so earlier points of the first series may be missed.
         """
         if not len(wanted):
             return
@@ -155,9 +163,9 @@ class LastPointSearch:
             reader.widened.check_current(series.keys[number], devices)
 
     def _search_chunk(self, reader: DatabaseReader, chunk: Chunk, wanted: Positions, part_of: Positions) -> None:
-        """Search one chunk for later points of the `wanted` series.
+        """Search one row group or memory block for later points of the `wanted` series than those found so far.
 
-        `part_of` has, for each wanted series, the position of its device's part in the chunk.
+        `part_of` has, for each wanted series, the position of its device's row range in `chunk.parts`.
         """
         points, source, parts = self.points, chunk.source, chunk.parts
         may_be_later = ~points.is_found[wanted] | (points.times[wanted] < parts[part_of, LAST])
@@ -193,9 +201,9 @@ class LastPointSearch:
             self._take_last_rows(chunk, of_last_rows)
 
     def _take_last_rows(self, chunk: Chunk, wanted: Mapping[ColumnKey, _Wanted]) -> None:
-        """Take the last points of the series that have a value in the last row of their part.
+        """Record the last points of series that have a value in their device's last row of a row group.
 
-        The index has that row's timestamp, so no timestamps are read.
+        The file's index has that row's timestamp, so no timestamps are read.
         """
         columns = chunk.source.columns(chunk.number, list(wanted), keep=True)
         for (key, (series, places)), column in zip(wanted.items(), columns, strict=True):
@@ -241,7 +249,7 @@ class LastPointSearch:
 
 
 def _last_row_counts(reader: DatabaseReader, file: FileSource, parts: Positions) -> Mask:
-    """Return a mask of the parts whose last stored row is wanted, and neither deleted nor replaced.
+    """Return a mask of a file's row ranges (`parts`) whose last stored row is wanted, and not deleted or replaced.
 
     Their earlier rows may be deleted or replaced.
     """

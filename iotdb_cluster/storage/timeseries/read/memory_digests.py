@@ -22,7 +22,10 @@ Digests = NDArray[np.uint64]
 
 
 class ChosenRows(NamedTuple):
-    """Some rows of a block, with a number for the device of each. `clean` is that of the block."""
+    """Some rows of a memory block, with a number for the device of each row.
+
+    `clean` is the number of the last deletion before the block.
+    """
 
     block: DeviceRows
     clean: int

@@ -1,6 +1,7 @@
-"""Reads the rows of many devices in order of time, a chunk at a time, where no merge is needed for that.
+"""Reads the rows of many devices in order of time, a row group or memory block at a time, where that needs no merge.
 
-Most devices write in order, so their parts follow each other. Their rows can then be used as they were decoded.
+Most devices write in order, so their row ranges (parts) follow each other in time. Their rows can then be used as they
+were decoded.
 """
 
 from collections.abc import Callable, Iterator, Sequence
@@ -29,7 +30,11 @@ class OrderedChunks:
         self._batches = list(reader.walk(first, last, reader.rows_of))
         is_unordered = np.zeros(len(reader.devices), np.bool_)
         self._first_parts = NO_PARTS
-        """The table of parts of the first batch. It is built last, so that it is still valid when `pages` begins."""
+        """The row ranges in the first batch of files.
+
+        Each new table of ranges makes the reader's earlier ones invalid. So this one is built last, and is still valid
+        when `pages` begins.
+        """
         for batch in reversed(self._batches):
             check()
             parts = self._first_parts = self._parts_of(batch)
@@ -67,7 +72,10 @@ class OrderedChunks:
 
 
 def _by_start_of_source(parts: Positions) -> Positions:
-    """Sort a table of parts by the first timestamp of their sources. A file with old points may be the newest one."""
+    """Sort a table of row ranges (`parts`) by the first timestamp of the file or block in which they lie.
+
+    The order of writing would not do, because the newest file may hold old points.
+    """
     starts = np.full(parts[:, SOURCE].max(initial=0) + 1, GREATEST_TIME)
     np.minimum.at(starts, parts[:, SOURCE], parts[:, FIRST])
     found: Positions = parts[np.argsort(starts[parts[:, SOURCE]], kind="stable")]

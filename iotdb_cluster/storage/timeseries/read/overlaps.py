@@ -1,4 +1,8 @@
-"""Finds the parts of one device whose times overlap. They may have cells of the same row, or the same point."""
+"""Finds the parts (row ranges of one device in one row group or memory block) that overlap in time.
+
+Overlapping parts of a device may hold different cells of the same row, or two values for the same point. A *band* is a
+group of a wide device's measurements that is stored in files of its own, called *tiles*.
+"""
 
 from collections.abc import Sequence
 
@@ -13,7 +17,10 @@ _NO_TILE = 0
 
 
 def by_device(parts: Positions) -> tuple[Positions, Mask]:
-    """Return the order of parts by device and first time, and in that order a mask of those that overlap the next."""
+    """Return the order that sorts row ranges (`parts`) by device and first timestamp, and a mask in that order.
+
+    The mask is True for each range that overlaps in time with the next range of the same device.
+    """
     order = np.lexsort((parts[:, FIRST], parts[:, DEVICE]))
     device, first, last = parts[order][:, (DEVICE, FIRST, LAST)].T
     is_overlapped = np.zeros(len(parts), np.bool_)
@@ -22,7 +29,7 @@ def by_device(parts: Positions) -> tuple[Positions, Mask]:
 
 
 def overlaps_any(parts: Positions, others: Positions) -> Mask:
-    """Return a mask of the `parts` whose time range overlaps that of a part of the same device in `others`."""
+    """Return a mask of the row ranges in `parts` that overlap in time with a range of the same device in `others`."""
     if not len(others):
         return np.zeros(len(parts), np.bool_)
     both = np.concatenate((others, parts))
@@ -38,10 +45,10 @@ def overlaps_any(parts: Positions, others: Positions) -> Mask:
 
 
 class Overlaps:
-    """Finds the parts of a table that overlap in time with another part of the same device.
+    """Finds the row ranges (parts) of a table that overlap in time with another range of the same device.
 
-    `order` and `is_overlapped` are the result of `by_device`. `files` are the table's first sources, and memory follows
-    them.
+    `order` and `is_overlapped` are the result of `by_device`. The table's lowest `SOURCE` numbers stand for `files`,
+    and the higher ones for memory blocks.
     """
 
     def __init__(self, parts: Positions, order: Positions, is_overlapped: Mask, files: Sequence[DataFile]) -> None:
@@ -56,16 +63,17 @@ class Overlaps:
         """For each part of `_at`, the position in `order` up to which the following parts overlap it."""
 
     def all_parts(self) -> Positions:
-        """The positions of all parts that overlap with another one."""
+        """Return the positions in the table of all row ranges that overlap with another range of their device."""
         reach = np.zeros(len(self._order), np.int64)
         reach[self._at] = self._ends
         found: Positions = self._order[np.arange(len(reach)) < np.maximum.accumulate(reach)]
         return found
 
     def pairs(self) -> tuple[Positions, Positions]:
-        """The overlapping parts that may have a point in common: the positions of the older and of the newer ones.
+        """Return the pairs of overlapping row ranges that may have a point in common, as two arrays of positions.
 
-        The newer ones ascend, so parts of one chunk stay together.
+        The first array has the older range of each pair, and the second the newer one. The second ascends, so the newer
+        ranges of one row group or block stay together.
         """
         if self.has_tiles:
             one, other = self._pairs_beside_tiles()
@@ -77,9 +85,10 @@ class Overlaps:
         return older[by_newer], newer[by_newer]
 
     def _pairs_among(self, places: Positions, candidates: Positions) -> tuple[Positions, Positions]:
-        """Pair the parts at `places` of `_at` with the `candidates` (places in `order`) that they overlap.
+        """Pair some row ranges with each later range among `candidates` that overlaps them.
 
-        The candidates must ascend.
+        `places` selects the first ranges from `_at`. `candidates` are ascending positions in `_order`. The result is
+        two arrays of positions in the table.
         """
         at = self._at[places]
         begins = candidates.searchsorted(at, "right")
@@ -87,10 +96,11 @@ class Overlaps:
         return self._order[at.repeat(counts)], self._order[candidates[ranges(begins, counts)]]
 
     def _pairs_beside_tiles(self) -> tuple[Positions, Positions]:
-        """Return the overlapping pairs of parts that may have a point in common, when some of the files are tiles.
+        """Return the overlapping pairs of row ranges that may have a point in common, when some files are tiles.
 
-        Each of a device's bands overlaps with all others. But tiles of one version have no point in common, and neither
-        have bands whose ranges of measurements lie apart.
+        A tile is a file with few series over a long time, and a wide device is divided among tiles by groups of
+        measurements (bands). So each of a device's bands overlaps in time with all others. But tiles of one version
+        have no point in common, and neither have files whose ranges of measurement names lie apart.
         """
         versions = sorted({file.version for file in self._files if file.is_tile})
         numbers = {version: number for number, version in enumerate(versions, 1)}

@@ -19,9 +19,9 @@ INDEXES_MAX_BYTES = 32 << 20
 
 
 class PageExtent(NamedTuple):
-    """How far one page of a scan can reach: the number of leading devices, and the files with their rows.
+    """How far one page (response) of a scan can reach: the number of leading devices, and the files with their rows.
 
-    The batch ends before the scan's range does only if the page has a single device.
+    Only for a page with a single device may `batch` end earlier than the scan's time range.
     """
 
     device_count: int
@@ -29,7 +29,7 @@ class PageExtent(NamedTuple):
 
 
 def page_extent(pages: PageReader, limits: PageLimits, first: int, last: int) -> PageExtent:
-    """Find the devices and files that one page can cover.
+    """Find the devices and files that one page (response) of a scan can cover.
 
     It walks through the time range, and drops the last devices whenever the rows so far exceed the page.
 

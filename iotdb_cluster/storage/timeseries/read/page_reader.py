@@ -1,4 +1,8 @@
-"""Merges the parts of many devices to a page of rows, without a loop over devices or rows."""
+"""Merges the stored rows of many devices into a page, without a loop over devices or rows.
+
+A *page* has as many rows of a scan as fit into one response, sorted by the request's order of devices and then by time.
+The terms *chunk* and *part* are explained in `chunks.py`.
+"""
 
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
@@ -38,10 +42,10 @@ _SHRINK = 4
 """The divisor by which a page of aggregates or newest rows shrinks when its strings are too long."""
 
 _NARROWED_PAGES = 16
-"""The number of pages whose parts are narrowed to exact rows at first, and the factor for each further step."""
+"""How many pages' worth of stored rows `_first_exact_parts` examines at first, and the factor for each next step."""
 
 _TESTED_PAGES = (1, 2, 4, 8, 16, 16, 16)
-"""The number of pages whose rows are tested against a condition in each step, until enough rows have passed.
+"""How many pages' worth of rows are tested against a condition in each step, until enough rows have passed.
 
 A page ends after the last step even if it is empty, so that no request runs into its time limit.
 """
@@ -95,9 +99,10 @@ class _Position(NamedTuple):
 
 
 class PageReader:
-    """Builds the pages of a scan: it chooses the parts, merges their timestamps, and copies each value to its row.
+    """Builds the pages (responses) of a scan.
 
-    `check` is called between chunks, and may stop the scan.
+    It chooses the stored row ranges (parts) for a page, merges their timestamps, and copies each value to its row.
+    `check` is called between row groups and memory blocks, and may stop the scan.
     """
 
     def __init__(
@@ -111,7 +116,10 @@ class PageReader:
         """For each device of the reader, its position in the request."""
 
     def pages(self, parts: Positions, limits: PageLimits) -> Iterator[DevicePage]:
-        """Yield all rows of these parts in pages. The `counts` of each page begin with the request's first device."""
+        """Yield all rows of these row ranges (`parts`) in pages.
+
+        The `counts` of each page begin with the request's first device.
+        """
         while len(parts):
             page = self.page(parts, limits)
             if len(page.times):
@@ -122,14 +130,17 @@ class PageReader:
                 parts = self.parts_from(parts, len(page.counts) - 1, page.resume)
 
     def parts_from(self, parts: Positions, device: int, time: int) -> Positions:
-        """Return the parts that remain when a scan resumes at the request's device `device` and, for it, at `time`."""
+        """Return the row ranges of `parts` that remain when a scan resumes at the request's device number `device`.
+
+        That device keeps its rows from `time` on, and the later devices keep all their rows.
+        """
         parts = parts[self.in_request[parts[:, DEVICE]] >= device]
         return between(parts, np.where(self.in_request[parts[:, DEVICE]] == device, time, LEAST_TIME), GREATEST_TIME)
 
     def page(self, parts: Positions, limits: PageLimits) -> DevicePage:
-        """Return a page with the first rows of these parts that pass the condition.
+        """Return a page with the first rows of these row ranges (`parts`) that pass the scan's condition.
 
-        Parts that share rows must be given together.
+        Ranges that may hold cells of the same row must be given in the same call.
         """
         row_filter = self.columns.filter
         if row_filter is None:
@@ -148,10 +159,11 @@ class PageReader:
         return DevicePage(np.bincount(devices, minlength=read).astype(ENDS), times, columns, resume)
 
     def _first_exact_parts(self, parts: Positions, most_cells: int) -> tuple[Positions, _Position | None]:
-        """Return the leading parts that fit into `most_cells`, and where the rest begins.
+        """Return the first row ranges (parts) in scan order that fit into `most_cells`, and where the rest begins.
 
-        The parts are narrowed to their wanted rows. That decodes their timestamps, and in a tile a short range cuts a
-        long part of each device. So it is done only for the first devices, and for more until the page is full.
+        The ranges are narrowed to their wanted rows, which decodes their timestamps. In a tile (a file with few series
+        over a long time), even a short time range cuts a long row range of each device. So only the first devices are
+        narrowed, and then more until the page is full.
         """
         devices = self.in_request[parts[:, DEVICE]]
         stored_cells = _NARROWED_PAGES * most_cells
@@ -165,7 +177,10 @@ class PageReader:
             stored_cells *= _NARROWED_PAGES
 
     def _first_parts(self, parts: Positions, most_cells: int) -> tuple[Mask, _Position | None]:
-        """Return a mask of the leading parts that fit into `most_cells`, and where the first of the others begins."""
+        """Return a mask of the first row ranges (parts) in scan order that fit into `most_cells`.
+
+        Also return where the first of the other ranges begins, or None if all are taken.
+        """
         is_taken = np.ones(len(parts), np.bool_)
         rows = parts[:, END] - parts[:, BEGIN]
         if int(rows.sum()) * int(self.columns.widths[-1]) <= most_cells:
@@ -182,9 +197,9 @@ class PageReader:
     def _first_passing(
         self, row_filter: RowFilter, parts: Positions, most_cells: int
     ) -> tuple[Positions, _Position | None]:
-        """Return the leading parts that fit into `most_cells` after filtering, and where the rest begins.
+        """Return the first row ranges (parts) that fit into `most_cells` after filtering, and where the rest begins.
 
-        The parts are narrowed to the rows that pass, except for those that can only be tested after a merge.
+        The ranges are narrowed to the rows that pass, except for ranges whose rows can only be tested after a merge.
         """
         reader = self.reader
         bands = UntestedBands(reader, parts, row_filter)
@@ -242,9 +257,9 @@ class PageReader:
     def _cut(
         self, devices: Positions, times: Times, end: _Position | None, most_cells: int
     ) -> tuple[int, _Position | None]:
-        """How many of the merged rows the page has, and where the next page begins.
+        """Return how many of the merged rows go into the page, and where the next page begins.
 
-        Rows from `end` on may have further values in parts that were not chosen.
+        Rows from `end` on are left out, because they may have more values in row ranges that were not chosen.
         """
         count = len(times)
         if end is not None:
@@ -291,7 +306,10 @@ def _positions_in(devices: Sequence[str], some: tuple[str, ...]) -> Positions:
 
 
 class _PageBuilder:
-    """The columns of a page while they are filled. A cell gets at most one value, because replaced ones are hidden."""
+    """The columns of a page of rows while they are filled.
+
+    A cell gets at most one value, because the reader hides values that were overwritten.
+    """
 
     def __init__(self, keys: Sequence[ColumnKey], count: int) -> None:
         self.values = {key: blank(count, key[1]) for key in keys}
@@ -310,7 +328,10 @@ class _PageBuilder:
             self._text_bytes += int(lengths.sum())
 
     def keep_fitting(self, text_bytes: int) -> int:
-        """Drop the last rows until the strings of the others have at most this size. Returns the rows that are left."""
+        """Drop the last rows until the strings of the others take at most `text_bytes`, but keep at least one row.
+
+        Return the number of rows that are left.
+        """
         if self._text_bytes > text_bytes:
             count = max(1, int(self._text_sizes.cumsum().searchsorted(text_bytes, "right")))
             # A slice would keep the strings of the dropped rows.
@@ -332,9 +353,10 @@ class _PageBuilder:
 
 
 def _merged(of_parts: Positions, counts: Positions, times: Times) -> tuple[Positions, Times, Positions]:
-    """The different pairs of device and time, sorted, and for each given row the position of its pair.
+    """Merge the rows of several row ranges (parts) by device and timestamp.
 
-    `of_parts` has the device of each part, and `counts` its rows, of which it has at least one.
+    Returns the device and the timestamp of each distinct row, sorted, and for each given row its position among them.
+    `of_parts` has the device of each range, and `counts` its number of rows, which is at least one.
     """
     ends = counts.cumsum()
     firsts, lasts = times[ends - counts], times[ends - 1]

@@ -1,4 +1,9 @@
-"""Reads a series piece by piece, in order of time: merged points, or parts of files that need not be read."""
+"""Reads a series piece by piece, in order of time: merged points, or parts of files that need not be read.
+
+A *part* is the rows of one device in one row group. A *segment* is the series' points in a time range of one part or
+one memtable. A *piece* is what the merge of segments returns next: decoded points, or a segment that overlaps no other
+and is still unread.
+"""
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
@@ -28,7 +33,7 @@ TEXT_POINT_BYTES = 66
 class WholePart:
     """The rows of one device in a row group of a file, seen as the points of one series, and not decoded yet.
 
-    A reader returns it in place of points if all of its points count.
+    A reader returns it in place of points if all of its points are wanted, and none is deleted or replaced.
     """
 
     reader: FileReader
@@ -48,9 +53,9 @@ class WholePart:
         return self.reader.index.columns[self.measurement][1] is DataType.TEXT
 
     def statistics(self, names: Sequence[str]) -> RunStatistics:
-        """Return the statistics of the part's points as one run, with the named partial aggregates.
+        """Return the count, first and last time and the named partial aggregates of these points, as a single result.
 
-        Only what the index and the stored statistics lack is decoded.
+        Values are decoded only for what the file's index and its stored statistics lack.
         """
         reader, part = self.reader, self.part
         _, data_type = reader.index.columns[self.measurement]
@@ -119,7 +124,10 @@ class WholePart:
 
 @dataclass(frozen=True, slots=True)
 class Segment:
-    """Points of one source with times from `first` to `last`, loaded on demand. A greater `age` means newer ones."""
+    """The points of a series from `first` to `last` in one row group or memtable, which are decoded on demand.
+
+    Where segments have the same timestamp, the one with the greater `age` is newer, and wins.
+    """
 
     first: int
     last: int
@@ -128,7 +136,7 @@ class Segment:
 
     @property
     def whole(self) -> WholePart | None:
-        """The file's part if this segment covers all of it, otherwise None."""
+        """The device's rows in the file's row group if this segment covers all of them, and otherwise None."""
         part = self.source
         return (
             part if isinstance(part, WholePart) and (part.min_time, part.max_time) == (self.first, self.last) else None
@@ -184,20 +192,20 @@ class _Loaded(NamedTuple):
 
 
 class SegmentMerge:
-    """Merges segments into ascending pieces that do not overlap.
+    """Merges the segments (time ranges of a series in files and memtables) into ascending pieces without overlap.
 
-    Points before the first time of the next segment are complete, so they are returned first. So only segments that
-    overlap at one time are in memory together.
+    No unread segment can change the points before its first timestamp, so those points are returned before it is
+    loaded. Therefore only segments that overlap at one time are in memory together.
     """
 
     def __init__(self, segments: Iterator[Segment]) -> None:
         """Begin to merge `segments`, which must be sorted by their first timestamps.
 
-        Those of one age must not overlap.
+        Segments with the same `age` come from one file or memtable, and must not overlap.
         """
         self._segments = segments
         self._waiting: list[tuple[int, int, Segment]] = []
-        """A heap, by first timestamp and age, of the next of `_segments` and the rests of partly loaded ones."""
+        """A heap, by first timestamp and age, of the next of `_segments` and the rests of partly loaded segments."""
         self._loaded: list[_Loaded] = []
         """The decoded points that have not been returned yet, with the oldest source first."""
         self._wait(next(segments, None))

@@ -2,6 +2,9 @@
 
 A condition may test several columns, so it needs whole rows. Test rows only on parts that share no row with another one
 (`DatabaseReader.may_share_rows`), or on merged rows.
+
+A condition is an AND of *terms*, and each term is an OR of tests of single measurements. A *part* is a range of one
+device's rows in a row group or memory block. Parts *share a row* if they have cells for the same device and timestamp.
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -36,14 +39,17 @@ from iotdb_cluster.types.schema import DataType
 _COMPARABLE_TYPES = {bool: (DataType.BOOLEAN,), int: NUMBERS, float: NUMBERS, bytes: (DataType.TEXT,)}
 
 _TESTED_SHARE = 4
-"""The factor by which the rows that statistics rule out must exceed those of shared parts without statistics.
+"""The factor that decides whether overlapping row ranges without statistics are tested in advance.
 
-Only then are these parts tested in advance.
+They are tested only if the rows that statistics could rule out are at least this many times as many as theirs.
 """
 
 
 class _Verdicts(NamedTuple):
-    """What statistics say about some parts. Each table has a row for each term, and a column for each part."""
+    """What the statistics of files say about a condition in some row ranges (parts).
+
+    Both arrays have a row for each AND-term of the condition, and a column for each range.
+    """
 
     may_hold: Mask
     is_unknown: Mask
@@ -55,7 +61,10 @@ class _ColumnTest(NamedTuple):
 
 
 class RowFilter:
-    """Tests rows against a scan's condition, which has at least one term, in the readable columns of some devices."""
+    """Tests rows against a scan's condition, which is an AND of one or more terms, each an OR of tests.
+
+    Only the `readable` columns are used. A test of any other column never holds.
+    """
 
     def __init__(self, condition: Condition, readable: Sequence[ColumnKey]) -> None:
         known = set(readable)
@@ -70,7 +79,10 @@ class RowFilter:
         return reduce(and_, (_any_holds(tests, columns, row_count) for tests in self._terms))
 
     def passing_rows(self, reader: DatabaseReader, chunk: Chunk) -> Positions:
-        """The ascending rows of a chunk that pass. Rows between two of its parts may be among them."""
+        """Return the ascending positions of the rows in a row group or memory block that pass the condition.
+
+        Rows that lie between two of the wanted ranges (`chunk.parts`) may be among them.
+        """
         low = int(chunk.parts[0, BEGIN])
         high = int(chunk.parts[-1, END])
         found = zip(self.keys, visible_columns(reader, chunk, self.keys), strict=True)
@@ -80,17 +92,16 @@ class RowFilter:
         return rows
 
     def passing_runs(self, reader: DatabaseReader, chunk: Chunk) -> Positions:
-        """Return the parts of a chunk, split into smaller parts that have exactly the rows that pass."""
+        """Split the row ranges (parts) of a chunk into smaller ranges that have exactly the rows that pass."""
         return runs_of(chunk, self.passing_rows(reader, chunk))
 
     def candidates(
         self, reader: DatabaseReader, parts: Positions, is_shared: Callable[[Positions], Mask] | None = None
     ) -> Positions:
-        """Return the parts without those of files in which no row can pass.
+        """Return the row ranges (`parts`) without those in files whose statistics show that no row can pass.
 
-        Parts that share rows must be given together.
-
-        `is_shared` tells the parts whose own cells do not decide that. By default, these are all that may share rows.
+        Ranges that may hold cells of the same row must be given in the same call. `is_shared` returns a mask of the
+        ranges whose own cells do not decide whether a row passes. By default, it is `reader.may_share_rows`.
         """
         files = list(reader.files(parts))
         in_memory = reader.in_memory(parts)
@@ -120,7 +131,7 @@ class RowFilter:
         return _Verdicts(may_hold | is_unknown, is_unknown)
 
     def _may_pass_together(self, reader: DatabaseReader, parts: Positions, may_hold: Mask, is_unknown: Mask) -> Mask:
-        """Tell which of some parts that share rows may have a cell of a row that passes.
+        """Tell which of some overlapping row ranges (`parts`) may have a cell of a row that passes the condition.
 
         Each term of such a row holds for a cell in some part, and that part overlaps all others with a cell of the row.
         So a part is needed only if, for each term, it overlaps a part in which the term may hold. A part that stays
@@ -139,7 +150,7 @@ class RowFilter:
         return reduce(and_, (overlaps_any(parts, parts[of_term]) for of_term in may_hold))
 
     def _holds_anywhere(self, chunk: Chunk) -> Mask:
-        """Return, for each term and each part of a chunk, whether a stored cell fulfils the term.
+        """Return, for each AND-term of the condition and each row range of a chunk, whether a stored cell fulfils it.
 
         Deleted and replaced cells count, too.
         """
@@ -152,7 +163,10 @@ class RowFilter:
 
 
 def runs_of(chunk: Chunk, rows: Positions) -> Positions:
-    """Split the parts of a chunk into smaller parts that have exactly those of the ascending `rows` within them."""
+    """Split the row ranges (parts) of a chunk into smaller ranges that contain only the ascending `rows`.
+
+    Rows that lie outside all of the chunk's ranges are ignored.
+    """
     parts = chunk.parts
     part_of = parts[:, BEGIN].searchsorted(rows, "right") - 1
     is_inside = rows < parts[part_of, END]
@@ -173,7 +187,10 @@ def runs_of(chunk: Chunk, rows: Positions) -> Positions:
 
 
 def _keys_of(test: MeasurementTest) -> list[ColumnKey]:
-    """The columns for which a test can hold. Devices may give one measurement different types."""
+    """Return the test's measurement with each data type for which the test can hold.
+
+    There are several, because devices may give one measurement different types.
+    """
     data_types = DataType if test.op is None else _COMPARABLE_TYPES[type(test.constant)]
     return [(test.measurement, data_type) for data_type in data_types]
 

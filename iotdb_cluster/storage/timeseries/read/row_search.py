@@ -1,4 +1,7 @@
-"""Finds the times of the newest or oldest rows of a scan, and stops as soon as no unread part can change them."""
+"""Finds the timestamps of the newest or oldest rows of a scan, and stops once no unread rows can change them.
+
+The terms *chunk* and *part* are explained in `chunks.py`.
+"""
 
 from collections.abc import Callable, Iterator
 
@@ -38,7 +41,10 @@ class RowSearch:
         self._last = last
 
     def range_of(self, limit: RowLimit) -> tuple[int, int]:
-        """The first and the last time of the rows that a limit needs. Without any rows, the range is empty."""
+        """Return the time range that a scan must read to get the newest or oldest `limit.count` rows.
+
+        If there are no rows, the range is empty.
+        """
         if limit.count > SCAN_MAX_LIMIT:
             return self._first, self._last
         ranking = _Ranking(limit)
@@ -89,7 +95,10 @@ class RowSearch:
         return has_row, newest
 
     def _certain(self, parts: Positions) -> Positions:
-        """Return the parts whose `FIRST` and `LAST` are known to be timestamps of result rows of that part alone."""
+        """Return the row ranges (parts) whose `FIRST` and `LAST` are known, without a read, to be times of result rows.
+
+        No other range has cells of these rows, so none is counted twice.
+        """
         columns = self._pages.columns
         if columns.filter is not None or not columns.row_rule.are_all:
             return NO_PARTS
@@ -99,11 +108,11 @@ class RowSearch:
     def _rows(
         self, parts: Positions, limit: RowLimit, narrowed: Callable[[Positions], Positions]
     ) -> Iterator[tuple[Positions, Times]]:
-        """Yield the devices and timestamps of the rows in these parts, each row once.
+        """Yield the devices and timestamps of the result rows in these row ranges (`parts`), each row once.
 
-        Rows beyond the limit of their own device may be left out.
-
-        Before each read, `narrowed` tells which times of some parts still matter.
+        Of each device, only the newest or oldest `limit.count` rows are certain to be included. Before each read,
+        `narrowed` is called with a table of ranges, and returns it cut to the timestamps that can still change the
+        result.
         """
         reader = self._reader
         row_filter = self._pages.columns.filter
@@ -127,11 +136,11 @@ class RowSearch:
     def _from_one_end(
         self, parts: Positions, limit: RowLimit, narrowed: Callable[[Positions], Positions]
     ) -> Iterator[Positions]:
-        """Yield the parts in slices of time, from the end that the limit wants.
+        """Yield a table of row ranges (`parts`) in slices of time, from the newest or oldest end, as `limit` wants.
 
-        The first slice has about a page of rows, and each further one is twice as long.
-
-        Parts that share rows must be merged, and the bands of a device do so for a whole partition.
+        The first slice has about a page of rows, and each next one is twice as long. Ranges with cells of the same rows
+        must be merged. Without slices that would be expensive, because the files with different measurements of a wide
+        device (bands) overlap for a whole partition.
         """
         length = 0
         while len(parts := narrowed(parts)):
@@ -176,7 +185,7 @@ class _Ranking:
         """The value whose XOR turns timestamps into ranks, and back. Unlike a negation, that cannot overflow."""
         self._best = np.empty(0, TIME)
         self._floor: int | None = None
-        """A rank that enough rows are known to reach. Only rows of a greater rank can still move the border."""
+        """The greatest rank that `limit.count` rows are known to reach. Only better rows can still raise it."""
 
     @property
     def border(self) -> int | None:
@@ -189,9 +198,9 @@ class _Ranking:
         return int(times.min(initial=GREATEST_TIME)), int(times.max(initial=LEAST_TIME))
 
     def expect(self, times: Times) -> None:
-        """Move the border by rows that are known to exist at these timestamps, without adding them.
+        """Tighten `border` by rows that are known to exist at these timestamps, without storing them.
 
-        `add` may follow.
+        So the same rows may be passed to `add` later, and are not counted twice.
         """
         self._best_with(times)
 
@@ -199,7 +208,7 @@ class _Ranking:
         self._best = self._best_with(times)
 
     def better_parts(self, parts: Positions) -> Positions:
-        """Return the parts narrowed to the timestamps that are better than the present border."""
+        """Narrow row ranges (`parts`) to the timestamps that could displace one of the rows now within the limit."""
         if self._floor is None:
             return parts
         if self._floor == GREATEST_TIME:

@@ -1,4 +1,7 @@
-"""Determines the columns that a scan returns and tests, once for each kind of device."""
+"""Determines the columns that a scan returns and tests, once for each kind of device.
+
+A device's *kind* is its set of measurements and types, which many devices usually share.
+"""
 
 from collections.abc import Sequence
 from functools import cached_property
@@ -31,7 +34,7 @@ class ScanColumns:
         self._devices = scan.devices
         self.kind_of = schema.kind_of
         self.chosen: list[list[ColumnKey]] = []
-        """For each kind of device, the columns that the scan returns."""
+        """For each kind of device (set of measurements and types), the columns that the scan returns."""
         self.readable: list[list[ColumnKey]] = []
         readable: set[ColumnKey] = set()
         for kind in schema.kinds:
@@ -46,7 +49,10 @@ class ScanColumns:
 
     @cached_property
     def widths(self) -> Positions:
-        """For each device, the width in cells of a page's rows if the page ends with this device."""
+        """For each device, the number of cells per row in a page that ends with this device.
+
+        A page has the timestamp and the columns of all its devices, so the width grows from device to device.
+        """
         added = np.zeros(len(self.kind_of), np.int64)
         known: set[ColumnKey] = set()
         firsts = [0] if len(self.chosen) == 1 else np.sort(np.unique(self.kind_of, return_index=True)[1]).tolist()
@@ -65,7 +71,7 @@ class ScanColumns:
         return {name for keys in (*of_kinds, self.tested) for name, _ in keys}
 
     def used_by(self, device: int) -> set[ColumnKey]:
-        """The chosen and the tested columns of the device at a position."""
+        """Return the columns that the scan returns or tests for the device at a position."""
         return self._used_by_kind[int(self.kind_of[device])]
 
     @cached_property
@@ -73,9 +79,9 @@ class ScanColumns:
         return [{*keys, *self.tested} for keys in self.chosen]
 
     def series(self, devices: Positions, of_kinds: Sequence[Sequence[ColumnKey]]) -> SeriesTable:
-        """Return the table of series for the devices at these positions, given the columns of each kind of device.
+        """Return a `SeriesTable` with sorted columns for the devices at these positions.
 
-        Its keys are sorted.
+        `of_kinds` has the columns to include for each kind of device (set of measurements and types).
         """
         kinds, kind_of = np.unique(self.kind_of[devices], return_inverse=True)
         present = [of_kinds[kind] for kind in kinds.tolist()]
@@ -89,6 +95,6 @@ class ScanColumns:
         return SeriesTable(names, keys, np.arange(len(devices)).repeat(counts), key_of)
 
     def of_devices(self, devices: Positions) -> list[ColumnKey]:
-        """The chosen columns of the devices at some positions, sorted."""
+        """Return the sorted columns that the scan returns for any of the devices at these positions."""
         kinds = np.flatnonzero(np.bincount(self.kind_of[devices]))
         return sorted({key for kind in kinds.tolist() for key in self.chosen[kind]})

@@ -1,4 +1,7 @@
-"""Reads one series in order of time, with one point per timestamp, in bounded memory."""
+"""Reads one series in order of time, with one point per timestamp, in bounded memory.
+
+The terms *part*, *segment* and *piece* are explained in `pieces.py`.
+"""
 
 from collections.abc import Callable, Iterable, Iterator
 
@@ -38,8 +41,8 @@ _TESTED_SEGMENTS = 16
 class SeriesReader:
     """Reads a series in batches, as it was when the reader was opened. For one thread at a time.
 
-    It holds the decoded parts that it has begun, until `release`. Without `segments`, it is the empty reader of an
-    unknown series.
+    It keeps the decoded points that it has not returned yet, until `release`. Without `segments`, it is the empty
+    reader of a series that does not exist.
     """
 
     def __init__(self, segments: SeriesSegments | None = None, condition: Filter | None = None) -> None:
@@ -52,7 +55,7 @@ class SeriesReader:
         self._merge: SegmentMerge | None = None
         """The merge of the segments in the current batch of files."""
         self._ready: Points | Segment | None = None
-        """The rest of the last piece, which did not fit into the last batch of points."""
+        """The points, decoded or not, that were fetched but did not fit into the last result of `next_batch`."""
         self._ready_bytes = 0
         self._next_time = LEAST_TIME
         """The timestamp at which the next read begins. All matching points before it were returned."""
@@ -114,7 +117,10 @@ class SeriesReader:
         return np.concatenate([p.times for p in taken]), np.concatenate([p.values for p in taken])
 
     def next_piece(self) -> Points | WholePart | None:
-        """The next points, or a part of a file that was not read yet; None at the end."""
+        """Return the next points, or None at the end.
+
+        If all the series' points in a row group are wanted, they come undecoded, as a `WholePart`.
+        """
         while (piece := self._next(BATCH_MAX_BYTES)) is not None:
             if self._condition is None and isinstance(piece, Segment) and (whole := piece.whole):
                 self._next_time = whole.max_time + 1
@@ -128,7 +134,8 @@ class SeriesReader:
     def release(self, resume: int | None = None) -> None:
         """Free everything that was decoded. The next read finds its place again, in the same state of the series.
 
-        With `resume`, the caller gives the points of the last piece back from that time on.
+        With `resume`, the next read begins at that timestamp, so that the caller gets points again that it has not
+        used.
         """
         if resume is not None:
             self._next_time = resume
@@ -183,7 +190,10 @@ class SeriesReader:
 
 
 def _candidates(segments: Iterator[Segment], condition: Filter, data_type: DataType) -> Iterator[Segment]:
-    """The segments that may have a matching point, and those that may replace one."""
+    """Yield the segments whose statistics allow a point that matches `condition`, and all that overlap those in time.
+
+    An overlapping segment is needed because it may overwrite a matching point.
+    """
     for together in _overlapping_together(segments):
         matching = union(matching_spans(together, condition, data_type))
         yield from [each for each in together if meets(matching, each.first, each.last)]
@@ -203,7 +213,7 @@ def _overlapping_together(segments: Iterator[Segment]) -> Iterator[list[Segment]
 
 
 def _unread_rows(piece: Points | Segment) -> int:
-    """The rows that must be decoded for a piece."""
+    """Return the number of a file's rows that must be decoded to get these points, or 0 if they are decoded."""
     return piece.source.part.rows if isinstance(piece, Segment) and isinstance(piece.source, WholePart) else 0
 
 

@@ -1,4 +1,7 @@
-"""Finds the points of one series in the files and the memory of a view, one batch of files after the other."""
+"""Finds the points of one series in the files and the memory of a view, one batch of files after the other.
+
+A *segment* is the series' points in a time range of one row group or one memtable. It is decoded on demand.
+"""
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Iterator, Sequence
@@ -35,7 +38,10 @@ _FIRST_FILES = 2
 
 
 class SeriesSegments:
-    """The segments of a series between two times, both included. A file is opened when its first time is reached."""
+    """Finds where a series has points between two timestamps, both included, as `Segment` objects.
+
+    A file is opened only when its first timestamp is reached.
+    """
 
     __slots__ = ("_access", "_first", "_in_memory", "_last", "_memory_first", "_view", "data_type")
 
@@ -64,11 +70,10 @@ class SeriesSegments:
         self._in_memory = None
 
     def by_file_batch(self, values: Filter | None, needed: Sequence[Span] | None = None) -> Iterator[Iterator[Segment]]:
-        """Yield, for each batch of files, its segments sorted by their first timestamps.
+        """Yield, for each batch of files, the series' segments in these files and in memory, sorted by first timestamp.
 
-        With `needed`, only the segments that overlap one of these ascending time ranges are included.
-
-        Files are left out where summaries show that no point matches `values`.
+        With `needed`, only the segments that overlap one of these ascending time ranges are included. Files are left
+        out where the database's summaries show that no point matches the filter `values`.
         """
         for batch in file_batches_of(self._view, self._first, self._last, values=values):
             segments = _by_first_time(self._sources_of(batch, needed))
@@ -136,7 +141,10 @@ def file_batches_of(
 
 
 def file_segments(view: SeriesView, access: FileAccess, file: DataFile, span: Span, age: int = 0) -> Iterator[Segment]:
-    """Yield a segment for each part of a file in which the series has points within `span`, without deleted ranges."""
+    """Yield a `Segment` for each row group of a file in which the series has points within `span`.
+
+    Deleted time ranges are cut out, so a row group may give several segments.
+    """
     spans = spans_left(view.deletions, file.clean, *span)
     if not meets(spans, file.min_time, file.max_time):
         return
@@ -215,7 +223,7 @@ def _reader_of(view: SeriesView, access: FileAccess, file: DataFile, index: File
 
 
 def _parts_between(view: SeriesView, index: FileIndex, first: int, last: int) -> range:
-    """The positions of the parts of the device that meet a range, in order of time."""
+    """Return the positions in a file's index of the device's row ranges that overlap a time range, in order of time."""
     at = bisect_left(index.devices, view.device)
     if index.devices[at : at + 1] != (view.device,):
         return range(0)
@@ -226,7 +234,10 @@ def _parts_between(view: SeriesView, index: FileIndex, first: int, last: int) ->
 
 
 def _parts_with_values(view: SeriesView, index: FileIndex, positions: Iterable[int]) -> Iterator[DevicePart]:
-    """Yield the parts at these positions in which the series has a value. A device may write the series rarely."""
+    """Yield the device's row ranges at these positions of a file's index, if the series has a value in them.
+
+    A device may write the series rarely, so many ranges may have none.
+    """
     for position in positions:
         (part,) = index.parts.listed(position, position + 1)
         if index.fill_of(part, view.measurement) != Fill.NONE:

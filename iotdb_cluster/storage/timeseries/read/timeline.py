@@ -31,13 +31,17 @@ class FileBatch(NamedTuple):
 class Timeline:
     """Selects a database's files by time range, and divides them into batches. It reads no index of a data file.
 
-    Batches end at the borders of partitions, where they divide few parts. Any other border would be right, too.
+    Batches end at the borders of time partitions, because few of a device's row ranges cross those. Any other border
+    would give correct results, too.
     """
 
     def __init__(
         self, database: str, files: FileSet, summaries: SummaryDirectory | None, devices: Sequence[str] | None = None
     ) -> None:
-        """Set up the timeline. With the sorted `devices`, batches leave out the files whose range has none of them."""
+        """Set up the timeline.
+
+        With the sorted `devices`, batches leave out each file whose range of device paths includes none of them.
+        """
         self.files = files
         self._devices = devices
         self._measurements: Sequence[str] | None = None
@@ -45,9 +49,9 @@ class Timeline:
         self._summaries = summaries
 
     def choose_measurements(self, measurements: Iterable[str]) -> None:
-        """Leave out the files whose range of measurements has none of these, too.
+        """Make batches also leave out each file whose range of measurement names includes none of `measurements`.
 
-        The devices then lack the rows of those files.
+        A reader then misses the rows that exist only in such files.
         """
         self._measurements = sorted(measurements)
 
@@ -94,9 +98,10 @@ class Timeline:
         return self._border(first, last, count, newest_first=False) is not None
 
     def gains_from_summaries(self, first: int, last: int) -> bool:
-        """Return True if summaries are worth using for a time range, because it has many files or a tile.
+        """Tell whether summaries are worth using for a time range, because it has many files or a tile.
 
-        Among tiles, even an hour has all files of its partition.
+        A tile is a file with few series over a long time. Where a partition consists of tiles, even one hour overlaps
+        all its files.
         """
         return self.is_long(first, last) or any(file.is_tile for file in self.files.between(first, last))
 

@@ -19,7 +19,11 @@ from iotdb_cluster.storage.timeseries.read.row_filter import RowFilter, runs_of
 
 
 class UntestedBands:
-    """Divides parts into the `tested` ones, which decide whether a row passes, and those that only add values to it."""
+    """Divides row ranges (parts) into the `tested` ones, which decide whether a row passes, and the others.
+
+    The others lie in files that hold only untested measurements of a wide device (bands). They only add values to the
+    rows that pass.
+    """
 
     def __init__(self, reader: DatabaseReader, parts: Positions, row_filter: RowFilter) -> None:
         self._reader = reader
@@ -40,13 +44,16 @@ class UntestedBands:
             self._overlapping_keys = part_keys(self.tested[overlaps.all_parts()])
 
     def must_be_merged(self, parts: Positions) -> Mask:
-        """Return a mask of the tested parts whose rows can only be tested after a merge with other parts."""
+        """Return a mask of the row ranges (`parts`) whose rows can only be tested after a merge with other ranges."""
         if self._overlapping_keys is None:
             return self._reader.may_share_rows(parts)
         return np.isin(part_keys(parts), self._overlapping_keys) | self._reader.is_covered(parts)
 
     def parts_beside(self, runs: Positions, check: Callable[[], None]) -> Positions:
-        """Return the parts of the untested bands, narrowed to the devices and timestamps of the rows in `runs`."""
+        """Return the row ranges of the untested measurements, narrowed to the devices and timestamps of `runs`.
+
+        `runs` is a table of the row ranges that have passed the condition, or may still pass it.
+        """
         if not len(self._untested) or not len(runs):
             return NO_PARTS
         reader = self._reader
@@ -75,7 +82,7 @@ class UntestedBands:
 
 
 def _rows_at(chunk: Chunk, wanted: dict[int, Times]) -> Positions:
-    """Return the ascending rows of a chunk's parts whose timestamp is among those `wanted` for their device."""
+    """Return the ascending rows in a chunk's row ranges whose timestamp is among those `wanted` for their device."""
     times = chunk.source.times(chunk.number)
     rows = []
     for device, begin, end in chunk.parts[:, (DEVICE, BEGIN, END)].tolist():

@@ -1,4 +1,4 @@
-"""The cells of a chunk that a reader sees: those that are neither deleted nor replaced by newer ones."""
+"""The cells of a chunk (a row group or memory block) that a reader sees: those neither deleted nor overwritten."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -39,9 +39,9 @@ def visible_columns(
 
 
 def existing_rows(reader: DatabaseReader, chunk: Chunk, rule: RowRule) -> Mask | None:
-    """Return a mask of the rows of a chunk that exist, or None if all do.
+    """Return a mask of the rows in a row group or memory block that still have a value, or None if all do.
 
-    A replaced row may count here or in the newer source.
+    `rule` says which columns count. A row that was overwritten may be marked here, or only in the newer file or block.
     """
     if rule.are_all and not reader.may_have_empty_rows(chunk):
         (hidden,) = reader.hidden(chunk, [ROW])

@@ -68,7 +68,7 @@ def _converted(runs: RunStatistics, data_type: DataType) -> RunStatistics:
 
 
 class _DevicesOfFile(FileSource):
-    """The rows of a file that belong to some devices. These all need the same conversions."""
+    """A data file as a source of only some devices' rows, whose columns all need the same type conversions."""
 
     def __init__(
         self, access: FileAccess, file: DataFile, index: FileIndex, devices: frozenset[str], keys: WideKeys
@@ -91,7 +91,10 @@ class _DevicesOfFile(FileSource):
 
 
 def file_sources(view: DatabaseView, files: Iterable[DataFile], access: FileAccess) -> Iterator[FileSource]:
-    """The sources for some files of a view. A file is several sources if its devices need different conversions."""
+    """Yield the `FileSource` objects through which a view reads these files in the present types of its series.
+
+    A file gets several if its devices need different type conversions.
+    """
     if not view.widened:
         yield from (FileSource(access, file) for file in files)
         return

@@ -1,4 +1,8 @@
-"""The inner nodes of the schema, with the counts and the order that listings need."""
+"""The inner nodes of the schema, with the counts and the order that listings need.
+
+A series' *creation number* is its position in the order in which all series were created. A *leaf* is a device without
+children, and its *template* is its set of measurements.
+"""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -9,11 +13,11 @@ from iotdb_cluster.storage.timeseries.schema.templates import Template
 
 @dataclass(frozen=True)
 class SimilarLeaves:
-    """Devices without children that have the same template."""
+    """Devices without children that have the same template (set of measurements)."""
 
     template: Template
     created: Sequence[Sequence[int]]
-    """The positions of the series of each device in the order of creation."""
+    """For each device, the positions of its series in the order in which all series were created."""
 
     @cached_property
     def were_created_in_turn(self) -> bool:
@@ -35,7 +39,8 @@ class Branch:
         self.children: dict[str, int] = {}
         """The paths of the devices and branches directly below, each with a creation number.
 
-        No series at or below a child was created before that number.
+        Series are numbered in the order of their creation, and no series at or below a child has a lower number than
+        the child.
         """
         self.devices = self.series = 0
         """The number of devices on all levels below, and the number of their series."""
@@ -43,9 +48,9 @@ class Branch:
         """The memory of this branch and of all below it. A shared template counts where it was used first."""
         self._oldest_first: list[str] | None = []
         self._kept_leaves: dict[int, SimilarLeaves] = {}
-        """Cached runs of similar devices that listings have found, by their first position in `oldest_first`.
+        """The stretches of childless devices with equal measurements that listings have found among the children.
 
-        A new child leaves them valid.
+        They are keyed by their first position in `oldest_first`, and stay valid when a child is added.
         """
         self._kept_until = 0
         """The greatest creation number of any child among the cached leaves."""
@@ -57,7 +62,10 @@ class Branch:
         return self._oldest_first
 
     def kept_leaves(self, children: Sequence[str], begin: int) -> SimilarLeaves | None:
-        """Return the cached similar devices from position `begin` of `children`, or None if none are valid."""
+        """Return the cached stretch of devices with equal measurements that begins at position `begin` of `children`.
+
+        The result is None if there is none, or if `children` is no longer the current result of `oldest_first`.
+        """
         return self._kept_leaves.get(begin) if children is self._oldest_first else None
 
     def keep_leaves(self, children: Sequence[str], begin: int, leaves: SimilarLeaves) -> None:

@@ -28,7 +28,7 @@ class Crowd(NamedTuple):
     example: str
     """The path of one of the devices below `path`."""
     level: int
-    """The level of the path with the most different names on the way to `example`, where root is 0.
+    """The level, from `path` down to `example`, that has the most different names. The level of `root` is 0.
 
     It may be the level of the measurements.
     """

@@ -37,10 +37,10 @@ _REWRITE_BYTES = 4 * 1024 * 1024
 _ENCODER = json.JSONEncoder(separators=(",", ":"))
 
 _SERIES_OF = attrgetter("path", "created", "template")
-"""Returns the fields that describe a device's series, as values that never change."""
+"""Returns a device's path, creation numbers and template. These values are never changed in place."""
 
 _CreatedSeries = tuple[int, str, Collection[Measurement]]
-"""Series of a device that were created one after the other, from this position on."""
+"""Series of a device that were created one after the other: first creation number, device and measurements."""
 
 Change = Sequence[Any]
 """One change of the schema, which is one line of the schema file."""
@@ -131,7 +131,7 @@ def series_change(database: str, created: int, measurements: Iterable[Measuremen
 
 
 def runs_of(series: Iterable[tuple[int, str, Measurement]]) -> tuple[SeriesRun, ...]:
-    """Group series into runs of devices with the same measurements, in the order of creation.
+    """Group series into runs (`SeriesRun`): devices that got the same measurements one after the other.
 
     Each series is given as its creation number, its device and its measurement.
     """
@@ -148,7 +148,7 @@ def _runs_of_pieces(pieces: Iterable[_CreatedSeries]) -> tuple[SeriesRun, ...]:
 
 
 def _joined_by_device(pieces: Iterable[_CreatedSeries]) -> Iterator[tuple[int, str, tuple[Measurement, ...]]]:
-    """Merge consecutive pieces of the same device if no other series was created between them."""
+    """Merge consecutive groups of one device's series if no other series was created between them."""
     first, device = 0, ""
     joined: list[Measurement] = []
     for created, path, measurements in pieces:
@@ -290,7 +290,10 @@ def encode_changes(changes: Iterable[Change]) -> bytes:
 
 
 def decoded_runs(database: str, changes: Any) -> tuple[SeriesRun, ...]:
-    """Decode results of `series_change`. Raise `MalformedInput` for other changes."""
+    """Decode results of `series_change` into `SeriesRun` objects.
+
+    Raise `MalformedInput` for any other change, or if a series is created twice.
+    """
     runs: list[SeriesRun] = []
     runs_of_name: dict[str, list[int]] = {}
     for change in changes:
@@ -310,9 +313,10 @@ def decoded_runs(database: str, changes: Any) -> tuple[SeriesRun, ...]:
 
 
 def runs_in(tree: SchemaTree, database: str, buckets: Buckets | None = None) -> tuple[SeriesRun, ...]:
-    """Return the series of a database, or of some of its buckets, as runs in the order of creation.
+    """Return the series of a database, or of some of its buckets, in the order of creation.
 
-    Another thread may change the other series meanwhile.
+    They are grouped into runs: devices that got the same measurements one after the other, with no other series created
+    in between. Meanwhile, another thread may change the series that are not asked for.
     """
     devices = list(tree.databases.get(database, {}).values())
     return _runs_of_devices(_SERIES_OF(device) for device in devices if is_in(device.path, buckets))
@@ -336,9 +340,9 @@ def _runs_of_devices(devices: Iterable[tuple[str, Sequence[int], Template]]) -> 
 
 
 def _pieces_of(path: str, positions: Sequence[int], template: Template) -> Iterator[_CreatedSeries]:
-    """Yield a device's series in pieces that were created consecutively.
+    """Yield a device's series in groups with consecutive creation numbers: all at once if possible, else one by one.
 
-    Most devices need only one piece. One for each series would take more memory than the whole schema.
+    Most devices need only one group. A group for each series would take more memory than the whole schema.
     """
     if type(positions) is range and len(positions) == len(template.measurements):
         yield positions[0], path, template.measurements.values()

@@ -1,6 +1,10 @@
 """Lists and counts the series, devices or nodes of a database that match a pattern.
 
 The lists are lazy: only the rows that the caller takes are computed.
+
+*Hash order* is the order of names in a Java hash map. A *creation number* is a series' position in the order of
+creation. A *template* is a set of measurements that devices share, and a *run* is several series of one device that are
+listed as one row.
 """
 
 import itertools
@@ -25,7 +29,7 @@ from iotdb_cluster.types.patterns import Pattern, Places
 from iotdb_cluster.types.schema import Measurement, TimeseriesSchema
 
 HASH_ORDER_MAX = 1_000
-"""The most children that a node lists in hash order.
+"""The most children that a node lists in hash order, which is the order of their names in a Java hash map.
 
 A node with more lists them in the order of creation, so that the first ones are found without a sort.
 """
@@ -56,7 +60,7 @@ class Listing:
     in_creation_order: bool = True
     """If True, rows come in the order of creation. Otherwise they follow the tree, with children in hash order."""
     summed_level: int | None = None
-    """The level of the tree from which one row may stand for many matches at and below its path."""
+    """The level of the tree from which one row may just count the matches at and below its path."""
     limit: int | None = None
     """The maximum number of rows that the caller will take."""
     by_path: bool = False
@@ -67,7 +71,7 @@ class Listing:
     in_runs: bool = False
     """If True, one row stands for consecutive series of one device, so the work depends only on the devices."""
     joins_devices: bool = False
-    """If True, and with `in_runs`, one row may stand for consecutive devices with the same run of series.
+    """If True, and with `in_runs`, one row may stand for consecutive devices with the same matching measurements.
 
     This is never requested from other cluster nodes, and it has no effect with `by_path`.
     """
@@ -84,16 +88,16 @@ class Listed(NamedTuple):
     run: tuple[Measurement, ...] = ()
     """With `in_runs`, the matching series of the device at `path`. Similar devices mostly share this object."""
     more_devices: Sequence[str] = ()
-    """For `joins_devices`: the devices that follow with the same run."""
+    """With `joins_devices`, the devices after `path` that have the same matching measurements (`run`)."""
 
     def single_series(self) -> Iterator["Listed"]:
-        """A row for each series of a run."""
+        """Yield a separate row for each of the measurements in `run`."""
         for measurement in self.run:
             schema = schema_of(self.path, measurement)
             yield Listed(self.created, schema.path, Kind.SERIES, 1, schema)
 
     def as_run(self) -> "Listed":
-        """Convert the row of one series into the row of a run with only that series."""
+        """Convert the row of one series into the form of `Listing.in_runs`: its device's path, with one measurement."""
         assert self.schema is not None, "only series form runs"
         return Listed(self.created, split_series(self.path)[0], Kind.SERIES, 1, None, (measurement_of(self.schema),))
 
@@ -117,7 +121,10 @@ def total(rows: Iterable[Listed]) -> int:
 
 
 class _Matches:
-    """The measurements of a template that a pattern matches. An alias counts if no series has that name."""
+    """The measurements of a template (a set that devices share) that a pattern matches.
+
+    An alias counts if no series has that name.
+    """
 
     def __init__(self, template: Template, places: Places) -> None:
         self._template = template
@@ -145,9 +152,10 @@ class _Matches:
         return tuple([every[name] for name in in_hash_order(every) if name in self.names])
 
     def runs(self, created: Sequence[int]) -> Iterator[tuple[int, tuple[Measurement, ...]]]:
-        """Yield the matches in the order of creation, in runs that no other series may have interrupted.
+        """Yield a device's matching measurements in the order of creation, in groups that can be listed as one row.
 
-        `created` has the creation numbers of all series of a device. Each run comes with that of its first series.
+        No series of another device was created within a group. `created` has the creation numbers of all series of the
+        device. Each group comes with a creation number by which it is sorted among other rows.
         """
         if not self.names:
             return
@@ -193,7 +201,7 @@ class _Node(NamedTuple):
 
 
 class _Leaves(NamedTuple):
-    """Devices without children that have the same template and matches."""
+    """Devices without children that have the same measurements, of which the same ones match the pattern."""
 
     matches: _Matches
     devices: SimilarLeaves
@@ -246,12 +254,11 @@ class _Walk:
         return chain.from_iterable(rows for _, rows in self._sources(node, children, are_merged=False))
 
     def _sources(self, node: _Node, children: Sequence[str], *, are_merged: bool) -> Iterator[_Source]:
-        """Yield the sources of rows for some children, in the children's order.
+        """Yield streams of rows for some children, in the children's order, each with its least creation number.
 
-        `are_merged` says that the caller sorts the rows by creation.
-
-        Most children are devices without children of their own. If each needs only a run or a sum, then consecutive
-        ones with the same template share a source. That saves nearly all the work of the walk.
+        `are_merged` says that the caller sorts the rows by creation. Most children are devices without children of
+        their own. If each needs only one row for all its series, or only a count, then consecutive devices with the
+        same measurements share a stream. That saves nearly all the work of the walk.
         """
         listing, numbers = self._listing, node.branch.children
         is_summed = listing.summed_level is not None and node.level >= listing.summed_level
@@ -272,7 +279,10 @@ class _Walk:
                 yield first, iter(sorted(rows) if are_merged else rows)
 
     def _similar(self, node: _Node, children: Sequence[str]) -> Iterator[tuple[Sequence[str], _Leaves | None]]:
-        """Split children into runs of childless devices with the same matches, and runs of others, marked by None."""
+        """Split children into stretches of childless devices with the same matching series, and stretches of others.
+
+        Each stretch comes with its `_Leaves`, or with None for the others.
+        """
         for begin in range(0, len(children), _CHILDREN_AT_ONCE):
             some = children[begin : begin + _CHILDREN_AT_ONCE]
             every_places = node.places.after_each(node.path, some)

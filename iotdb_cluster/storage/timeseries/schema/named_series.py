@@ -72,7 +72,8 @@ def _targets(
 ) -> Iterator[tuple[str, Buckets | None]]:
     """Yield the pattern to store for each match, with the buckets to which it is limited.
 
-    In a sharded database, a series may have the path of other devices. Only their buckets tell them apart.
+    In a sharded database, the path of a series may also be the path of a device, or lie above devices, in another
+    shard. The pattern would match both, so it is limited to the bucket of the series' own device.
     """
     for target, _, is_series, _ in matches:
         device = split_series(target)[0]
@@ -125,7 +126,10 @@ class _Walk:
         return path if self._tree.find(path) is None else series_path(path, WILDCARD)
 
     def _find_names(self, template: Template, places: Places) -> tuple[list[str], str | None]:
-        """The measurements that match, and one more that matches by its alias, if no series has that name."""
+        """Return the measurements of a template that match by name, and the one that matches by its alias, if any.
+
+        An alias counts only if no series has that name.
+        """
         names = sorted(name for name in template.measurements if places.after(name).is_match)
         last = places.last_name
         aliased = template.aliases.get(last) if self._by_alias and last not in template.measurements else None

@@ -41,7 +41,7 @@ class CheckedCells(NamedTuple):
     devices: tuple[str, ...]
     """The paths of the block's devices, as the schema's own string objects if all of them exist."""
     missing: dict[tuple[int, ColumnKey], list[int]]
-    """The rows with a value that has no series of its type, by the device's position and the column."""
+    """The rows whose value has no series of its type, keyed by the device's position and by measurement and type."""
 
 
 def row_shape(schema: SchemaTree, device: Device, measurements: tuple[str | None, ...]) -> RowShape:

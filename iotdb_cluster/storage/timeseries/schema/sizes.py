@@ -20,7 +20,7 @@ _POSITION_BYTES = 8
 
 
 def device_bytes(path: str, created: Sequence[int]) -> int:
-    """Return the estimated memory of a device, without its template.
+    """Return the estimated memory of a device, without its template (the set of measurements that it shares).
 
     Series that were created together need no creation number each, and so cost less.
     """

@@ -18,14 +18,17 @@ _MAX_SHAPES = 64
 _MOST_PLAIN = 64
 """The most measurements for which a template shares its `types` with other templates.
 
-Larger ones do not, because a device that grows series by series creates many templates.
+Larger templates do not share them, because a device that grows series by series creates many templates.
 """
 
 Measurements = tuple[str | None, ...]
 
 
 class Template:
-    """The measurements of similar devices. A template never changes: a device that gets a series gets another one."""
+    """A set of measurements that similar devices share.
+
+    A template never changes. A device that gets another series switches to a different template.
+    """
 
     def __init__(
         self, measurements: Mapping[str, Measurement], aliases: Mapping[str, str], key: int, content_bytes: int
@@ -90,7 +93,10 @@ class TemplateChange(NamedTuple):
 
 
 class Templates:
-    """The templates that the devices of one tree use. Each set of measurements has one, and its memory counts once."""
+    """The templates (shared sets of measurements) that the devices of one schema tree use.
+
+    Each distinct set has one template, whose memory counts once.
+    """
 
     def __init__(self) -> None:
         self._by_key: dict[int, Template] = {}
@@ -99,9 +105,9 @@ class Templates:
         """The last call of `with_more` and its result. Similar devices are often created one after the other."""
 
     def with_more(self, template: Template, measurements: tuple[Measurement, ...]) -> TemplateChange:
-        """Return the template for a device that has `template` and also gets these measurements.
+        """Return the template for a device that has `template` and also gets `measurements`.
 
-        They replace measurements of the same names.
+        The new measurements replace existing ones of the same names.
         """
         if self._latest is not None and self._latest[:2] == (template, measurements):
             return self._latest[2]
@@ -147,7 +153,8 @@ class Templates:
     ) -> TemplateChange:
         """Return the change to the template with these measurements, reusing an existing template if there is one.
 
-        Its key and size follow from those of `before`, because thousands of series of one device may come one by one.
+        The new template's hash key and size are derived from those of `before` with `added` and `removed`. Computing
+        them anew would be slow, because thousands of series of one device may come one by one.
         """
         key = before.key + sum(map(hash, added)) - sum(map(hash, removed))
         known = self._by_key.get(key)

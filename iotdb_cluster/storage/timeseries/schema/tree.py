@@ -1,4 +1,9 @@
-"""The schema of a data group: databases, devices and series. It decides what may be created."""
+"""The schema of a data group: databases, devices and series. It decides what may be created.
+
+Series are numbered in the order in which they were created, and a series' *creation number* is its position in that
+order. A *template* is a set of measurements that devices share, and is also called the *kind* of these devices. A
+series is *watched* while it is being widened from INT64 to DOUBLE, to notice new integers that would be rounded.
+"""
 
 from array import array
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -57,9 +62,9 @@ class Series:
 
 
 class SeriesRun(NamedTuple):
-    """Series that were created in one run: the same measurements for several devices.
+    """The series of several devices that got the same measurements one after the other.
 
-    They were created device by device, from the creation number `created` on.
+    The series have consecutive creation numbers, device by device, from `created` on.
     """
 
     created: int
@@ -81,9 +86,10 @@ class Device:
         self.database = database
         self.template = NO_MEASUREMENTS
         self.created: Sequence[int] = ()
-        """The position of each series in the order of creation. Sorted like the measurements of the template.
+        """The creation number of each series, in the order of the template's measurements.
 
-        It is a `range` if they were created together and in that order. Like a template, it is never changed in place.
+        It is a `range` if the series were created together and in that order. Like a template, it is never changed in
+        place.
         """
 
     @property
@@ -192,7 +198,10 @@ class CheckedLayout(NamedTuple):
 
 
 def _have_all(devices: Iterable[Device], keys: ColumnKeys) -> bool:
-    """True if each device has a series of each name and type. The loops are over kinds, not over devices."""
+    """Tell whether each device has a series of each name and type in `keys`.
+
+    Each distinct set of measurements is checked once, however many devices share it.
+    """
     all_types = list(map(_TYPES_OF, set(map(_TEMPLATE_OF, devices))))
     for known in dict(zip(map(id, all_types), all_types, strict=True)).values():
         for name, data_type in keys:
@@ -298,7 +307,7 @@ class SchemaTree:
     def unchanged_since(self, database: str) -> int:
         """Return a `change_count` at which a database had its present series. The caller holds the store's lock.
 
-        The result stays the same while only other databases change. Another replica may have another one.
+        The result stays the same while only other databases change. Another replica may return a different number.
         """
         if database not in self.databases:
             return self.change_count
@@ -321,7 +330,8 @@ class SchemaTree:
     def checked(self, devices: tuple[str, ...], keys: ColumnKeys) -> CheckedLayout:
         """Check which of these devices lack a series for which of these columns.
 
-        Each kind of device is checked only once. Any thread may call this method, without a lock.
+        Devices with the same measurements and types are checked only once. Any thread may call this method, without a
+        lock.
         """
         layouts = self.checked_layouts
         found = layouts.get((devices, keys))
@@ -412,7 +422,7 @@ class SchemaTree:
         return PathNotFound(f"series {series_path(device, measurement)} does not exist")
 
     def missing(self, database: str, device: str, measurements: Sequence[Measurement]) -> tuple[Measurement, ...]:
-        """The measurements that a device does not have but can get. Their names must be checked already."""
+        """Return those of `measurements` that a device lacks and may get. Their names must be checked already."""
         try:
             self._check_place(database, device)
         except PathExists:
@@ -434,7 +444,11 @@ class SchemaTree:
     def add_series(
         self, database: str, device: str, measurements: tuple[Measurement, ...], first: int | None = None
     ) -> None:
-        """Add checked series to a device. `first` is the position of the first one if they come from a file."""
+        """Add series to a device, after the caller has checked that they may be created.
+
+        `first` is the creation number of the first series, if they come from a file. Otherwise they get the next
+        numbers.
+        """
         here = self.devices.get(device)
         is_new = here is None
         if here is None:
@@ -461,7 +475,10 @@ class SchemaTree:
         self._end_change()
 
     def _note_growth(self, device: Device, template: Template, created: Sequence[int]) -> int:
-        """Return the bytes by which the tree has grown since a device had this template and these positions."""
+        """Record a device's switch from `template` to its present one, and return the bytes that the tree has gained.
+
+        `created` has the device's creation numbers from before the change.
+        """
         grown_bytes = self._templates.add_user(device.template) - self._templates.remove_user(template)
         if device.created:
             grown_bytes += device_bytes(device.path, device.created)
@@ -470,7 +487,10 @@ class SchemaTree:
         return grown_bytes
 
     def check_change(self, plan: ChangePropertiesPlan) -> None:
-        """Raise an error if a series does not exist, or if its properties are not those that were to be changed."""
+        """Raise an error if the plan's series does not exist, or if somebody else has changed its properties.
+
+        The present properties must be those from before or after the planned change.
+        """
         found = self.find(plan.path)
         if found is None:
             raise PathNotFound(f"Path [{plan.path}] does not exist")
@@ -487,7 +507,10 @@ class SchemaTree:
         self._end_change()
 
     def replace_series(self, device: str, series: Measurement) -> None:
-        """Replace the measurement of an existing series, after it was widened or its watch has changed."""
+        """Replace the measurement of an existing series, in a step of widening its type.
+
+        The step has changed the type, or has begun or ended the watch for integers that DOUBLE would round.
+        """
         here = self.devices[device]
         before = here.template.measurements[series.name]
         if before.data_type is not series.data_type:

@@ -1,7 +1,8 @@
 """Applies the steps that widen a series' data type, and checks the inserts that arrive between them.
 
-No entry may read a file. So the sender checks the stored integers, and a watch covers those that arrive meanwhile
-(docs/internals/storage.md, "Widened series").
+Widening INT64 to DOUBLE must not round an integer, but applying a log entry must not read a file. So the node that
+proposes the steps checks the stored integers. Before that, it puts a *watch* on the series, which breaks if an integer
+arrives that would be rounded (docs/internals/storage.md, "Widened series").
 """
 
 from collections.abc import Iterator, Mapping
@@ -17,9 +18,9 @@ from iotdb_cluster.types.widening import can_widen, may_round, watch_of, widened
 
 
 def after_step(series: Measurement | None, plan: WidenPlan) -> Measurement:
-    """Return the series after one step of a widening.
+    """Return the series after one step of widening its type.
 
-    Raises `ChangeRunning` if the sender must look at the series and its points again.
+    Raises `ChangeRunning` if the node that proposed the step must check the series and its points again.
     """
     if series is not None and series.sql_type is plan.data_type:
         return series
@@ -38,7 +39,10 @@ def after_step(series: Measurement | None, plan: WidenPlan) -> Measurement:
 
 
 def broken_watches(watched: Mapping[str, frozenset[str]], rows: DeviceRows) -> Iterator[tuple[str, str]]:
-    """The device and measurement of each watched series for which the rows have an integer that would be rounded."""
+    """Yield the device and measurement of each series in `watched` that gets an integer which DOUBLE would round.
+
+    `watched` has, by device, the measurements that are being widened to DOUBLE.
+    """
     for name in sorted(set[str]().union(*filter(None, map(watched.get, rows.devices)))):
         column = rows.columns.get((name, DataType.INT64))
         if column is None:
