@@ -1,7 +1,7 @@
 """Users, roles and privileges: an immutable value, and the changes that the meta log makes to it.
 
 The setting `username` names the main account, which may do everything. The setting `password` is its initial password.
-The bootstrap enters its hash as `Accounts.main_secret`; statements change it.
+A new cluster logs the hash of that password as `Accounts.main_secret`, and SQL statements can change it later.
 """
 
 from dataclasses import dataclass, replace
@@ -20,9 +20,9 @@ NAME_MIN_CHARACTERS = 4
 
 
 class AccountRefused(RequestError):
-    """Raised if a change does not fit the existing users and roles.
+    """Raised if a change conflicts with the existing users and roles, for example if it creates a user that exists.
 
-    Its code is 400, because IoTDB 0.10 has none for it.
+    Its status code is the general 400, because IoTDB 0.10 has no specific code for this error.
     """
 
 
@@ -48,7 +48,11 @@ class Change(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class AccountChange:
-    """The body of an ACCOUNT entry: `i32 change | name | other | secret | privilege[]`.
+    """One change of users, roles or privileges: the body of an ACCOUNT entry of the meta log.
+
+    The layout is `i32 change | name | other | secret | privilege[]`. `name` is the user or role that changes. Depending
+    on `change`, `other` is a role, the path of a grant, or the former password hash. `secret` is the new password hash
+    (`types.passwords.hashed`).
 
     `other` is a role, a path or a former secret. `secret` is a password hash (`types.passwords.hashed`).
     """
@@ -76,18 +80,21 @@ class AccountChange:
 
 @dataclass(frozen=True, slots=True)
 class Account:
-    """A user or a role. A role has no `secret`, no `roles` and no `identity`. `grants` and `roles` are sorted."""
+    """A user or a role, with its grants.
+
+    `secret` is the password hash. A role has no `secret`, no `roles` and no `identity`. `grants` and `roles` are
+    sorted.
+    """
 
     name: str
     secret: str = ""
     grants: tuple[Grant, ...] = ()
     roles: tuple[str, ...] = ()
     identity: bytes = b""
-    """A value that distinguishes the user from a dropped one of the same name.
+    """A value that distinguishes the user from a dropped user of the same name.
 
-    Sessions, continuous queries and backups keep it.
-
-    It is the salt of the user's first password, so it is random, and no entry needs a field for it.
+    Sessions, continuous queries and backups store this value with the name. It is the salt of the user's first
+    password, so it is random, and no log entry needs a separate field for it.
     """
 
     def with_secret(self, secret: str) -> "Account":
@@ -100,14 +107,15 @@ class Account:
         return replace(self, roles=tuple(each for each in self.roles if each != role))
 
     def places(self, right: str) -> list[str]:
-        """The paths at and below which the account has a right."""
+        """Return the paths at and below which this account's own grants give a right, such as `READ_TIMESERIES`."""
         return [place_of(path) for path, privilege in self.grants if right in rights_of(privilege)]
 
 
 @dataclass(frozen=True, slots=True)
 class Accounts:
-    """All users and roles, sorted by name, and the main account's password hash, which is empty until it
-    is first set.
+    """All users and roles of the cluster, sorted by name, and the password hash of the main (administrator) account.
+
+    That hash, `main_secret`, is empty until the first password is logged.
     """
 
     users: tuple[Account, ...] = ()
@@ -150,7 +158,7 @@ class Accounts:
         return frozenset([place for holder in holders for place in holder.places(right)])
 
     def after(self, change: AccountChange) -> "Accounts":
-        """The accounts after a change. Raises `AccountRefused` if the change does not fit."""
+        """Return the accounts after a change. Raises `AccountRefused` if it conflicts with the existing accounts."""
         name, role = change.name, change.other
         users, roles = _ByName("user", self.users), _ByName("role", self.roles)
         match change.change:
@@ -189,7 +197,7 @@ class Accounts:
         return replace(self, users=users.sorted(), roles=roles.sorted())
 
     def with_missing(self, other: "Accounts") -> "Accounts":
-        """Add the users and roles of `other` whose names are free. Existing ones stay as they are."""
+        """Return the accounts with the users and roles of `other` added. If a name exists here, that account stays."""
         users, roles = _ByName("user", other.users + self.users), _ByName("role", other.roles + self.roles)
         return replace(self, users=users.sorted(), roles=roles.sorted())
 
@@ -250,10 +258,11 @@ def _regranted(account: Account, change: AccountChange) -> Account:
 
 
 def _entry_covers(revoked: str, granted: str) -> bool:
-    """True if an entry that revokes on `revoked` ends a grant on `granted`.
+    """Tell whether a log entry that revokes on the path `revoked` ends a grant on the path `granted`.
 
-    Entries compare spellings, and must keep doing so, because a log may hold those of any release. The statement
-    REVOKE chooses an entry that has the effect which it means.
+    The paths are compared as they are spelled, so revoking on `root.a` does not end a grant on `root.a.**`. That must
+    not change, because a log may hold entries of any release, and their replay must have the same effect. The statement
+    REVOKE therefore chooses a spelling that has the intended effect.
     """
     return revoked == granted or (revoked.endswith(".**") and is_prefix(place_of(revoked), granted))
 

@@ -1,7 +1,7 @@
-"""What the meta log records of backups and restores: BACKUP entries, and their part of the state.
+"""What the meta log records of backups and restores: BACKUP entries, and the state that they build.
 
-A database that is being restored has a claim on its path, but is not one of the cluster's databases. So no
-statement finds it, and no client writes to it, until its last step.
+A database that is being restored has a claim on its path, but is not one of the cluster's databases. So no statement
+finds it, and no client writes to it, until the restore has finished.
 """
 
 from dataclasses import dataclass, replace
@@ -25,7 +25,8 @@ class BackupMade(NamedTuple):
 class RestoreBegun(NamedTuple):
     """A log entry that reserves `path` for a database that is being restored.
 
-    `source` names the backup generation and the database from which the points come, and after a `#` the attempt.
+    `source` has the form `origin#attempt`. The origin names the backup and the database from which the points come (see
+    `Origin`), and the attempt tells the runs of one restore apart.
     """
 
     path: str
@@ -47,7 +48,7 @@ BackupStep = BackupMade | RestoreBegun | RestoreDone | AccountsRestored
 
 
 def encode_step(step: BackupStep) -> bytes:
-    """The body of a BACKUP entry: a number for the step, then its fields."""
+    """Encode an event of a backup or restore as the body of a BACKUP entry: a byte for its type, then its fields."""
     match step:
         case BackupMade(time_ms):
             return b"\1" + i64(time_ms)
@@ -80,7 +81,7 @@ def _read_step(reader: PayloadReader) -> BackupStep:
 
 
 class Origin(NamedTuple):
-    """Where the points of a restored database come from."""
+    """The source of a restored database: the cluster that was backed up, which of its backups, and which database."""
 
     cluster: str
     generation: str
@@ -103,7 +104,10 @@ class Restore(NamedTuple):
 
     @property
     def origin(self) -> str:
-        """The restore's source without the attempt. Another attempt with the same origin may take over."""
+        """The backup and database that are restored: `source` without the `#attempt` at its end.
+
+        Another attempt with the same origin may take over an unfinished restore.
+        """
         return self.source.partition("#")[0]
 
 
@@ -111,7 +115,8 @@ class Restore(NamedTuple):
 class Backups:
     """The meta group's record of the last backup and of the restores, which are sorted by path.
 
-    A finished restore stays until its database is deleted, so that a repetition skips it.
+    The record of a finished restore stays until its database is dropped, so that a repeated restore skips that
+    database.
     """
 
     last_made_ms: int = 0
@@ -121,7 +126,7 @@ class Backups:
         return next((each for each in self.restores if each.path == path), None)
 
     def unfinished_near(self, path: str) -> Restore | None:
-        """An unfinished restore at, above or below a path."""
+        """Return an unfinished restore whose database equals, contains or lies below `path`, or None."""
         unfinished = (each for each in self.restores if not each.is_done)
         return next((each for each in unfinished if is_prefix(each.path, path) or is_prefix(path, each.path)), None)
 

@@ -75,7 +75,10 @@ class NewTagKeys(NamedTuple):
 
 
 class DatabasePlan(NamedTuple):
-    """A log entry with a plan for a database, and the generation of that database if the plan names one."""
+    """A log entry that creates or drops a database, or sets a TTL.
+
+    `generations` has the generation of the database that the entry is meant for, if the entry names one.
+    """
 
     plan: Plan
     generations: Named
@@ -90,7 +93,8 @@ class DatabasePlan(NamedTuple):
 class FormatChange:
     """A log entry that raises the cluster's format. Its body is `i32 format | str release | nodes`.
 
-    `readers` are the nodes that have said that they read the format. `release` is the one of the proposing node.
+    The format is the version of the files, entries and calls that the nodes may use. `readers` are the nodes that have
+    said that they can read the new format. `release` is the software release of the proposing node.
     """
 
     format: int
@@ -142,7 +146,7 @@ MetaChange = (
 def format_needed(entry: Entry) -> int:
     """Return the format that a data directory needs to hold this entry.
 
-    A FORMAT entry needs the format that it begins.
+    A FORMAT entry needs the format to which it raises the cluster.
     """
     # If it cannot be decoded, or is beyond this release, the node stops when it applies the entry.
     begun = int.from_bytes(entry.body[:4]) if entry.kind == EntryKind.FORMAT else 0

@@ -1,6 +1,8 @@
 """The cluster's list of jobs: JOB entries, and their part of the state (docs/operate.md, "Jobs").
 
 The user is a part of a job's key. So nobody can replace the job of another user, or take its name first.
+
+A *job* is a program outside the nodes, such as an MQTT subscriber, that reports its status regularly.
 """
 
 from bisect import bisect_left
@@ -28,7 +30,7 @@ class JobKey(NamedTuple):
 
 
 class JobReported(NamedTuple):
-    """A log entry with the status that a job has reported.
+    """A log entry with the status that a job (an external program, such as an MQTT subscriber) has reported.
 
     `identity` distinguishes the user from a dropped one of the same name. `at_ms` is the agreed time of the nodes.
     """
@@ -54,7 +56,10 @@ JobStep = JobReported | JobDropped
 
 @dataclass(frozen=True, slots=True)
 class Job:
-    """The last report of a job. The ages of its incidents count back from `reported_at_ms`."""
+    """The last status report of an external program, such as an MQTT subscriber.
+
+    The ages of the incidents (last fault, last dropped data) in `status` count back from `reported_at_ms`.
+    """
 
     user: str
     identity: bytes
@@ -105,7 +110,7 @@ class Job:
 
 @dataclass(frozen=True, slots=True)
 class Jobs:
-    """The cluster's list of jobs, sorted by key.
+    """The last reports of all jobs (external programs that report to the cluster), sorted by kind, name and user.
 
     The jobs of a dropped user stay, and count as silent like any other.
     """
@@ -146,7 +151,7 @@ def _check_room(others: tuple[Job, ...], report: JobReported) -> None:
 
 
 def read_job_step(reader: PayloadReader) -> JobStep:
-    """Read the body of a JOB entry: a number for the step, then its fields."""
+    """Read the body of a JOB entry: a byte that says whether a job has reported or is dropped, then the fields."""
     match reader.u8():
         case 1:
             return _read_report(reader)

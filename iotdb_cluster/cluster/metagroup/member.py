@@ -54,7 +54,7 @@ class MetaListener(Protocol):
         """Called before entries or a snapshot of this format become durable."""
 
     def meta_applied(self) -> None:
-        """Called when all committed entries of this step are applied."""
+        """Called after each batch of committed entries has been applied, and after a snapshot has been installed."""
 
     def propose_bootstrap(self) -> None:
         """Called when this node leads the meta group with an empty log, so that it has to bootstrap the cluster."""
@@ -88,9 +88,10 @@ class MetaGroupMember(RaftMember):
         return 0 < self._heard_commit <= self.applied.index
 
     def step_all(self, events: Sequence[Event], now_ms: int) -> None:
-        """Process Raft events, after telling the Raft core whether the data groups are too small to lose a node.
+        """Process Raft events, after telling the Raft core whether the data groups need every node for their majority.
 
-        With two replicas, the other one can refill a regressed node. With one, its writes are lost, so it must stop.
+        That is so with two replicas. A node that has lost acknowledged entries is then sent them again, and the other
+        replica has its data. With one replica, the writes of such a node are lost, so it must stop.
         """
         roster = self.state.roster
         self.raft.set_needs_every_node(roster is not None and roster.table.replica_num == 2)
@@ -104,7 +105,10 @@ class MetaGroupMember(RaftMember):
         return answer
 
     async def execute(self, plans: Sequence[bytes], deadline: Deadline) -> list[Outcome]:
-        """Propose plans of the meta group; raises `NotLeader` if this member does not lead."""
+        """Propose encoded changes of the cluster's metadata, and return the outcome of each.
+
+        Raises `NotLeader` if this member does not lead.
+        """
         payloads: list[Payload] = []
         positions: list[int | RequestError] = []  # for each plan: the position of its payload, or why it is refused
         for data in plans:
@@ -153,8 +157,9 @@ class MetaGroupMember(RaftMember):
             self._listener.propose_bootstrap()
 
     def _checked_change(self, payload: Payload, change: MetaChange | None) -> Payload:
-        """Check that enough nodes are alive for a removal, a takeover or a new number of replicas, and return the
-        entry.
+        """Check that enough nodes are alive to remove or replace a node, or to change the number of replicas.
+
+        Return the entry to log.
         """
         now_ms = self.context.clock.now_ms()
         window_ms = self.context.settings.election_timeout_max_ms
@@ -170,10 +175,11 @@ class MetaGroupMember(RaftMember):
         return checked_change(payload, *facts)
 
     async def catch_up(self, deadline: Deadline) -> None:
-        """Wait until this member has applied all that was acknowledged before.
+        """Wait until this member has applied all entries that the meta group had acknowledged before this call.
 
-        An entry is applied only after it is synced. A client gives a query all its time at one node, so a node whose
-        disk has hung for long refuses at once, and the client asks another one.
+        An entry is applied only after it is synced to disk. A client would spend the whole timeout of its query waiting
+        at this node. So a node whose disk has hung for a long time raises `NoLeader` at once, and the client asks
+        another node.
         """
         index = await self.read_index(deadline)
         hung_ms = self.context.runtime.sync_times.running_ms
@@ -208,7 +214,7 @@ class MetaGroupMember(RaftMember):
         self.context.peers.send_snapshot(to, self.group, data, done, on_progress)
 
     async def receive_snapshot(self, data: bytes) -> None:
-        """Install a snapshot if it is newer than the commit index here. Returns when it is durable."""
+        """Install a leader's snapshot if it is newer than this member's commit index, and return once it is durable."""
         image = decode_image(data)
         installed: Pending[None] = Pending()
         self.context.runtime.call_soon(lambda: self._install(image, data, installed))
@@ -232,7 +238,7 @@ class MetaGroupMember(RaftMember):
     def _image(self) -> bytes:
         """Return the encoded snapshot of the applied state.
 
-        It is cached, because compaction and new nodes use the same one.
+        It is cached, because the compaction of the log and the transfers to new nodes use the same bytes.
         """
         if self._last_image is None or self._last_image[0] != self.applied:
             membership = self.raft.log.membership_at(self.applied.index)

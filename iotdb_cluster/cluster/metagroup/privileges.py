@@ -1,4 +1,4 @@
-"""What a grant means. GRANT, REVOKE and the checks of both dialects take it from here.
+"""Defines what a grant of a privilege allows. GRANT, REVOKE and the permission checks of both SQL dialects use this.
 
 A grant is stored as it was written: a path and the name of a privilege. It means some *rights* at a *place*:
 
@@ -6,7 +6,8 @@ A grant is stored as it was written: a path and the name of a privilege. It mean
 - A right is the smallest thing that a check asks for. Most have the name of a privilege of the 2020 dialect.
 
 A privilege *consists of* its own rights, and may *imply* others: whoever may create a series also sees it. The checks
-count both. REVOKE ends a grant only if it names all of the grant's own rights. So REVOKE READ_DATA leaves WRITE_DATA.
+count both. REVOKE ends a grant only if it names all of the grant's own rights. So REVOKE READ_DATA leaves
+WRITE_DATA.
 """
 
 from functools import cache
@@ -78,7 +79,7 @@ def place_of(path: str) -> str:
 
 @cache
 def own_rights(privilege: str) -> frozenset[str]:
-    """The rights that a privilege of `ALL_PRIVILEGES` consists of."""
+    """Return the rights (single permissions that checks ask for) of a privilege, without those that it only implies."""
     if privilege == ALL:
         return frozenset(right for other in ALL_PRIVILEGES if other not in (ALL, BACKUP) for right in own_rights(other))
     return frozenset(CURRENT_PRIVILEGES.get(privilege, (privilege,)))
@@ -86,6 +87,6 @@ def own_rights(privilege: str) -> frozenset[str]:
 
 @cache
 def rights_of(privilege: str) -> frozenset[str]:
-    """All that a privilege allows: its own rights, and those that it implies."""
+    """Return all rights (single permissions that checks ask for) that a privilege gives, including implied ones."""
     own = own_rights(privilege)
     return own | {right for each in (privilege, *own) for right in _IMPLIED.get(each, ())}

@@ -1,4 +1,7 @@
-"""The snapshot of the meta group. It compacts the log, fills new nodes, and is the catalog of a backup."""
+"""Encodes and decodes the snapshot of the meta group's state.
+
+A snapshot replaces old log entries, brings new nodes up to date, and holds the metadata in a backup.
+"""
 
 import struct
 from collections.abc import Iterable

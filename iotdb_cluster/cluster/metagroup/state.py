@@ -131,7 +131,10 @@ class MetaState:
     generations: Generations = field(default_factory=Generations)
     unknown_databases: UnknownDatabases = field(default_factory=UnknownDatabases)
     moved_buckets: frozenset[Slot] = frozenset()
-    """The buckets that have changed their group since their database was spread. No group may adopt them as empty."""
+    """The slots of spread (sharded) databases that have moved to another data group since the database was spread.
+
+    No data group may adopt such a slot on the assumption that it is empty.
+    """
     jobs: Jobs = field(default_factory=Jobs)
     pipes: Pipes = field(default_factory=Pipes)
     zones: Zones = field(default_factory=Zones)
@@ -153,10 +156,11 @@ class MetaState:
 
     @property
     def is_being_set_up(self) -> bool:
-        """True after the bootstrap, until the first password is logged. The cluster serves no clients meanwhile.
+        """True from the bootstrap until the main account's first password is logged. No clients are served meanwhile.
 
-        Its leader raises the format first. A cluster that was upgraded from format 1 has no logged password, either.
-        But it may be led by an added node, which never enters one. Such a cluster must not wait.
+        The leader of a new cluster raises the format before it logs that password. A cluster that was upgraded from
+        format 1 has no logged password, either. But its leader may be a node that was added later, and such a node
+        never logs the first password. So this is False once an added node votes.
         """
         if self.accounts.main_secret or self.roster is None:
             return False
@@ -164,7 +168,7 @@ class MetaState:
 
     @property
     def first_nodes(self) -> frozenset[NodeId]:
-        """The nodes that have bootstrapped the cluster. Only they may enter its first password."""
+        """The nodes that have bootstrapped the cluster. Only they may log its first password."""
         return frozenset() if self.bootstrap is None else self.bootstrap.table.identifiers
 
     @property
@@ -187,8 +191,9 @@ class MetaState:
 
     @cached_property
     def splits(self) -> dict[GroupId, dict[str, BucketSplit]]:
-        """How each data group must split the files of each database, so that the buckets that will move
-        have their own.
+        """How each data group must split the files of each spread (sharded) database, by group and database.
+
+        The split gives the buckets (hash partitions of devices) that will move to another group files of their own.
         """
         return self.placement.splits(self.table, self.moves) if self.table and self.placement.limits else {}
 
@@ -240,21 +245,29 @@ class MetaState:
         return restore.path if restore is not None and is_prefix(restore.path, path) else self.database_of(path)
 
     def generation_of(self, database: str) -> Generation | None:
-        """The generation of a database, also while it is being restored. None if there is none at this very path."""
+        """Return the generation (the number that tells a database from earlier ones at its path) of a database.
+
+        A database that is being restored has one, too. The result is None if no database is at exactly this path.
+        """
         generation = self.generations.living.get(database)
         if generation is None and self.claimed_database_of(database) == database:
             return OLD_GENERATION
         return generation
 
     def is_unknown(self, held: Dropped) -> bool:
-        """Return True if a database that a data group holds is not in this state: not existing, being purged or listed
-        as unknown.
+        """Tell whether the meta log has no record of a database (path and generation) that a data group holds.
+
+        That is so if the database does not exist in this state, is not being deleted after a DROP, and has not been
+        reported as unknown yet.
         """
         is_recorded = held in self.generations.purges or held in self.unknown_databases.found
         return not is_recorded and self.generation_of(held.database) != held.generation
 
     def named_generation(self, path: str) -> Named:
-        """The generation that a plan must name to take effect in the database that contains a path."""
+        """Return the generation number that a command must carry to take effect in the database that contains `path`.
+
+        The number keeps a late command from changing a newer database at the same path.
+        """
         return named([self.generations.living.get(self.claimed_database_of(path) or "")])
 
     def databases_below(self, path: str) -> tuple[str, ...]:
@@ -270,7 +283,7 @@ class MetaState:
         return bool(self.continuous_queries.readers_of(database) or self.pipes.readers_of(database))
 
     def is_watched(self, database: str) -> bool:
-        """True if a continuous query or a pipe needs the changed times of a database."""
+        """Tell whether a continuous query or a pipe needs to learn in which time ranges a database's points change."""
         is_of_query = any(query.watches(database) for query in self.continuous_queries.queries)
         return is_of_query or bool(self.pipes.readers_of(database))
 
@@ -284,9 +297,9 @@ class MetaState:
         return not has_ranges or self.continuous_queries.has_record(database, loss.id)
 
     def group_of_bucket(self, database: str, bucket: int) -> GroupId:
-        """Return the data group that owns a bucket of a database.
+        """Return the data group that owns a bucket (a hash partition of the devices) of a database.
 
-        If the database is not spread, that is its only group.
+        If the database is not spread over several groups, the result is its only group.
         """
         assert self.table is not None, "only a bootstrapped cluster has databases"
         slots = self.slot_map.slots_of(database)
@@ -490,8 +503,9 @@ class MetaState:
         return after
 
     def _with_pipes(self, pipes: Pipes) -> "MetaState":
-        """Return the state with these pipes, and without the jobs of those that are gone, which would stay silent for
-        ever.
+        """Return the state with `pipes`, and without the job reports of the pipes that no longer exist.
+
+        These jobs would otherwise be reported as silent for ever.
         """
         if len(pipes) >= len(self.pipes):
             return replace(self, pipes=pipes)
@@ -519,9 +533,9 @@ class MetaState:
         return replace(self, roster=after, moves=moves, placement=placement, moved_buckets=moved)
 
     def _check_progress(self, progress: Progress) -> None:
-        """Raise `ChangeRunning` if a move cannot count as copied yet, because of a purge.
+        """Raise `ChangeRunning` if a move reports as copied some slots in which a dropped database is being deleted.
 
-        Its target repeats the report.
+        The target group of the move repeats the report later.
         """
         record = self.moves.record(progress.move)
         if progress.step is MetaStep.COPIED and record and self.generations.holds_up(record.move, self.slot_map):
@@ -569,7 +583,11 @@ class MetaState:
         )
 
     def _after_format(self, change: FormatChange) -> "MetaState":
-        """Raise the format, unless a node was added after the leader had asked all nodes."""
+        """Return the state with the cluster's format raised.
+
+        Raises `MetadataRefused` if a node was added after the leader had asked all nodes whether they can read that
+        format.
+        """
         unasked = [node for node in self.nodes if node.identifier not in change.readers]
         if unasked:
             raise MetadataRefused(f"{unasked[0]} may not read format {change.format}")
@@ -617,7 +635,10 @@ class MetaState:
                 raise Unsupported(f"the meta group has no use for a plan of type {type(plan).__name__}")
 
     def _with_generation(self, database: str, index: LogIndex) -> "MetaState":
-        """Give a database that this entry creates its generation. One that exists keeps its own."""
+        """Return the state with a generation number for the database that the entry at `index` creates.
+
+        A database that already exists keeps its generation.
+        """
         if not supports(self.format, Feature.DATABASE_GENERATIONS) or self.generation_of(database) is not None:
             return self
         generation, unknown = self.unknown_databases.next_generation(index)
@@ -629,9 +650,10 @@ class MetaState:
         )
 
     def _after_drop(self, dropped: Dropped) -> "MetaState":
-        """Return the state after DROP DATABASE, with a purge recorded for the data groups from format 5 on.
+        """Return the state after DROP DATABASE.
 
-        The DROP of format 4 names no generation. So it cannot end a database of format 5, however late it comes.
+        From format 5 on, the state records that the data groups have yet to delete the data. A DROP of format 4 names
+        no generation, so it cannot drop a database that was created in format 5, however late it is applied.
         """
         if dropped in self.generations.purges:
             return self
@@ -672,17 +694,23 @@ class MetaState:
     def ttl_rules(self) -> dict[str, int]:
         """The TTLs in milliseconds by device or pattern.
 
-        That of a database appears under both its path and its pattern.
+        A database's TTL appears twice, as `root.a` and as `root.a.**`.
         """
         return self.ttls.by_rule(self.databases)
 
     @property
     def expiry_delay_ns(self) -> int:
-        """How far expiry was behind the clock at the last record. That is exact enough only for reports."""
+        """How far the time that TTL expiry uses was behind the clock, when the clock was last logged.
+
+        The value is only exact enough for reports.
+        """
         return 0 if self.time_base is None else max(0, self.time_base.ahead_ms) * 1_000_000
 
     def expiry_basis(self, database: str) -> bytes:
-        """A digest of the rules that the expiry of a database follows. It changes if one of them does."""
+        """Return a digest of all that a database's expiry is planned from: queries, TTLs, its generation and its pipes.
+
+        A planned expiry is refused if this digest has changed meanwhile.
+        """
         parts = (
             self.continuous_queries.digest,
             self.ttls.encode(),
@@ -722,7 +750,10 @@ class MetaState:
         return self.purge_error(path)
 
     def purge_error(self, path: str) -> PurgeUnfinished | None:
-        """The error if a new database at `path` must wait for a purge, which ends by itself."""
+        """Return an error if a new database at `path` must wait until the data of a dropped one is deleted, else None.
+
+        That deletion ends without any action by the user.
+        """
         dropped = self.generations.purge_near(path)
         return None if dropped is None else PurgeUnfinished(self.unfinished_purge(dropped))
 

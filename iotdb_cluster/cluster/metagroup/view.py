@@ -74,11 +74,17 @@ class ClusterView:
         return state.slot_map.is_spread(state.database_of(path) or "")
 
     def group_of_database(self, database: str) -> GroupId:
-        """Return the data group that owns the slot of a database's name. A spread database has other slots instead."""
+        """Return the data group that owns the slot to which a database's name hashes.
+
+        A spread (sharded) database does not use that slot: it has one slot for each bucket of devices.
+        """
         return GroupId(self.ready_table().header_of(slot_of(database)))
 
     def members_of(self, group: GroupId) -> Sequence[Node]:
-        """The reported members of a group, then future members; raises `SlotMoving` if the group has ended."""
+        """Return the nodes of a group: its last reported members, then those that are about to join.
+
+        Raises `SlotMoving` if the data group no longer exists.
+        """
         state = self.ready_state()
         if group == META_GROUP:
             return state.nodes
@@ -100,7 +106,7 @@ class ClusterView:
     async def catch_up(self, deadline: Deadline) -> None:
         """Wait until `state` has everything that was acknowledged before this call.
 
-        A node without a member does not wait.
+        The call returns at once if this node has no member of the meta group yet.
 
         Raises `NoLeader` on a timeout. It is a read, so it never has an effect.
         """

@@ -3,9 +3,9 @@
 A *generation* is the number that distinguishes a database from earlier ones with the same path. A *purge* is the
 deletion of a dropped database's data in its data groups.
 
-A DROP ends a generation and records a purge. The data groups that own slots of the database delete their parts, and
-report that. The record goes when all of them have. Until then the path cannot be created again, and its slots stay
-where they are. So no group ever has to keep two generations of a path apart.
+A DROP ends a generation and records a purge. Each data group that owns slots of the database deletes its share of the
+data, and reports that. The record is removed when all of these groups have reported. Until then the path cannot be
+created again, and its slots stay where they are. So no group ever has to keep two generations of a path apart.
 """
 
 from collections.abc import Iterable, Mapping
@@ -27,15 +27,19 @@ from iotdb_cluster.types.plans import DeleteStorageGroupPlan
 
 
 class Dropped(NamedTuple):
-    """One generation of a database, by path and number. It is dropped only once, so this also identifies its purge."""
+    """The path and the generation of a database, which together distinguish it from other databases at that path.
+
+    A generation is dropped only once, so the pair also identifies its purge (the deletion of its data in the data
+    groups). The pair is also used for databases that a data group holds and that have not been dropped yet.
+    """
 
     database: str
     generation: Generation
 
     def plan(self) -> bytes:
-        """Encode the plan that deletes this generation.
+        """Encode the command that deletes the database of exactly this generation.
 
-        In the meta log it is the DROP, and in a data group's log the purge.
+        In the meta log the command is the DROP DATABASE, and in a data group's log it deletes the data.
         """
         return of_generations(named([self.generation]), encode_plan(DeleteStorageGroupPlan(self.database)))
 
@@ -64,9 +68,12 @@ class Purged(NamedTuple):
 @dataclass(frozen=True, slots=True)
 class Generations:
     living: Mapping[str, Generation] = field(default_factory=dict)
-    """The generation of each database and unfinished restore. Those of `OLD_GENERATION` are left out."""
+    """The generation of each existing database and unfinished restore, by path.
+
+    Databases from before generations were introduced (`OLD_GENERATION`) are left out.
+    """
     purges: Mapping[Dropped, frozenset[GroupId]] = field(default_factory=dict)
-    """The purges that are not finished, each with the groups that have reported it."""
+    """The dropped databases whose data is still being deleted, each with the data groups that have finished."""
 
     def after_creation(self, database: str, generation: Generation) -> "Generations":
         return replace(self, living={**self.living, database: generation})
@@ -78,9 +85,10 @@ class Generations:
         return replace(self, purges={**self.purges, dropped: frozenset()})
 
     def after_report(self, report: Purged, table: PartitionTable) -> "Generations":
-        """Return the state after a group has reported purges.
+        """Return the state after a data group has reported that it has deleted the data of some dropped databases.
 
-        A purge ends when all its groups have; repeats have no effect.
+        The purge of a database ends when all data groups that own its slots have reported. A repeated report has no
+        effect.
         """
         purges = dict(self.purges)
         for dropped in report.dropped:
@@ -91,25 +99,28 @@ class Generations:
         return replace(self, purges=purges)
 
     def purge_near(self, path: str) -> Dropped | None:
-        """An unfinished purge at, above or below a path."""
+        """Return a dropped database that equals, contains or lies below `path` and is still being deleted, or None."""
         near = (one for one in self.purges if is_prefix(one.database, path) or is_prefix(path, one.database))
         return min(near, default=None)
 
     def awaited_groups(self, dropped: Dropped, table: PartitionTable) -> list[GroupId]:
-        """The groups that have not reported an unfinished purge yet."""
+        """Return the data groups that have not yet reported that they have deleted the data of a dropped database."""
         return [group for group, _ in table.regions_of(dropped.database) if group not in self.purges[dropped]]
 
     def due_purges(self, names: SlotMap, moves: MoveBook) -> list[Dropped]:
-        """Return the purges that the data groups may carry out now.
+        """Return the dropped databases whose data the data groups may delete now.
 
-        A move that is copied may bring the points from before a purge to a group that has reported it already. So the
-        purge waits until that move is over, which takes only a moment.
+        A move of slots in the state *copied* may bring a dropped database's points to a group that has already reported
+        their deletion. So the deletion waits until such a move is over, which takes only a moment.
         """
         copied = [record.move for record in moves.records if record.copied]
         return sorted(self.purges.keys() - self._purges_in(copied, names))
 
     def holds_up(self, move: Move, names: SlotMap) -> bool:
-        """True if a move must not become copied yet, because some of its slots are being purged."""
+        """Tell whether a move of slots must wait, because some of them belong to a database that is being deleted.
+
+        Such a move must not reach the state *copied* yet.
+        """
         return bool(self._purges_in([move], names))
 
     def _purges_in(self, moves: Iterable[Move], names: SlotMap) -> set[Dropped]:

@@ -1,4 +1,7 @@
-"""The SPREAD entries of the meta log, which shard databases and place their slots, and their part of a snapshot."""
+"""The SPREAD entries of the meta log, which shard databases and assign their slots to data groups.
+
+This module also encodes the resulting placement for a snapshot.
+"""
 
 from collections.abc import Mapping
 from dataclasses import replace
@@ -18,13 +21,17 @@ from iotdb_cluster.types.identity import NodeId, Slot
 from iotdb_cluster.types.paths import ROOT
 
 SPREAD_MAX_COUNT = 1_000
-"""The limit on the number of database paths that were ever spread. Each keeps its slots in the partition table."""
+"""The limit on the number of database paths that were ever spread (sharded over data groups).
+
+Each such path keeps its slots in the partition table, even after its database is dropped.
+"""
 
 
 class Spread(NamedTuple):
     """A log entry that spreads (shards) a database over at most `limit` data groups.
 
-    With `is_for_new`, it has an effect only if the database can still be created.
+    With `is_for_new`, the entry precedes the creation of the database, and has an effect only if that database does not
+    exist yet and can be created.
     """
 
     database: str
@@ -47,9 +54,10 @@ PlacementStep = Spread | SizeReport | PlacementPlan
 
 
 def after_spread(step: Spread, roster: Roster, old: Placement, book: MoveBook) -> tuple[PartitionTable, Placement]:
-    """Return the partition table and the placement after a `Spread` entry.
+    """Return the partition table and the placement after a `Spread` entry, which shards a database.
 
-    A new database begins on all of its groups. An existing one begins where it is, and waits for a plan.
+    The slots of a new database are divided among its data groups at once. Those of an existing database stay in its
+    present group, until a later `PlacementPlan` assigns them to other groups.
     """
     database, table, home = step.database, roster.table, slot_of(step.database)
     if not AUTO_GROUPS <= step.limit <= BUCKETS:
@@ -70,7 +78,7 @@ def after_spread(step: Spread, roster: Roster, old: Placement, book: MoveBook) -
 
 
 def placement_payload(step: PlacementStep) -> Payload:
-    """Encode a placement step as a SPREAD entry: a number for the kind of step, then its fields."""
+    """Encode a `Spread`, `SizeReport` or `PlacementPlan` as a SPREAD entry: a byte for the type, then the fields."""
     match step:
         case Spread(database, limit, is_for_new):
             body = b"\1" + text(database) + i32(limit) + bytes((is_for_new,))
@@ -100,7 +108,10 @@ def encode_placement(names: SlotMap, placement: Placement) -> bytes:
 
 
 def read_placement(reader: PayloadReader, table: PartitionTable) -> tuple[PartitionTable, Placement]:
-    """Read the placement from a snapshot. Return it with the partition table, which gets its spread databases back."""
+    """Read the placement of slots from a snapshot.
+
+    Return `table`, completed with the names of the spread (sharded) databases, and the placement.
+    """
     limits = dict(reader.each(lambda: (reader.text(), reader.i32()), 8))
     sizes, wanted, due = _read_sizes(reader), _read_owners(reader), frozenset(reader.each(reader.text, 4))
     names, slots = SlotMap(tuple(limits)), range(len(table.owners))

@@ -1,4 +1,4 @@
-"""The tag keys of the levels of device paths: an immutable value, and the changes that it takes.
+"""Records which tag each level of a device path stands for: an immutable value, and the log entries that change it.
 
 Collectors identify a device by tags, such as `press,line=a,site=ulm`. Its path only has the values:
 `root.plant.press.a.ulm`. Here, `root.plant.press` has the keys `line` and `site`. If several key sets of the same size
@@ -7,8 +7,9 @@ are proposed for a path, the first one is kept, so two tags never share a level.
 An entry without keys, such as `root.plant`, marks a database whose retention policies have databases of their own.
 Databases of earlier releases lack it.
 
-A writer adds an entry with each new measurement. So the entries count against the limit on series. An entry outlives
-its series, because results, grants and backups rely on it. Only DROP UNUSED TAG KEYS and DROP DATABASE free it.
+An *entry* is a path with its list of keys, and a *claim* is a proposed entry. A writer adds an entry with each new
+measurement of line protocol, such as `press`. So the entries count against the limit on series. An entry outlives its
+series, because results, grants and backups rely on it. Only DROP UNUSED TAG KEYS and DROP DATABASE free it.
 """
 
 from bisect import bisect_left, insort
@@ -35,7 +36,7 @@ _KEY_BYTES = 60
 
 
 def entry_bytes(entry: PathKeys) -> int:
-    """The estimated memory of an entry, with its part of `TagKeys.owners`."""
+    """Return the estimated memory of one path with its tag keys, including its item in the index `TagKeys.owners`."""
     path, keys = entry
     return _ENTRY_BYTES + len(path) + _KEY_BYTES * len(keys) + sum(map(len, keys))
 
@@ -66,7 +67,11 @@ class TagKeyChanges:
 
 @dataclass(frozen=True)
 class TagKeys:
-    """The tag keys of all paths that have some, sorted."""
+    """For each path, the names of the tags that the levels below it stand for, sorted by path.
+
+    For example, `root.plant.press` with the keys `line` and `site` gives `root.plant.press.a.ulm` the tags `line=a` and
+    `site=ulm`.
+    """
 
     entries: tuple[PathKeys, ...] = ()
 
@@ -74,7 +79,7 @@ class TagKeys:
         return self.after_claims([claim])
 
     def after_claims(self, claims: Iterable[PathKeys]) -> "TagKeys":
-        """Add the keys of each path, unless it already has a set of this size."""
+        """Return a copy with the proposed lists of tag keys added, except where the path has a list of that length."""
         new: dict[tuple[str, int], PathKeys] = {}
         for path, keys in claims:
             if not self.has(path, len(keys)):
@@ -89,7 +94,10 @@ class TagKeys:
         return TagKeys(tuple(entries))
 
     def added_to(self, earlier: "TagKeys", claims: Sequence[PathKeys]) -> list[PathKeys] | None:
-        """Return the claims that have taken effect since `earlier`, or None if anything else has changed too."""
+        """Return the proposed lists of tag keys (`claims`) that this value contains, if they are all that was added.
+
+        Return None if `earlier` with these lists added differs from this value.
+        """
         added = [claim for claim in dict.fromkeys(claims) if claim in self._between(claim[0], claim[0] + "\0")]
         return added if earlier.after_claims(added) == self else None
 
@@ -103,7 +111,7 @@ class TagKeys:
         return any(len(keys) == count for _, keys in self._between(path, path + "\0"))
 
     def below(self, path: str) -> tuple[PathKeys, ...]:
-        """Return the entries of a path and of all paths below it, except those without keys."""
+        """Return the (path, tag keys) pairs of `path` and of all paths below it, except those without keys."""
         # "/" is the character after ".".
         entries = (*self._between(path, path + "\0"), *self._between(f"{path}.", f"{path}/"))
         return tuple(entry for entry in entries if entry[1])
@@ -127,9 +135,10 @@ class TagKeys:
         return int.from_bytes(blake2b(self.encode(), digest_size=7).digest()) + 1
 
     def with_tags(self, schema: TimeseriesSchema) -> TimeseriesSchema:
-        """A series with the tags that the levels of its path stand for. Its own tags take precedence.
+        """Return a series' schema with the tags added that the levels of its path stand for.
 
-        These tags are not stored with the series, so that similar devices still share their measurements.
+        A tag that is stored with the series takes precedence. The tags from the path are not stored, so that devices
+        which differ only in their tag values can still share one list of measurements.
         """
         device = split_series(schema.path)[0]
         keys = self.keys_of(device)
@@ -139,7 +148,10 @@ class TagKeys:
         return replace(schema, props=tuple(sorted((tags | dict(schema.props)).items())))
 
     def keys_of(self, device: str) -> tuple[str, ...]:
-        """The keys of the tags for which the last nodes of a device's path stand."""
+        """Return the tag keys whose values are the last levels of a device's path, or an empty tuple.
+
+        For example, `root.plant.press.a.ulm` may have the keys `line` and `site`.
+        """
         nodes = nodes_of(device) if self.entries else ()
         values = nodes[3:]
         if not values:
@@ -153,7 +165,7 @@ class TagKeys:
         return keys or ()
 
     def entries_for(self, devices: Iterable[str]) -> set[PathKeys]:
-        """The entries that another cluster needs to give these devices the same tags."""
+        """Return the (path, tag keys) pairs that another cluster needs to derive the same tags for these devices."""
         entries: set[PathKeys] = set()
         for device in filter(self.keys_of, devices):
             root, database, measurement, *values = nodes_of(device)
@@ -195,7 +207,11 @@ class KeyConflict:
 
 
 def key_conflicts(source: Iterable[PathKeys], target: Iterable[PathKeys], devices: Iterable[str]) -> list[KeyConflict]:
-    """The conflicts that would give any of these devices other tags at the target. All paths are the target's."""
+    """Return the paths whose tag keys differ between `source` and `target`, and that apply to any of `devices`.
+
+    After a copy, these devices would have other tags at the target. All paths, including those in `source`, must be
+    given as they are at the target.
+    """
     owners = {(path, len(keys)): keys for path, keys in target}
     conflicts: dict[tuple[str, int], KeyConflict] = {}
     for path, keys in source:

@@ -5,8 +5,8 @@ therefore records the clock regularly as a `TimeBase`. Whatever the clock gains 
 *jump*. Expiry ignores a jump for a day of running time, and then catches up with it gradually. For example, after a
 jump of 10 days it stays 10 days behind for a day, and needs another day to catch up.
 
-A cluster cannot tell a clock that is wrong at its start from a time without power, nor a step of the clock from a
-time asleep. So all of them count as a jump.
+A cluster cannot tell a clock that is wrong at its start from a time without power, nor a step of the clock from a time
+asleep. So all of these cases count as a jump.
 """
 
 from dataclasses import dataclass, replace
@@ -20,7 +20,7 @@ from iotdb_cluster.types.precision import FIRST_SET_TIME_S
 DAY_MS = 86_400_000
 
 RECORD_INTERVAL_MS = 60_000
-"""How often the meta leader records the time base. A power cut loses at most this much running time."""
+"""How often the meta leader logs the clock. A power cut loses at most this much of the cluster's running time."""
 TOLERANCE_MS = 2 * RECORD_INTERVAL_MS
 """The largest step of the clock that is not a jump. It covers drift, a quick restart, and unrecorded running time."""
 IGNORED_FOR_MS = DAY_MS
@@ -28,7 +28,8 @@ IGNORED_FOR_MS = DAY_MS
 CATCH_UP_RATE = 10
 """The hours by which a jump shrinks in each hour of running time, once expiry no longer ignores it.
 
-Each jump shrinks by itself. So a station keeps up even if it is off for far longer than it runs.
+All jumps shrink at the same time, each at this rate. So expiry keeps up even on a machine that is switched off for far
+longer than it runs.
 """
 JUMPS_MAX_COUNT = 256
 
@@ -48,12 +49,15 @@ class Jump(NamedTuple):
 
     @property
     def ignored_for_ms(self) -> int:
-        """The running time until expiry begins to catch up."""
+        """The running time that must still pass before expiry begins to catch up with this jump of the clock."""
         return max(0, IGNORED_FOR_MS - self.age_ms)
 
     @property
     def is_unusual(self) -> bool:
-        """True if somebody should look at the clock. Expiry treats all jumps alike."""
+        """True if the jump is longer than a week, so that a person should check the clock.
+
+        This only affects reports: expiry treats all jumps alike.
+        """
         return self.length_ms > USUAL_JUMP_MS
 
     def after(self, running_ms: int) -> "Jump":
@@ -63,7 +67,9 @@ class Jump(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class TimeBase:
-    """A reading of the cluster's clock, and how much of it expiry trusts. It is also the body of a TIME_BASE entry.
+    """A reading of the cluster's clock, and the time that TTL expiry trusts despite jumps of that clock.
+
+    It is also the body of a TIME_BASE entry.
 
     Unless the clock is behind, `trusted_ms` and the lengths of the jumps add up to `clock_ms`.
     """
@@ -72,7 +78,8 @@ class TimeBase:
     trusted_ms: int
     """The time that expiry trusts.
 
-    Only ACCEPT CLOCK lowers it, or a clock's return from 1970 would be a jump of decades.
+    Only ACCEPT CLOCK lowers it. If it followed a clock that was reset to 1970, the later correction of that clock would
+    count as a jump of decades.
     """
     jumps: tuple[Jump, ...] = ()
     """The jumps that expiry has not caught up with, oldest first."""
@@ -85,9 +92,9 @@ class TimeBase:
 
     @property
     def guarded_ms(self) -> int:
-        """The time by which points expire.
+        """The time against which TTLs are measured: the earlier of the clock and the trusted time.
 
-        It is never ahead of the clock, so a wrong base cannot refuse current writes.
+        It is never ahead of the clock, so a trusted time that is wrong cannot make current writes count as expired.
         """
         return min(self.clock_ms, self.trusted_ms)
 
@@ -98,7 +105,7 @@ class TimeBase:
 
     @property
     def was_never_set(self) -> bool:
-        """True if the cluster has only trusted a clock that began in a year such as 1970."""
+        """True if the trusted time is still in a year such as 1970, because it stems from a clock that was not set."""
         return self.trusted_ms < FIRST_SET_TIME_S * 1_000
 
     @property
@@ -111,7 +118,10 @@ class TimeBase:
 
     @property
     def is_in_doubt(self) -> bool:
-        """True if the clock is far behind, or if an unusual jump is less than a day of running time old."""
+        """True if the clock is over a day behind the trusted time, or has recently jumped ahead by over a week.
+
+        A jump is recent until the cluster has run for a day since.
+        """
         return self.is_far_behind or any(jump.ignored_for_ms for jump in self.unusual_jumps)
 
     @property
@@ -140,7 +150,7 @@ class TimeBase:
         return TimeBase(clock_ms, trusted_ms, tuple(jumps), self.number)
 
     def payload_after(self, stored: "TimeBase | None") -> Payload:
-        """The entry that puts this base in the place of the stored one."""
+        """Return the TIME_BASE log entry that replaces the `stored` time base by this one, with the next number."""
         return Payload(EntryKind.TIME_BASE, replace(self, number=_number_after(stored)).encode())
 
     def check_follows(self, stored: "TimeBase | None") -> None:
@@ -161,7 +171,7 @@ class TimeBase:
 class KnownBase(NamedTuple):
     """A time base, and the monotonic time at which this node learned of it.
 
-    The time since then counts as running time.
+    The monotonic time that has passed since counts as time for which the cluster has run.
     """
 
     base: TimeBase
@@ -176,9 +186,9 @@ def _number_after(stored: TimeBase | None) -> int:
 
 
 def _bounded(jumps: list[Jump]) -> list[Jump]:
-    """Limit the number of jumps, by joining the two shortest neighbours.
+    """Limit the clock jumps to `JUMPS_MAX_COUNT`, by merging the two adjacent jumps with the smallest total length.
 
-    The joined jump has the age of the newer one.
+    The merged jump has the age of the newer one.
     """
     if len(jumps) <= JUMPS_MAX_COUNT:
         return jumps
@@ -188,7 +198,11 @@ def _bounded(jumps: list[Jump]) -> list[Jump]:
 
 
 def _encode_jump(jump: Jump) -> bytes:
-    """Encode a jump. The flag at the end makes release 0.6.0 judge it by `USUAL_JUMP_MS`, too."""
+    """Encode a jump of the clock.
+
+    The last byte is a constant flag for release 0.6.0. It makes that release use `USUAL_JUMP_MS`, as this one does, to
+    decide whether the jump is unusual.
+    """
     return i64(jump.length_ms) + i64(jump.age_ms) + bytes((True,))
 
 

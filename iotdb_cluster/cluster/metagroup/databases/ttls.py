@@ -1,4 +1,4 @@
-"""The times to live in the meta log."""
+"""The TTL (time to live) rules that the meta log stores for databases, devices and patterns."""
 
 from collections.abc import Iterable
 from dataclasses import dataclass
@@ -26,7 +26,10 @@ class Ttls:
         return Ttls(tuple(sorted(others if ttl_ms is None else [*others, (path, ttl_ms)])))
 
     def with_database_rule(self, database: str, ttl_ms: int | None) -> "Ttls":
-        """Set or remove a database's TTL, and remove that of the equivalent pattern, which may predate the database."""
+        """Return the rules with a database's TTL set, or removed with None.
+
+        A rule for the equivalent pattern `database.**` is removed. It may have been set before the database existed.
+        """
         return self.with_rule(database, ttl_ms).with_rule(database + BELOW, None)
 
     def with_missing(self, entries: Iterable[tuple[str, int]]) -> "Ttls":
@@ -40,7 +43,8 @@ class Ttls:
     def by_rule(self, databases: Iterable[str]) -> dict[str, int]:
         """The times to live by device or pattern.
 
-        A database `root.a` and its pattern `root.a.**` get the same one. If both have one, that of the database counts.
+        A database `root.a` and its pattern `root.a.**` get the same TTL. If both have a rule, the database's rule
+        counts.
         """
         rules = dict(self.entries)
         for path in databases:

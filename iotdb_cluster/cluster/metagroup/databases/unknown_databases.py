@@ -1,6 +1,7 @@
 """Databases that a data group has, but the meta log does not know: UNKNOWN_DATABASES entries and their state.
 
-They appear only if nodes go back to old copies (docs/internals/generations.md, "Unknown databases").
+Such *unknown databases* appear only if nodes are put back to old copies of their disks, such as VM snapshots
+(docs/internals/generations.md, "Unknown databases").
 """
 
 from dataclasses import dataclass, replace
@@ -17,7 +18,8 @@ from iotdb_cluster.types.paths import is_prefix
 class UnknownFound(NamedTuple):
     """The body of an UNKNOWN_DATABASES entry: databases that a data group holds, but the meta log does not know.
 
-    `round` is that of the state in which they were unknown.
+    `round` is the value of `UnknownDatabases.round` that the reporting node saw. If it has changed since, the entry has
+    no effect.
     """
 
     round: int
@@ -34,11 +36,18 @@ class UnknownFound(NamedTuple):
 @dataclass(frozen=True, slots=True)
 class UnknownDatabases:
     found: frozenset[Dropped] = frozenset()
-    """The unknown databases that were reported. They stay until somebody drops their path."""
+    """The databases that data groups have reported to hold, although the meta log has no record of them.
+
+    Each stays listed until somebody drops its path.
+    """
     round: int = 0
-    """The number of reports that had an effect. A late one must not bring back what a DROP has deleted."""
+    """The number of reports of unknown databases that had an effect.
+
+    A report must carry the current number, so that a delayed report cannot list a database again that a DROP has
+    deleted.
+    """
     highest: Generation = OLD_GENERATION
-    """The highest generation that was found, or was given out to avoid one that was found."""
+    """The highest generation number of any unknown database, or that a new database got to stay above those."""
 
     def after_report(self, report: UnknownFound) -> "UnknownDatabases":
         if report.round != self.round or not report.databases:
@@ -50,17 +59,21 @@ class UnknownDatabases:
         return replace(self, found=self.found - {dropped})
 
     def next_generation(self, index: LogIndex) -> tuple[Generation, "UnknownDatabases"]:
-        """The generation of a database that the entry at `index` creates, and the state after that.
+        """Return the generation number for a database that the log entry at `index` creates, and the new state.
 
-        An unknown generation may be the index of a lost entry, which this log has yet to reach. It is never used again,
-        or a delayed DROP could end the later database.
+        The number is normally `index`. But a database that the meta log does not know may have the index of a lost
+        entry as its generation, and this log may not have reached that index yet. Such a number is never used again,
+        because a delayed DROP of the unknown database could otherwise drop the new one.
         """
         if index > self.highest:
             return index, self
         return self.highest + 1, replace(self, highest=self.highest + 1)
 
     def near(self, path: str) -> Dropped | None:
-        """An unknown database at, above or below a path."""
+        """Return a database that equals, contains or lies below `path`, and that only a data group knows, or None.
+
+        The meta log has no record of its creation. `Dropped` is just its path and generation: it is not dropped yet.
+        """
         near = (one for one in self.found if is_prefix(one.database, path) or is_prefix(path, one.database))
         return min(near, default=None)
 

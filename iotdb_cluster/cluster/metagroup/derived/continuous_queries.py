@@ -1,4 +1,14 @@
-"""The continuous queries in the state of the meta group, and how CONTINUOUS_QUERY entries change them."""
+"""The continuous queries in the state of the meta group, and how CONTINUOUS_QUERY entries change them.
+
+Terms (docs/internals/design.md, "Glossary"):
+
+- A query's *backlog* has the time ranges that it has yet to compute. A *run* computes some consecutive windows.
+- A database is *guarded* if its data groups delete expired points only as far as the meta log allows, so that queries
+  can read these points first.
+- A result is *frozen*, and never changes again, once its window may have lost points. A *reopened* time range has
+  expired, but its results stem only from points that still exist, so they are not frozen.
+- A *loss* records a time range whose results may be missing or outdated. A *notice* is a loss that raises no alarm.
+"""
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
@@ -51,9 +61,9 @@ from iotdb_cluster.types.spans import ALL_TIMES, MarkedSpan, SpanKind, joined_if
 from iotdb_cluster.types.ttl_rules import expired_for
 
 REOPENED_MAX = 1_024
-"""The most reopened time ranges that a query remembers.
+"""The most reopened time ranges (expired ranges whose results may still be updated) that a query remembers.
 
-Beyond that it forgets the oldest, and then reports further points in these ranges as a loss.
+Beyond that it forgets the oldest, and then reports points that are written to those ranges as a loss.
 """
 
 
@@ -85,13 +95,16 @@ class ContinuousQueries:
 
     queries: tuple[ContinuousQuery, ...] = ()
     expired: PathTimes = ()
-    """How far times to live may ever have deleted points, by device or pattern.
+    """The latest timestamp up to which TTLs may ever have deleted points, by device or pattern.
 
-    For a database that is not guarded, it lacks what the present time to live has deleted.
+    For a database that is not in `guarded`, this does not include what its present TTL has deleted.
     """
     guarded: tuple[GuardedExpiry, ...] = ()
     losses: tuple[Loss, ...] = ()
-    """The loss records of the queries. They outlive their query until somebody clears them, but notices end with it."""
+    """The records of time ranges in which results of a query may be missing or outdated.
+
+    They outlive their query until somebody clears them. Only those that are mere notices are dropped with the query.
+    """
     incomplete: tuple[IncompleteRecord, ...] = ()
     """The records of time ranges that lack raw points, in the order of their log entries.
 
@@ -119,7 +132,7 @@ class ContinuousQueries:
         return [query for query in self.queries if query.reads_from(database)]
 
     def feeders_of(self, query: ContinuousQuery) -> list[ContinuousQuery]:
-        """The queries whose results `query` may read."""
+        """Return the other continuous queries that write series which `query` may read."""
         return [other for other in self.queries if other.feeds(query)]
 
     def upstream_of(self, query: ContinuousQuery) -> list[ContinuousQuery]:
@@ -143,11 +156,11 @@ class ContinuousQueries:
         return max(times, default=ALL_TIMES.first)
 
     def losses_of(self, name: str) -> list[Loss]:
-        """The losses of a query, without its notices."""
+        """Return the records of a query's missing or outdated results, without the notices, which raise no alarm."""
         return [loss for loss in self.losses if loss.owner == name and not loss.cause.is_notice]
 
     def check_new(self, new: ContinuousQuery) -> None:
-        """Raise an error if a query cannot be added: because of its name, shared targets, or a cycle."""
+        """Raise an error if a new query's name is taken, it may write another query's series, or it closes a cycle."""
         if self.find(new.name) is not None:
             raise RollupExists(f"CQ {new.name} has already been created: drop it first, or choose another name")
         for other in self.queries:
@@ -217,18 +230,21 @@ class ContinuousQueries:
         return self._with(changed)._with_mended(step.database, deleted, lambda record: True)
 
     def with_incomplete(self, record: IncompleteRecord) -> "ContinuousQueries":
-        """Return the state with a record of incomplete time ranges added, which freezes the results there.
+        """Return the state with a record of time ranges that lack raw points added.
 
-        A record that is already known changes nothing.
+        The queries no longer replace their stored results in these ranges. A record whose id is already listed changes
+        nothing.
         """
         if self.has_record(record.database, record.id):
             return self
         return replace(self._without_reopened(record), incomplete=with_record(self.incomplete, record))
 
     def with_merged(self, saved: IncompleteRecord) -> "ContinuousQueries":
-        """Return the state with a merged backup's record of incomplete time ranges added, as `with_incomplete` does.
+        """Return the state after `restore --merge` has brought a backup's record of time ranges that lack raw points.
 
-        If the record is already known, the merge may undo a DELETE that had resolved some of its ranges.
+        A new record is added as by `with_incomplete`. If the record is already listed, the ranges that a DELETE has
+        emptied since the backup count as lacking points again, because the merge brings back only some of their
+        points.
         """
         if not self.has_record(saved.database, saved.id):
             return self.with_incomplete(saved)
@@ -239,9 +255,10 @@ class ContinuousQueries:
         return self if records == self.incomplete else replace(self._without_reopened(saved), incomplete=records)
 
     def _without_reopened(self, record: IncompleteRecord) -> "ContinuousQueries":
-        """Return the state without the reopened time ranges that an incomplete record affects.
+        """Return the state in which no query updates expired results in the time ranges where `record` lacks points.
 
-        Their results are frozen again, because their points may be gone now.
+        The affected ranges are removed from each query's `reopened`, because the points of these results may be gone
+        now.
         """
         changed: list[ContinuousQuery] = []
         for query in self.readers_of(record.database):
@@ -254,10 +271,11 @@ class ContinuousQueries:
         return self._with(changed)
 
     def after_refill(self, change: RangesChanged) -> "ContinuousQueries":
-        """Return the state after a merge has restored lost points: the queries compute the refilled time ranges again.
+        """Return the state after `restore --merge` has brought back the points of lost files.
 
-        The losses there are withdrawn, and the runs list again those that are still true. A loss stays if its points
-        may have expired, because no run could find it again.
+        The queries compute the restored time ranges again. Their loss records for these ranges are removed, and the new
+        computation lists again those that are still true. A loss record stays if its points may have expired, because
+        no computation could find that loss again.
         """
         after = self._with_mended(
             change.database, change.refilled, lambda record: record.is_lost_file and record.id not in change.also_lost
@@ -334,10 +352,10 @@ class ContinuousQueries:
         return after if self.find(name) is None else after._with_losses(confirmations_in(cleared))
 
     def _after_adoption(self, step: ZoneRulesAdopted) -> "ContinuousQueries":
-        """Return the state in which a query uses new time zone rules, unless the query has moved on since the entry was
-        made.
+        """Return the state in which a query uses new time zone rules.
 
-        The query's current step ends, so that a run with the former rules writes nothing more.
+        Nothing changes if the query has made progress since the entry was proposed. Otherwise the round of its backlog
+        increases, so that a computation that is still running with the former rules writes nothing more.
         """
         query = self.find(step.name)
         if query is None or query.step != (step.name, step.created, step.round):
@@ -377,18 +395,20 @@ class ContinuousQueries:
     # -- other entries -----------------------------------------------------------------------------------------------
 
     def with_new_database(self, database: str) -> "ContinuousQueries":
-        """Return the state after a database was created: if a query reads it, its expiry is guarded from the start.
+        """Return the state after a database was created.
 
-        Otherwise the TTL of a pattern could delete points before the guard begins.
+        If a query reads the database, its expired points may from the start be deleted only as far as the meta log
+        allows. Otherwise the TTL of a pattern could delete points before the query has read them.
         """
         if not self.readers_of(database):
             return self
         return replace(self, guarded=tuple(sorted([*self.without(database).guarded, GuardedExpiry(database)])))
 
     def with_new_ttl(self, rule: str) -> "ContinuousQueries":
-        """Return the state after a TTL has changed: the guarded databases that it concerns may delete nothing for now.
+        """Return the state after the TTL of the path `rule` has changed.
 
-        Their wait for queries begins anew, because older points may come in, or expire, from now on.
+        Each affected database whose expiry the meta log limits may delete nothing until a new limit is logged. Its wait
+        for queries begins anew, because older points may be written, or may expire, from now on.
         """
         path = rule.removesuffix(BELOW)
         guarded = [
@@ -402,8 +422,8 @@ class ContinuousQueries:
     def without(self, database: str) -> "ContinuousQueries":
         """Return the state without a dropped database.
 
-        Its expired and incomplete time ranges stay known if a query reads or writes it, and so may have results from
-        it.
+        The records of the database's expired and incomplete time ranges are kept if a query reads or writes that
+        database, because such a query may have results that stem from it.
         """
         after = replace(self, guarded=tuple(guard for guard in self.guarded if guard.database != database))
         if any(query.watches(database) for query in self.queries):
@@ -422,9 +442,9 @@ class ContinuousQueries:
         return RulesAdded(self.queries, self.expired).encode() if self.queries or self.expired else b""
 
     def encode_upkeep(self) -> bytes:
-        """Encode the queries' upkeep, the guarded databases and the losses as a snapshot section (format 5).
+        """Encode each query's `Upkeep`, the limits on expiry, and the loss records for a snapshot (format 5).
 
-        It follows the section of format 4, and is empty if there is nothing to store.
+        This section follows that of format 4, and is empty if there is nothing to store.
         """
         upkeeps = [query.upkeep for query in self.queries]
         if not (self.guarded or self.losses or any(upkeep != Upkeep() for upkeep in upkeeps)):
@@ -440,9 +460,9 @@ class ContinuousQueries:
         return ContinuousQueries(queries, self.expired, guarded, read_losses(reader))
 
     def encode_pauses(self) -> bytes:
-        """Encode the pauses in the waits of guarded databases as a snapshot section (format 6).
+        """Encode how long the cluster was down while each database's expiry waited, for a snapshot (format 6).
 
-        It follows the section of format 5, and is empty if there is nothing to store.
+        This section follows that of format 5, and is empty if there is nothing to store.
         """
         pauses = [guard.pause for guard in self.guarded]
         return each(pauses, WaitPause.encode) if any(pause != WaitPause() for pause in pauses) else b""
@@ -469,9 +489,9 @@ class ContinuousQueries:
         return self._with(query._replace(deferred_from=time) for query, time in zip(self.queries, times, strict=True))
 
     def encode_waiting(self) -> bytes:
-        """Encode the results that wait because of the limit on series as a snapshot section (format 9).
+        """Encode each query's record of results that the limit on series has refused, for a snapshot (format 9).
 
-        It follows the section of format 4, and is empty if there is nothing to store.
+        This section follows that of format 4, and is empty if there is nothing to store.
         """
         records = [WaitingQuery(query.name, query.waiting) for query in self.queries if query.waiting]
         return each(records, encode_record) if records else b""
@@ -492,14 +512,15 @@ class ContinuousQueries:
 
 
 def latest_expiry(one: Mapping[str, int], other: Mapping[str, int]) -> dict[str, int]:
-    """Merge two maps from device or pattern to expired time, so that each device gets the later of its two times."""
+    """Merge two maps from device or pattern to the timestamp up to which points have expired, keeping the later one."""
     return {rule: max(expired_for(rule, one), expired_for(rule, other)) for rule in (*one, *other)}
 
 
 def _joined_reopened(known: tuple[Reopened, ...], new: Sequence[Reopened]) -> tuple[Reopened, ...]:
-    """Merge new reopened time ranges into the known ones, and keep the newest `REOPENED_MAX`.
+    """Merge two lists of expired time ranges whose results may still be updated, and keep the newest `REOPENED_MAX`.
 
-    The ranges of a device are joined only where they touch, because they must never cover too much.
+    The ranges of a device are joined only where they touch. A wider range would allow a query to overwrite results
+    whose points have expired.
     """
     if not new:
         return known

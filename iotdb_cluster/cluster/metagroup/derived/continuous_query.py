@@ -29,7 +29,10 @@ _DAY_S = 86_400
 
 
 class Reach(NamedTuple):
-    """How far a point can affect results outside its own windows. Only time-weighted aggregates have such a reach."""
+    """How far in time a point can affect a continuous query's results outside the windows that contain the point.
+
+    Only aggregates that bridge the gap between two points, such as time-weighted ones and `increase`, have a reach.
+    """
 
     max_gap: int = 0
     """The longest time for which the value of a point holds."""
@@ -38,7 +41,7 @@ class Reach(NamedTuple):
     rise_gap: int = 0
     """The longest gap that an `increase` without 'max_gap' bridges. It needs `Feature.METER_QUERIES`.
 
-    It is 0 without such a call, and for a query of format 6, which bridges a day.
+    It is 0 if the query has no such `increase`, and for a query that was created in format 6, which bridges one day.
     """
 
     @property
@@ -87,16 +90,17 @@ class Reopened(NamedTuple):
 
 
 class Upkeep(NamedTuple):
-    """A continuous query's late and reopened time ranges, and when it last caught up.
+    """A continuous query's bookkeeping beside its backlog of time ranges to compute.
 
-    It needs `Feature.QUERY_UPKEEP`.
+    It says which of these ranges have new points (`late`), which expired ranges may still be updated (`reopened`), and
+    when the query last caught up. It needs `Feature.QUERY_UPKEEP`.
     """
 
     late: Backlog = Backlog()
-    """The part of the backlog at which points of sources were written. The rest is only checked again."""
+    """The time ranges of the backlog in which source points were written. The other ranges are only checked again."""
     reopened: tuple[Reopened, ...] = ()
     taken_at: int = 0
-    """The time at which the query last had nothing due left, and took the waiting changes."""
+    """The time at which the query last had no due window left, and began to work on the changes reported meanwhile."""
 
     def encode(self) -> bytes:
         return encode_backlog(self.late) + each(self.reopened, Reopened.encode) + i64(self.taken_at)
@@ -107,10 +111,11 @@ class Upkeep(NamedTuple):
 
 
 class ContinuousQuery(NamedTuple):
-    """A continuous query. `reads` and `writes` are patterns that match at least its sources and its targets.
+    """The definition and the progress of one continuous query, as the meta group stores them.
 
-    A changed point also affects the windows that begin up to `look_back` earlier. The backlog always has a span
-    without an end: the windows that were never computed.
+    `reads` and `writes` are patterns that match at least the series that the query reads and writes. A changed point
+    also affects the windows that begin up to `look_back` earlier. `backlog` has the time ranges that remain to be
+    computed. It always includes a range without an end: the windows that were never computed.
     """
 
     name: str
@@ -128,7 +133,10 @@ class ContinuousQuery(NamedTuple):
     reach: Reach = Reach()
     """How far a point affects results outside its own windows. It needs `Feature.WEIGHTED_QUERIES`."""
     rules: RecordedRules | None = None
-    """The rules of `time_zone` for all its windows. None for a fixed offset, and before `Feature.RECORDED_ZONES`."""
+    """The recorded UTC offsets of `time_zone`, which the query uses for all its windows.
+
+    None for a fixed offset, and before `Feature.RECORDED_ZONES`.
+    """
     deferred_from: int = NOTHING_DEFERRED
     """The time from which empty windows may still lack their results. It needs `Feature.DEFERRED_WINDOWS`."""
     waiting: WaitingResults | None = None
@@ -136,12 +144,12 @@ class ContinuousQuery(NamedTuple):
 
     @property
     def first_pending(self) -> int:
-        """The earliest time that the query has yet to look at."""
+        """The earliest timestamp that the query has yet to compute, or to compute again."""
         return min(span.first for span in (*self.backlog.taken, *self.backlog.waiting))
 
     @property
     def waiting_from(self) -> int:
-        """The earliest time at which a result may be waiting because the limit on series has refused its target."""
+        """The earliest timestamp whose result may be missing because the limit on series has refused its series."""
         return ALL_TIMES.last if self.waiting is None else self.waiting.first
 
     @property
@@ -151,9 +159,10 @@ class ContinuousQuery(NamedTuple):
 
     @property
     def step(self) -> tuple[str, int, int]:
-        """The identity of the query's next step: its name, its time of creation, and the round of its backlog.
+        """The key that the query's next progress entry must carry: its name, creation time and backlog round.
 
-        The time of creation distinguishes it from an earlier query of the same name.
+        The round counts the query's steps, so a late entry has no effect. The creation time distinguishes the query
+        from an earlier one of the same name.
         """
         return self.name, self.created, self.backlog.round
 
@@ -163,14 +172,16 @@ class ContinuousQuery(NamedTuple):
     def watches(self, database: str) -> bool:
         """Return True if changes in a database concern this query, because it reads or writes there.
 
-        Targets count because a former leader may still write an outdated result, which must be corrected.
+        The databases that it writes count because a former leader may still write an outdated result there, which must
+        be corrected.
         """
         return self.reads_from(database) or overlap(self.writes, [database + BELOW])
 
     def affected_by(self, span: MarkedSpan, *, is_source: bool) -> MarkedSpan:
-        """Widen a changed time range to the windows that it affects.
+        """Widen a time range of changed points to the windows whose results the change affects.
 
-        A run finds the earlier ones that interpolation reaches.
+        Earlier windows that are affected only through interpolation are not included: the computation finds them
+        itself.
         """
         last = min(ALL_TIMES.last, span.last + self.reach.longest_gap) if is_source else span.last
         return span._replace(first=max(ALL_TIMES.first, span.first - self.look_back), last=last)
@@ -180,9 +191,9 @@ class ContinuousQuery(NamedTuple):
         return overlap(self.writes, other.reads)
 
     def encode(self) -> bytes:
-        """Encode the query in the layout of format 4, plus its zone rules and reach if any.
+        """Encode the query in the layout of format 4, plus its time zone rules and its `reach` if it has them.
 
-        Other later fields are left out.
+        `upkeep`, `deferred_from` and `waiting` are left out, because they have snapshot sections of their own.
         """
         head = text(self.name) + text(self.statement) + text(self.user) + blob(self.identity) + text(self.time_zone)
         rules = b"" if self.rules is None else i64(_WITH_RULES) + encode_rules(self.rules)
@@ -211,7 +222,10 @@ class ContinuousQuery(NamedTuple):
 
 
 class WaitPause(NamedTuple):
-    """How long the cluster was down while expiry waited for queries. It needs `Feature.EXPIRY_PAUSES`."""
+    """How long the cluster was down while the deletion of expired points waited for continuous queries to read them.
+
+    It needs `Feature.EXPIRY_PAUSES`.
+    """
 
     last_round: int = 0
     """The time of the last round of expiry. It is 0 if nothing waits, or if the time is unknown."""
@@ -226,15 +240,19 @@ class WaitPause(NamedTuple):
 
 
 class GuardedExpiry(NamedTuple):
-    """A database whose data groups delete expired points only as far as the meta log allows."""
+    """The limit up to which the data groups of one database may delete expired points, as set by the meta log.
+
+    A database has such a limit (is *guarded*) if a continuous query or a pipe reads it. The limit keeps its TTL from
+    deleting points that they have yet to read.
+    """
 
     database: str
     allowed: PathTimes = ()
-    """The last time that may be deleted, by device or pattern."""
+    """The timestamp up to which expired points may be deleted, by device or pattern."""
     waits_for: tuple[str, ...] = ()
-    """The queries for which expired points are kept."""
+    """The names of the continuous queries for which expired points are kept, because they have yet to read them."""
     since: int = 0
-    """The time at which expiry began to wait for those queries."""
+    """The time at which the deletion of expired points began to wait for the queries in `waits_for`."""
     pause: WaitPause = WaitPause()
 
     def encode(self) -> bytes:

@@ -1,4 +1,4 @@
-"""The bodies of CONTINUOUS_QUERY entries."""
+"""The bodies of the meta log's CONTINUOUS_QUERY entries, which add, drop and advance queries, and limit expiry."""
 
 from collections.abc import Callable
 from enum import IntEnum
@@ -48,11 +48,12 @@ _ZONE_RULES_ADOPTED = b"\x1f"
 
 
 class RulesAdded(NamedTuple):
-    """A log entry that adds continuous queries and expired times.
+    """A log entry that adds continuous queries, and the timestamps up to which points have expired.
 
-    Only a restore brings `ttls`, and it skips the queries whose names exist.
+    Only the entry of a restore has `ttls`. Such an entry skips the queries whose names exist.
 
-    Each replica compares the new queries with the known ones. From format 5 on, `ContinuousQueryAdded` avoids that.
+    Each replica checks the new queries for conflicts with the existing ones when it applies the entry. From format 5
+    on, `ContinuousQueryAdded` leaves that check to the proposer.
     """
 
     queries: tuple[ContinuousQuery, ...] = ()
@@ -129,7 +130,11 @@ class PointsChanged(NamedTuple):
 
 
 class RunNotes(NamedTuple):
-    """What a run of a continuous query reports to the meta group. `gaps` are more time ranges that need computing."""
+    """What one computation of a continuous query's windows reports to the meta group, beside its progress.
+
+    `losses` are time ranges with missing or outdated results, `reopened` are expired ranges whose results may still be
+    updated, and `gaps` are additional ranges to compute.
+    """
 
     time: int = 0
     losses: tuple[Loss, ...] = ()
@@ -149,7 +154,8 @@ class RunNotes(NamedTuple):
 class ContinuousQueryAdvanced(NamedTuple):
     """A log entry that records the progress or the error of a continuous query after one step.
 
-    The first three fields are the `ContinuousQuery.step` that was made. `notes` is None before format 5.
+    The entry has no effect unless its first three fields equal the query's current `ContinuousQuery.step`. `notes` is
+    None before format 5.
     """
 
     name: str
@@ -196,7 +202,7 @@ class ContinuousQueryAdvanced(NamedTuple):
 class ZoneRulesAdopted(NamedTuple):
     """A log entry that gives a continuous query new time zone rules.
 
-    It has no effect unless the query is at this step.
+    It has no effect unless its first three fields equal the query's current `ContinuousQuery.step`.
     """
 
     name: str
@@ -215,9 +221,11 @@ class ZoneRulesAdopted(NamedTuple):
 
 
 class SeenQuery(NamedTuple):
-    """The progress of a continuous query, as seen by the node that planned an expiry. It loses its points up to `cut`.
+    """The progress of a continuous query, as seen by the node that planned a deletion of expired points.
 
-    `round` is given if the query writes to the database, because its next results must not be deleted unread.
+    The deletion removes the query's source points up to the timestamp `cut`. `round` is the round of the query's
+    backlog if the query writes to the database, because its next results must not be deleted before they are read.
+    Otherwise it is `ANY_ROUND`.
     """
 
     name: str
@@ -237,7 +245,10 @@ ANY_ROUND = -1
 
 
 class PipeWait(IntEnum):
-    """Whether an expiry waits for the pipes of its database. The numbers are stored."""
+    """Whether the deletion of expired points still waits until the database's pipes have sent them.
+
+    The numbers are stored in the log, so they must not change.
+    """
 
     LASTS = 0
     ENDS = 1
@@ -247,10 +258,11 @@ class PipeWait(IntEnum):
 
 
 class ExpiryAllowed(NamedTuple):
-    """A log entry that sets how far the data groups of a guarded database may delete expired points.
+    """A log entry that sets how far the data groups of a database may delete expired points.
 
-    The limit may move in either direction. The entry has no effect unless `basis` and `seen` still hold. With
-    `ends_guard`, the groups follow the TTL alone from now on.
+    The limit may move in either direction. The entry has no effect if the TTLs, queries or pipes have changed since it
+    was planned (`basis` is their digest), or if a query in `seen` has new work. With `ends_guard`, the groups follow
+    the TTL alone from now on.
     """
 
     expiry: GuardedExpiry

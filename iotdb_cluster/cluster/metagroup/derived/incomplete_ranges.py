@@ -1,7 +1,9 @@
 """The times at which a database is known to lack raw points (docs/internals/retention.md, "Incomplete ranges").
 
-A stored result of such a time may stem from more points than are left. So no continuous query replaces it.
-All of this needs `Feature.INCOMPLETE_RANGES`.
+A stored result of such a time may stem from more points than are left. So no continuous query replaces it. Points go
+missing with a lost file, or when `restore --merge` (a *merge*) adds a backup that lacks some. A range is *mended* once
+a merge has brought its points back (*refilled* it), or a DELETE has emptied it. All of this needs
+`Feature.INCOMPLETE_RANGES`.
 """
 
 from collections.abc import Iterable, Sequence
@@ -14,9 +16,12 @@ from iotdb_cluster.types.patterns import BELOW, Pattern, overlap
 from iotdb_cluster.types.spans import MarkedSpan, subtracted, within
 
 RANGES_MAX = 1_024
-"""The most ranges in one record. Whoever creates a record with more must first merge them into wider ones."""
+"""The most time ranges in one `IncompleteRecord`. Whoever has more must first join them into wider ones."""
 MENDED_MAX = 256
-"""The most mended ranges that a record remembers. Beyond that it forgets the oldest, whose results are frozen again."""
+"""The most ranges that an `IncompleteRecord` remembers as complete again.
+
+Beyond that it forgets the oldest, so continuous queries again stop replacing their results there.
+"""
 MERGES_MAX = 32
 """The most records of merged backups per database. Beyond that, the oldest two are joined."""
 
@@ -29,10 +34,12 @@ class SeriesTimes:
     first: Annotated[int, 2]
     last: Annotated[int, 3]
     is_cut: Annotated[bool, 4] = False
-    """True if a merge brings the points after `last`. The window around that time then has only a part of them."""
-    is_deleted: Annotated[bool, 5] = False
-    """For a range that is no longer incomplete: True if a DELETE has emptied it, and False if a merge has refilled it.
+    """True if `restore --merge` brings back the points after `last`.
+
+    The window around that timestamp then has only some of its points.
     """
+    is_deleted: Annotated[bool, 5] = False
+    """Why a range no longer lacks points: True if a DELETE has emptied it, False if a backup has brought them back."""
 
     @property
     def span(self) -> MarkedSpan:
@@ -52,23 +59,24 @@ class IncompleteRecord:
 
     database: Annotated[str, 1]
     id: Annotated[bytes, 2]
-    """The id of the `FileLoss`, or a digest of a merge's ranges. A database records each id only once."""
+    """The id of the `FileLoss`, or a digest of a merged backup's ranges. A database records each id only once."""
     is_lost_file: Annotated[bool, 3]
     ranges: Annotated[tuple[SeriesTimes, ...], 4]
     mended: Annotated[tuple[SeriesTimes, ...], 5] = ()
-    """The ranges that lack nothing any more: a merge has brought the points back, or a DELETE has named them."""
+    """The ranges that no longer lack points, because `restore --merge` brought them back or a DELETE covered them."""
 
     @classmethod
     def of_loss(cls, database: str, loss: FileLoss) -> "IncompleteRecord":
         """Build the record for a lost file.
 
-        It covers all series of the database, because those of the file are unknown.
+        The record covers all series of the database in the file's time ranges, because it is not known which series the
+        file had.
         """
         ranges = tuple(SeriesTimes(database + BELOW, span.first, span.last) for span in loss.spans)
         return cls(database, loss.id, is_lost_file=True, ranges=ranges)
 
     def moved_to(self, database: str) -> "IncompleteRecord":
-        """The record for a copy of its database under another path."""
+        """Return this record as it applies to a copy of its database at the path `database`."""
 
         def moved(ranges: Iterable[SeriesTimes]) -> tuple[SeriesTimes, ...]:
             inside = [one for one in ranges if one.pattern.startswith(f"{self.database}.")]
@@ -77,7 +85,7 @@ class IncompleteRecord:
         return replace(self, database=database, ranges=moved(self.ranges), mended=moved(self.mended))
 
     def spans_of(self, series: str) -> list[MarkedSpan]:
-        """The times at which a series is still incomplete."""
+        """Return the time ranges in which a series still lacks points according to this record."""
         spans = [one.span for one in self.ranges if one.parsed.matches(series)]
         return subtracted(spans, [one.span for one in self.mended if one.parsed.matches(series)]) if spans else []
 
@@ -90,11 +98,11 @@ class IncompleteRecord:
         return replace(self, mended=(*self.mended, *new)[-MENDED_MAX:]) if new else self
 
     def after_merge_of(self, saved: "IncompleteRecord") -> "IncompleteRecord":
-        """Return the record after the merge of a backup that has this record too, as `saved`.
+        """Return this record after `restore --merge` of a backup that has its own version of the record, `saved`.
 
-        The backup brings back the results of the ranges that were deleted since, but only a part of their points. So
-        these ranges are incomplete again. An earlier refill of them no longer counts, because the DELETE has removed
-        its points.
+        For a range that a DELETE has emptied since the backup, the merge brings back the results of continuous queries,
+        but only some of the raw points. So such a range lacks points again. If an earlier merge had restored its
+        points, that no longer counts, because the DELETE has removed them.
         """
         undone = [one for one in self.mended if one.is_deleted and one not in saved.mended]
         mended = [one for one in self.mended if one in saved.mended or not any(map(one.overlaps, undone))]
@@ -103,21 +111,24 @@ class IncompleteRecord:
 
 @dataclass(frozen=True)
 class RangesChanged:
-    """A change of a database's incomplete ranges by a merge or a restore: added records, or refilled
-    lost time ranges.
+    """How a restore or a `restore --merge` changes the time ranges in which a database is known to lack raw points.
+
+    `added` are the backup's records of such ranges. `refilled` are ranges of lost files whose points the backup has
+    brought back.
     """
 
     database: Annotated[str, 1]
     added: Annotated[tuple[IncompleteRecord, ...], 2] = ()
     refilled: Annotated[tuple[SeriesTimes, ...], 3] = ()
     also_lost: Annotated[tuple[bytes, ...], 4] = ()
-    """The ids of the records that the backup has too. The backup cannot refill their ranges."""
+    """The ids of the records that the backup has too. The backup lacks the same points, so it cannot restore them."""
 
 
 def with_record(records: Sequence[IncompleteRecord], new: IncompleteRecord) -> tuple[IncompleteRecord, ...]:
-    """Return the records with a new one added. If there are too many records of merges, the oldest two are joined.
+    """Return the records of time ranges that lack points, with `new` added.
 
-    So the result may cover too much time, but never too little.
+    If the database then has too many records of merged backups, the oldest two are joined. So the result may cover too
+    much time, but never too little.
     """
     found = [*records, new]
     merges = [record for record in found if record.database == new.database and not record.is_lost_file]

@@ -1,4 +1,8 @@
-"""The records of what continuous queries and pipes have lost, which SHOW CQ LOSSES and SHOW PIPE LOSSES list."""
+"""The *losses* of continuous queries and pipes: time ranges that they could not keep up to date, and the causes.
+
+SHOW CQ LOSSES and SHOW PIPE LOSSES list them. A pipe replicates a database from one cluster, the *edge*, to another,
+the *centre*.
+"""
 
 from collections.abc import Iterable, Sequence
 from enum import IntEnum
@@ -15,7 +19,10 @@ _SEVERAL = "several databases or series"
 
 
 class LossCause(IntEnum):
-    """Why results are missing or outdated. The numbers are stored."""
+    """Why a continuous query's results, or a pipe's copy, may be missing or outdated in a time range.
+
+    The numbers are stored, so they must not change.
+    """
 
     EXPIRED_UNREAD = 1
     """Expiry stopped waiting, and deleted points before the query had computed their windows."""
@@ -66,7 +73,7 @@ class LossCause(IntEnum):
     RESTART_ASSUMED = 42
     LEAP_NOT_COUNTED = 43
     FIRST_READING = 44
-    """A counter reading was taken for the first one, but an earlier one may have expired without leaving a result."""
+    """A counter reading was treated as its series' first, but an earlier one may have expired without a result."""
     NO_RESTART_ASSUMED = 45
     """A negative total has moved far towards zero, which has counted as a rise. It needs `Feature.NEGATIVE_TOTALS`."""
     OLD_ZONE_RULES = 50
@@ -74,18 +81,21 @@ class LossCause(IntEnum):
     POINTS_MISSING = 60
     """Points have changed in windows that lack other points. It needs `Feature.INCOMPLETE_RANGES`."""
     DEVICES_MIXED = 70
-    """A path of the query stands for several devices, which it tests or combines. It needs `Feature.MIXED_DEVICES`."""
+    """One path in the query stands for several devices, and the query tests or combines their values.
+
+    It needs `Feature.MIXED_DEVICES`.
+    """
     MIX_CONFIRMED = 71
     """A user has cleared a `DEVICES_MIXED` loss, and so confirmed the query.
 
-    While this notice exists, no run lists that loss again.
+    While this notice exists, the query does not list that loss again.
     """
 
     @property
     def is_notice(self) -> bool:
         """True for the causes that also occur with healthy queries and counters.
 
-        They are listed, but raise no alarm.
+        Such a loss is a *notice*: SHOW CQ LOSSES lists it, but it raises no alarm.
         """
         return self in (
             LossCause.RESTART_ASSUMED,
@@ -131,7 +141,11 @@ def read_losses(reader: PayloadReader) -> tuple[Loss, ...]:
 
 
 def confirmations_in(cleared: Iterable[Loss]) -> list[Loss]:
-    """Return the `MIX_CONFIRMED` notices that remain when CLEAR LOSSES clears these losses of an existing query."""
+    """Return the `MIX_CONFIRMED` notices that remain after CLEAR LOSSES has cleared these losses of a query.
+
+    Such a notice records that the user accepts that the query combines several devices, so that this is not reported as
+    a loss again.
+    """
     mixes = [loss for loss in cleared if loss.cause in (LossCause.DEVICES_MIXED, LossCause.MIX_CONFIRMED)]
     return [loss._replace(cause=LossCause.MIX_CONFIRMED) for loss in mixes]
 
@@ -144,7 +158,10 @@ def without_confirmed(new: Iterable[Loss], known: Iterable[Loss]) -> list[Loss]:
 
 
 def joined_losses(losses: Sequence[Loss]) -> list[Loss]:
-    """Join the sorted losses of one query or pipe where they touch. If too many are left, join all of each cause."""
+    """Join the sorted loss records of one query or pipe whose time ranges touch, and whose cause and detail agree.
+
+    If more than `LOSSES_MAX` are left, all records with the same cause are joined into one.
+    """
     joined = joined_if_near(losses, key=lambda loss: (loss.cause, loss.detail))
     if len(joined) <= LOSSES_MAX:
         return joined

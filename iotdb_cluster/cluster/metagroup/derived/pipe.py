@@ -3,6 +3,10 @@
 A pipe replicates a database from one cluster, the *edge*, to another, the *centre*. A separate process, the *sender*,
 compares both sides and sends the difference. The sender stores nothing, so all progress is kept here: `Pipe` at the
 edge, and `IncomingPipe` at the centre.
+
+A pipe is *adopted* if it has taken on a target database whose points stem from elsewhere. *Labels* are the tags,
+attributes and aliases of series. A series is *left out* if the centre cannot take it, for example because it has
+another type there.
 """
 
 from collections.abc import Collection, Sequence
@@ -23,7 +27,7 @@ from iotdb_cluster.types.series_ranges import ALL_SERIES, SeriesRanges
 from iotdb_cluster.types.spans import ALL_TIMES, MarkedSpan, joined
 
 LEASE_MS = 45_000
-"""The duration of a sender's lease. Another sender may take over when the first has made no step for this long."""
+"""How long a sender process has the sole right to run a pipe after its last logged step. Then another may take over."""
 
 _LAG_RANGE_MS = (0, 1 << 53)
 _LOSS_COUNT_RANGE = (0, (1 << 31) - 1)
@@ -81,16 +85,19 @@ class Sweep(NamedTuple):
 
 
 class Link(NamedTuple):
-    """What the edge of a pipe knows about the target database at the centre."""
+    """What the source cluster of a pipe (the edge) knows about the database that the pipe writes at the centre."""
 
     target_id: bytes = b""
     checkpoint: int = 0
-    """The last checkpoint that the target has confirmed.
+    """The number of the last checkpoint that the centre has confirmed to have stored.
 
-    Unless the target has this one or the next, one side has gone back to an earlier state.
+    If the centre has neither this number nor the next, one of the two clusters has gone back to an earlier state.
     """
     unconfirmed: tuple[MarkedSpan, ...] = ()
-    """The time ranges that the sender has finished since that checkpoint."""
+    """The time ranges that the sender has finished since `checkpoint`.
+
+    It must compare them again if the centre may have lost them.
+    """
     protected_ranges: tuple[MarkedSpan, ...] = (ALL_TIMES,)
     """The time ranges in which the centre may have points that the edge never had. No DELETE is replicated there."""
     is_adopted: bool = False
@@ -118,13 +125,13 @@ class Pipe(NamedTuple):
     user: str
     created_ms: int
     lease_id: bytes = b""
-    """A random number of the sender that has the lease. Empty if the last one has released it."""
+    """The random id of the sender process that holds the pipe's lease. Empty if the last sender has released it."""
     stepped_at_ms: int = 0
     changes: Backlog = Backlog()
     """The time ranges in which points were written or deleted. The round of this backlog counts all steps of the pipe.
     """
     checks: Backlog = Backlog(taken=(ALL_TIMES,))
-    """The time ranges in which the sides may differ for another reason. At first, that is the whole history."""
+    """The time ranges to compare although no write or DELETE is known there. At first, that is the whole history."""
     link: Link = Link()
     taken_at_ms: int = 0
     delivered_ms: int = 0
@@ -137,10 +144,14 @@ class Pipe(NamedTuple):
     sweep: Sweep = Sweep()
     losses: tuple[Loss, ...] = ()
     notes: PipeNotes = PipeNotes()
-    """What the sender has found out about the centre. `encode` leaves it out, because it writes the layout of format 6.
+    """What the sender has found out about the centre, such as the series that it cannot take.
+
+    `encode` leaves this field out, because it writes the layout of format 6.
     """
     deletes: tuple[MarkedSpan, ...] | None = None
-    """The series and time ranges of pending DELETEs, and the dropped series. None until the first of these in format 9.
+    """The series and time ranges of the DELETEs that the pipe has yet to replicate, and of the dropped series.
+
+    It is None until the first DELETE or dropped series after the cluster has reached format 9.
     """
 
     @property
@@ -153,10 +164,10 @@ class Pipe(NamedTuple):
 
     @property
     def protection(self) -> Protection:
-        """The values and labels at the centre that the pipe must not overwrite.
+        """The values and the labels (tags, attributes, aliases) at the centre that the pipe must not overwrite.
 
-        Until a sender has stored what differs, an adopted pipe protects every label, and every value in the protected
-        ranges.
+        A pipe that has adopted a target with points from elsewhere protects every label, and every value in
+        `link.protected_ranges`, until a sender has stored what really differs.
         """
         if self.notes.protection is not None:
             return self.notes.protection
@@ -166,21 +177,27 @@ class Pipe(NamedTuple):
 
     @property
     def held_devices(self) -> frozenset[str]:
-        """The full paths of the devices with a series that the centre cannot take. Expiry keeps their points."""
+        """The full paths of the devices with a series that the centre cannot take.
+
+        The edge does not delete their expired points, because it has the only copy.
+        """
         return frozenset(self.options.database + series.device for series in self.notes.left_out or ())
 
     def held_rules(self, rules: Collection[str]) -> frozenset[str]:
-        """Return the expiry rules that must not advance, because the edge has the only copy of a series that is left
-        out.
+        """Return the TTL rules (devices or patterns) among `rules` whose expired points must not be deleted yet.
+
+        These rules cover a series that the centre cannot take, so the edge has its only copy. If the list of such
+        series is full and may be cut off, all rules are returned.
         """
         if len(self.notes.left_out or ()) >= LEFT_OUT_MAX:
             return frozenset(rules)
         return self.held_devices.intersection(rules)
 
     def with_deletes(self, spans: Sequence[MarkedSpan]) -> "Pipe":
-        """Return the pipe with these spans added to its pending deletes.
+        """Return the pipe with these deleted time ranges or dropped series added to the deletes that it must replicate.
 
-        The DELETEs that were pending before format 9 may have been joined, so they do not count as exact.
+        The time ranges of DELETEs that were pending before format 9 may have been joined into wider ones, so they do
+        not count as exact.
         """
         if not spans:
             return self
@@ -252,11 +269,11 @@ class IncomingPipe(NamedTuple):
     source_created_ms: int
     """When the edge created the pipe. This distinguishes the pipe from a dropped one of the same name."""
     origins: tuple[bytes, ...]
-    """The ids of the databases whose points reach the source through other pipes."""
+    """The ids of the databases from which other pipes replicate into `source`. They are used to refuse a loop."""
     fencing_token: bytes
     """The token that the sender's writes must carry, or the centre refuses them.
 
-    A sender draws a new one after each error.
+    A sender chooses a new token after each error.
     """
     checkpoint: int
     interval_ms: int
@@ -315,9 +332,9 @@ class PipeView(NamedTuple):
     incoming: IncomingPipe | None
     """The pipe that writes to this database, whatever its name is."""
     stores_notes: bool = False
-    """True if the side has `Feature.PIPE_NOTES`."""
+    """True if the cluster that responds has `Feature.PIPE_NOTES`."""
     is_former_target: bool = False
-    """True if the pipe that wrote to this database was dropped. Only a side with notes knows that."""
+    """True if the pipe that wrote to this database was dropped. Recording that needs `Feature.PIPE_NOTES`."""
 
     def encode(self) -> bytes:
         """Encode the part of the view that senders of every release can read."""
@@ -334,9 +351,9 @@ class PipeView(NamedTuple):
         return cls(database, now_ms, next(iter(outgoing), None), next(iter(incoming), None))
 
     def encode_notes(self) -> bytes | None:
-        """Encode the part of the view that format 7 adds, or return None without notes.
+        """Encode the fields that format 7 adds: the pipe's `notes`, its newer loss causes, and `is_former_target`.
 
-        A sender of release 0.5.0 ignores it.
+        Return None if the cluster lacks `Feature.PIPE_NOTES`. A sender of release 0.5.0 ignores these fields.
         """
         if not self.stores_notes:
             return None

@@ -1,7 +1,8 @@
 """What a pipe knows about the deletions at its edge (docs/internals/pipes.md, "Deletes").
 
-The backlog of a pipe only says where to look, because it joins ranges. These spans say what may be removed there.
-They need `Feature.EXACT_DELETES`.
+A pipe's backlog of changed time ranges only says where to compare, because it joins ranges into wider ones. So the pipe
+also keeps the series and the time range of each DELETE, which say what may be removed at the centre. These records need
+`Feature.EXACT_DELETES`.
 """
 
 from collections.abc import Iterable, Sequence
@@ -40,7 +41,9 @@ def judge_surplus(deletes: Sequence[MarkedSpan], series: str, times: MarkedSpan)
 
 
 def still_needed(deletes: Iterable[MarkedSpan], unfinished: Iterable[MarkedSpan]) -> tuple[MarkedSpan, ...]:
-    """Return the deletes that a pipe must remember: dropped series, and DELETEs whose times the sender may compare
+    """Return the deletes that a pipe must remember: all dropped series, and the DELETEs that are not finished.
+
+    A DELETE is not finished while it overlaps a deleted time range in `unfinished`, which the sender may compare
     again.
     """
     looked_at = [span for span in unfinished if span.deleted]

@@ -1,4 +1,7 @@
-"""What a sender has found out about the centre, and has the edge store for it. Needs `Feature.PIPE_NOTES`."""
+"""The *notes* of a pipe: what its sender has found out about the receiving cluster (the centre).
+
+The sender stores nothing itself, so the source cluster (the edge) keeps the notes. They need `Feature.PIPE_NOTES`.
+"""
 
 from collections.abc import Callable
 from typing import NamedTuple, TypeVar
@@ -15,22 +18,29 @@ from iotdb_cluster.types.spans import MarkedSpan
 T = TypeVar("T")
 
 LEFT_OUT_MAX = 256
-"""The most left-out series that a pipe lists. A full list may be cut off, so any series may then be left out."""
+"""The most series that a pipe lists as left out, which means that the centre cannot take them.
+
+A list of this length may have been cut off, so any series may then be left out.
+"""
 
 _TYPES: dict[int, DataType | LogicalType] = {int(kind): kind for kinds in (DataType, LogicalType) for kind in kinds}
 
 
 class Protection(NamedTuple):
-    """What the pipe must not overwrite, because the centre had it when the pipe was created or adopted."""
+    """The values and labels (tags, attributes, aliases) in the receiving cluster that a pipe must not overwrite.
+
+    That cluster, the centre, already had them when the pipe was created, or when the pipe adopted its target
+    database.
+    """
 
     uncompared: tuple[MarkedSpan, ...] = ()
     """The time ranges that were not compared since the pipe was created or adopted. All values are protected there."""
     values: SeriesRanges = SeriesRanges()
     """The series and time ranges in which the comparison has found different values at the centre."""
     labels: SeriesRanges = SeriesRanges()
-    """The series that may have a tag, attribute or alias of their own at the centre. Each range has all times."""
+    """The series that may have a tag, attribute or alias of their own at the centre. Their ranges are unbounded."""
     listed_labels: bytes = b""
-    """A digest of the edge's labels that were not sent. The same ones are listed as a loss only once."""
+    """A digest of the edge's tags, attributes and aliases that were not sent, so that this loss is listed only once."""
 
     def encode(self) -> bytes:
         ranges = _encode_ranges(self.values) + _encode_ranges(self.labels)
@@ -65,7 +75,10 @@ class LeftOutSeries(NamedTuple):
 
 
 class CentreExpiry(NamedTuple):
-    """How far the centre has deleted expired points and refuses writes, according to its last `DigestResponse`."""
+    """The timestamps up to which a pipe's receiving cluster has deleted expired points, and refuses writes.
+
+    They stem from that cluster's last `DigestResponse`.
+    """
 
     deleted: ExpiredTimes = ExpiredTimes()
     refused: ExpiredTimes = ExpiredTimes()
@@ -81,7 +94,8 @@ class CentreExpiry(NamedTuple):
 class PipeNotes(NamedTuple):
     """What a pipe's sender has found out about the centre: protected values, series left out, and expired times.
 
-    In a `Pipe`, a field is None until a sender has stored it. In a step, None means that the field stays as it is.
+    In a `Pipe`, a field is None until a sender has stored it. In a `PipeAdvanced` entry, None means that the field
+    stays as it is.
     """
 
     protection: Protection | None = None

@@ -1,4 +1,7 @@
-"""The bodies of PIPE entries. A sender builds some of them, and the node that it calls adds the user and the time."""
+"""The bodies of the meta log's PIPE entries, each of which is called a *step*.
+
+A pipe's sender process builds some of them, and the node that it calls adds the user and the time.
+"""
 
 from collections.abc import Callable
 from enum import IntEnum
@@ -19,7 +22,10 @@ NO_RECORD = -1
 
 
 class PipeOpened(NamedTuple):
-    """A log entry in which a sender asks for the lease of a pipe. With `may_create`, it creates a missing pipe."""
+    """A log entry in which a sender process asks for the lease of a pipe, which is the sole right to run it.
+
+    With `may_create`, the entry creates the pipe if it does not exist.
+    """
 
     options: PipeOptions
     lease_id: bytes
@@ -37,7 +43,10 @@ class PipeOpened(NamedTuple):
 
 
 class StepId(NamedTuple):
-    """Identifies the next step of a pipe's sender. A step with another id is late, or comes from a former sender."""
+    """The key that a sender's next log entry for a pipe must carry: the pipe's name, the lease and the entry count.
+
+    An entry with another key is late, or comes from a former sender, and is refused.
+    """
 
     name: str
     lease_id: bytes
@@ -52,7 +61,7 @@ class StepId(NamedTuple):
 
 
 class PipeAdvanced(NamedTuple):
-    """A log entry in which a sender reports finished time ranges.
+    """A log entry in which a pipe's sender reports the time ranges that it has compared and sent.
 
     It also renews the lease, unless `releases` is set.
     """
@@ -65,19 +74,21 @@ class PipeAdvanced(NamedTuple):
     without_surplus: tuple[MarkedSpan, ...] = ()
     """The time ranges in which the centre has no point that the edge lacks.
 
-    A span with a pattern concerns dropped series.
+    A range that has a series pattern says this only about the dropped series that match the pattern.
     """
     losses: tuple[Loss, ...] = ()
     left_out: str = ""
     sweep: Sweep = Sweep()
     takes: bool = False
-    """True if the sender now takes on the waiting changes. The data groups have then reported all from before `at_ms`.
+    """True if the sender now begins to work on the changes that were reported since it last did so.
+
+    The data groups have then reported all changes from before `at_ms`.
     """
     releases: bool = False
     at_ms: int = 0
     notes: PipeNotes = PipeNotes()
     withdrawn: tuple[Loss, ...] = ()
-    """The losses to remove from the pipe's list. The sender lists them again if they still hold."""
+    """The losses to remove from the pipe's list. The sender lists them again if they are still true."""
 
     @property
     def is_of_format_6(self) -> bool:
@@ -122,12 +133,16 @@ class Resync(IntEnum):
     ALL = 2
     """The centre is new, or has gone back in time."""
     ADOPT = 3
-    """As `ALL`, but the centre's points are protected. They stem from elsewhere, or from a later state of the edge."""
+    """As `ALL`, but the pipe must not overwrite the centre's points.
+
+    These points stem from elsewhere, or from a later state of the edge.
+    """
 
 
 class PipeLinked(NamedTuple):
-    """A log entry at the edge which records that the pipe's target has stored a checkpoint, and what to
-    compare again.
+    """A log entry in a pipe's source cluster, which records that the receiving cluster has stored a checkpoint.
+
+    `resync` says which time ranges the pipe must compare again.
     """
 
     id: StepId
@@ -144,9 +159,9 @@ class PipeLinked(NamedTuple):
 
 
 class PipeAccepted(NamedTuple):
-    """A log entry at the centre that stores a pipe's checkpoint.
+    """A log entry in a pipe's receiving cluster (the centre) that stores the pipe's checkpoint.
 
-    It has no effect unless the target still has the record that the sender expects.
+    It is refused unless the target database's stored record still has `expected_source` and `expected_checkpoint`.
     """
 
     pipe: IncomingPipe
@@ -178,7 +193,8 @@ class PipeLossesCleared(NamedTuple):
 class SourceDamaged(NamedTuple):
     """A log entry which records that a database has lost files.
 
-    The centres of its pipes, and the stored results of continuous queries, may be all that is left of their points.
+    The copies that the database's pipes have sent to other clusters, and the stored results of continuous queries, may
+    be all that is left of the points in these files.
     """
 
     database: str

@@ -47,12 +47,15 @@ class Pipes:
     outgoing: tuple[Pipe, ...] = ()
     incoming: tuple[IncomingPipe, ...] = ()
     dropped_sources: tuple[Loss, ...] = ()
-    """A loss for each outgoing pipe that has ended with its database. It stays until a person has dealt with it."""
+    """A loss record for each outgoing pipe that has ended because its database was dropped.
+
+    The record stays until a user clears it, drops the pipe, or starts a new pipe of that name.
+    """
     former_targets: frozenset[str] = frozenset()
     """The databases whose incoming pipe was dropped, as at a failover. This distinguishes them from restored databases.
     """
     known_losses: frozenset[tuple[str, bytes]] = frozenset()
-    """The database and the id of each `FileLoss` whose times the pipes have protected."""
+    """The database and the id of each `FileLoss` in whose time ranges the pipes already protect the centre's points."""
 
     def __len__(self) -> int:
         return len(self.outgoing) + len(self.incoming)
@@ -84,7 +87,8 @@ class Pipes:
     def after(self, step: PipeStep, *, keeps_notes: bool = False) -> "Pipes":
         """Return the state after a PIPE entry.
 
-        Raises `PipeRefused`, or `ChangeRunning` if the sender should look again.
+        Raises `PipeRefused`, or `ChangeRunning` if the pipe has changed meanwhile, so that the sender must read its
+        state again.
         """
         match step:
             case PipeOpened():
@@ -178,7 +182,8 @@ class Pipes:
     def after_changes(self, step: PointsChanged, *, names_deletes: bool = False) -> "Pipes":
         """Return the state with a database's changed time ranges added to the backlogs of the pipes that read it.
 
-        A data group reports all times when it begins to record. That proves no change, so it only goes into `checks`.
+        A data group reports the unbounded time range when it begins to record changes. That does not prove that
+        anything has changed, so this range goes into the pipe's `checks` instead of its `changes`.
         """
         unknown = [span for span in step.spans if span == ALL_TIMES]
         dropped = [span for span in step.spans if span.kind is SpanKind.DROPPED_SERIES]
@@ -194,17 +199,17 @@ class Pipes:
         return self._with(changed)
 
     def with_incomplete(self, record: IncompleteRecord) -> "Pipes":
-        """Return the state in which the pipes delete nothing at the centre in the ranges of an incomplete record.
+        """Return the state in which the pipes replicate no DELETE in the time ranges where `record` lacks raw points.
 
-        The centres may have the only copy of the points that a merged backup lacked.
+        The receiving clusters may have the only copy of the points that a merged backup lacked.
         """
         spans = [MarkedSpan.of(SpanKind.DROPPED_SERIES, one.pattern, one.first, one.last) for one in record.ranges]
         return self._with([pipe.with_deletes(spans) for pipe in self.readers_of(record.database)])
 
     def after_expiry(self, step: ExpiryAllowed, allowed_before: PathTimes) -> "Pipes":
-        """Return the state with the losses that an expiry causes for the pipes of its database.
+        """Return the state with loss records for the expired points that `step` lets go before a pipe has sent them.
 
-        Raises `PlanOutdated` if the expiry was planned to lose nothing, but a pipe has new work.
+        Raises `PlanOutdated` if the deletion was planned to lose nothing, but a pipe has new work in its time range.
         """
         changed = []
         for pipe in self.readers_of(step.expiry.database):
@@ -243,7 +248,7 @@ class Pipes:
         return cls(reader.each(lambda: Pipe.read(reader), 1), reader.each(lambda: IncomingPipe.read(reader), 1))
 
     def encode_notes(self) -> bytes:
-        """Encode the pipes' notes, the dropped sources and the former targets as a snapshot section (format 7).
+        """Encode the pipes' `notes`, `dropped_sources` and `former_targets` as a snapshot section (format 7).
 
         It follows the section of format 6, and is empty if there is nothing to store.
         """
@@ -362,9 +367,10 @@ def _linked(pipe: Pipe, step: PipeLinked) -> Pipe:
 
 
 def _protecting(pipe: Pipe, spans: Sequence[MarkedSpan]) -> Pipe:
-    """Return the pipe with the centre's points protected in these time ranges, as if it had adopted the target there.
+    """Return the pipe in a state in which it neither overwrites nor deletes the centre's points in these time ranges.
 
-    The round increases, which makes the sender start again with that knowledge.
+    The round of the pipe increases, so the sender's next entry is refused, and the sender starts again with the new
+    state.
     """
     protection = pipe.protection._replace(uncompared=joined([*pipe.protection.uncompared, *spans]))
     return pipe._replace(

@@ -1,4 +1,7 @@
-"""The results of a continuous query that wait because of the limit on series (`Feature.WAITING_RESULTS`)."""
+"""The results of a continuous query that cannot be stored yet, because the limit on series refuses their series.
+
+The record needs `Feature.WAITING_RESULTS`.
+"""
 
 from collections.abc import Iterable
 from dataclasses import dataclass
@@ -7,20 +10,23 @@ from typing import Annotated
 from iotdb_cluster.types.ttl_rules import covering_rules, rule_for
 
 WAITING_RULES_MAX = 256
-"""The most devices that a record lists. More are covered by patterns, because each needs a rule in every expiry."""
+"""The most devices that a `WaitingResults` record lists. More devices are covered by patterns.
+
+The limit exists because each listed device needs a rule of its own in every log entry that allows expiry.
+"""
 
 
 @dataclass(frozen=True)
 class WaitingResults:
-    """The record of a query's results that wait, because the limit on series kept their targets from being created.
+    """The record of a continuous query's results that wait, because the limit on series has refused their series.
 
-    The query goes on without them, so their windows are no longer in its backlog. This record takes its place for
-    their sources: expiry holds their points, and the query tries again from `first` on
+    The query goes on without these results, so its backlog no longer has their windows. This record does the backlog's
+    work for their source series: expired points of `devices` are kept, and the query tries again from `first` on
     (docs/internals/retention.md, "Results that wait for room").
     """
 
     devices: Annotated[tuple[str, ...], 1]
-    """The devices of the sources, as rules of a time to live. They may include too many, but never too few."""
+    """The source devices, as paths or patterns like those of TTL rules. They may match too many, never too few."""
     first: Annotated[int, 2]
     """The earliest time at which a result may be waiting."""
     reason: Annotated[str, 3] = ""

@@ -15,7 +15,10 @@ from iotdb_cluster.types.precision import Precision
 
 @dataclass(frozen=True, slots=True)
 class Bootstrap:
-    """The content of the bootstrap entry, except for the voters."""
+    """The facts that the first entry of a cluster's meta log sets: its id, hash seed, slot owners and time precision.
+
+    The entry also lists the voters, which are not stored here.
+    """
 
     cluster_id: bytes
     hash_seed: int
@@ -40,7 +43,7 @@ class Bootstrap:
 
     @classmethod
     def read_entry(cls, reader: PayloadReader) -> "Bootstrap":
-        """Read the rest of a bootstrap entry, behind the voters."""
+        """Read the bootstrap from a cluster's first log entry. `reader` must be positioned after the list of voters."""
         bootstrap = cls.read(reader)
         if reader.left:
             bootstrap = replace(bootstrap, precision=read_precision(reader))
@@ -58,7 +61,7 @@ def read_precision(reader: PayloadReader) -> Precision:
 
 
 def bootstrap_of(entry: Entry) -> Bootstrap | None:
-    """Read the bootstrap from an entry. None if the entry has none, or if it is malformed."""
+    """Return the cluster's initial settings from its first log entry, or None for any other or a malformed entry."""
     if entry.kind != EntryKind.MEMBERSHIP or entry.index != 1:
         return None
     try:

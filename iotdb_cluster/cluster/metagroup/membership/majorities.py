@@ -60,9 +60,10 @@ def checked_takeover(
     live: Nodes,
     stalled: Nodes = frozenset(),
 ) -> Takeover:
-    """Check a takeover like the removal of the replaced nodes, and return the entry to log.
+    """Check that every group keeps a live majority when a new node takes over from the nodes that it replaces.
 
-    Raises `MajorityMissing`.
+    Return the entry to log, which is marked as urgent if a replaced node is dead or cannot catch up. Raises
+    `MajorityMissing`.
     """
     successor = NodeId(takeover.successor)
     removed = successions.predecessors_of(successor) & roster.table.identifiers
@@ -82,7 +83,7 @@ def checked_takeover(
 def _missing_majority(before: Roster, after: Roster, book: MoveBook, live: Nodes, removed: Nodes) -> str | None:
     """Name a group that lacks a live majority before or after a change. Return None if there is no such group.
 
-    The groups that count are those of the `removed` nodes, and a new one. If no node is removed, they are all groups
+    The check covers the groups of the `removed` nodes, and any new group. If no node is removed, it covers all groups
     whose members change.
 
     A live majority has every committed entry, so new members can copy all of them. A group that is about to end

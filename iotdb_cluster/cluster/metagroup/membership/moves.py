@@ -11,7 +11,11 @@ from iotdb_cluster.types.identity import LogIndex, NodeId
 
 
 def after_intent(intent: Intent, roster: Roster, book: MoveBook, placement: Placement) -> MoveBook:
-    """Start a move, if its source owns the slots and its target stays in the cluster."""
+    """Return the list of moves with a new move of slots between two data groups.
+
+    Raises `MetadataRefused` unless the source group owns the slots, the target group stays in the cluster, and no new
+    placement plan is due.
+    """
     table = roster.table
     source, target = NodeId(intent.source), NodeId(intent.target)
     if target not in table.identifiers or target in roster.leaving | roster.tombstones:
@@ -27,7 +31,10 @@ def after_intent(intent: Intent, roster: Roster, book: MoveBook, placement: Plac
 def after_progress(
     progress: Progress, roster: Roster, book: MoveBook, placement: Placement, index: LogIndex
 ) -> tuple[Roster, MoveBook, Placement]:
-    """Record the progress or the decision of a move. Late reports have no effect."""
+    """Return the roster, the moves and the placement after a move of slots has advanced, completed or been aborted.
+
+    A late report has no effect.
+    """
     before = book.record(progress.move)
     match progress.step:
         case MetaStep.COPIED:

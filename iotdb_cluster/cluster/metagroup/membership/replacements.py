@@ -1,8 +1,11 @@
-"""The automatic replacements that nobody has confirmed yet (docs/internals/life-cycle.md, "One command").
+"""The automatic replacements of nodes that nobody has confirmed yet (docs/internals/life-cycle.md, "One command").
 
-One empty directory is most likely a lost disk. A second one soon after is more likely a wrong `data_dir` or a missing
-volume that is being rolled out, and would leave all real directories to removed nodes. So it waits for a person.
-All of this needs `Feature.CONFIRMED_REPLACEMENTS`.
+A node that starts with an empty data directory at a member's address can replace that member automatically.
+
+One empty directory is most likely a lost disk. A second one soon after more likely means that a wrong `data_dir` or a
+missing volume is being rolled out to all machines. If every node were replaced, all real directories would belong to
+removed nodes. So the second replacement waits until a person has confirmed the first. All of this needs
+`Feature.CONFIRMED_REPLACEMENTS`.
 """
 
 from dataclasses import dataclass
@@ -40,8 +43,8 @@ class ReplacementStep:
 def after_replacement_step(unconfirmed: tuple[Replacement, ...], step: ReplacementStep) -> tuple[Replacement, ...]:
     """Return the unconfirmed replacements after a REPLACEMENT entry.
 
-    Raises `ChangeRunning` if a new one must wait for the confirmation of another. A machine that loses its own
-    directory again need not wait.
+    Raises `ChangeRunning` if a new replacement must wait until a person has confirmed an earlier one. A machine that
+    loses its own directory again need not wait.
     """
     left = tuple(one for one in unconfirmed if one not in step.confirmed)
     for new in step.begun:

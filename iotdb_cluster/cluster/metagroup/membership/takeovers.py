@@ -9,7 +9,7 @@ for a *takeover*. That single entry makes its *predecessors* leave, and gives th
 The invariant: a successor and a predecessor never both stay on the ring. So no data group wants both of them, and the
 meta leader takes the vote from the predecessor before it gives one to the successor.
 
-All of this needs `Feature.TAKEOVERS`. `tests/models/takeovers.py` searches the rules.
+All of this needs `Feature.TAKEOVERS`. `tests/models/takeovers.py` checks these rules in a model.
 """
 
 from dataclasses import dataclass
@@ -25,7 +25,7 @@ from iotdb_cluster.types.identity import LogIndex, NodeId
 
 @dataclass(frozen=True)
 class Succession:
-    """A node that has joined in order to replace other nodes, and those of them that are still in the cluster."""
+    """A new node (`successor`) that has joined to replace other nodes, and the ones still present (`predecessors`)."""
 
     successor: Annotated[int, 1]
     predecessors: Annotated[tuple[int, ...], 2]
@@ -33,7 +33,7 @@ class Succession:
 
 @dataclass(frozen=True)
 class Takeover:
-    """The body of a TAKEOVER entry, with which a successor takes the place of its predecessors."""
+    """The body of a TAKEOVER entry, with which a new node takes the place on the ring of the nodes that it replaces."""
 
     successor: Annotated[int, 1]
     is_urgent: Annotated[bool, 2] = False
@@ -45,9 +45,10 @@ class Takeover:
 
 @dataclass(frozen=True, slots=True)
 class Successions:
-    """The unfinished replacements in the meta log, oldest first.
+    """The unfinished replacements of nodes by new nodes (successors), oldest first.
 
-    Invariant: each record names only nodes of the roster, has a predecessor, and has a successor that is not leaving.
+    Invariant: each record names only nodes of the roster, has a predecessor, and has a successor that is not
+    leaving.
     """
 
     records: tuple[Succession, ...] = ()
@@ -62,14 +63,14 @@ class Successions:
         return frozenset(NodeId(node) for record in own_records for node in record.predecessors)
 
     def is_awaiting_takeover(self, node: NodeId, roster: Roster) -> bool:
-        """Return True if the node is a successor that has no place on the ring yet."""
+        """Tell whether the node has joined in order to replace other nodes, and has no place on the ring yet."""
         return roster.is_joining(node) and node in self.successors
 
     def with_inherited(self, replaced: frozenset[NodeId]) -> frozenset[NodeId]:
-        """Add all nodes that take part in an unfinished replacement together with one of the `replaced` nodes.
+        """Return `replaced` plus all nodes that are in an unfinished replacement together with one of these nodes.
 
-        If a successor dies, the operator may name either it or the original member. The next node must replace both,
-        or it would vote beside the other one.
+        If a new node dies while it replaces a member, the operator may name either of the two as the node to replace
+        next. The next node must replace both, or it would vote beside the one that was not named.
         """
         for record in self.records:
             involved = frozenset(map(NodeId, (record.successor, *record.predecessors)))
@@ -78,11 +79,14 @@ class Successions:
         return replaced
 
     def after_arrival(self, successor: NodeId, replaced: frozenset[NodeId]) -> "Successions":
-        """Record a new node that will ask for a takeover."""
+        """Return the records with a new node added, which will later take over from the `replaced` nodes."""
         return Successions((*self.records, Succession(successor, tuple(sorted(replaced)))))
 
     def limited_to(self, roster: Roster) -> "Successions":
-        """Forget the removed nodes. A replacement ends with its last predecessor, or when its successor leaves."""
+        """Return the records without the nodes that are no longer in `roster`.
+
+        A replacement ends when the last node that it replaces is gone, or when its new node leaves.
+        """
         present = {node.identifier for node in roster.nodes}
         remaining = (
             Succession(record.successor, tuple(node for node in record.predecessors if node in present))

@@ -1,6 +1,7 @@
 """The failure zones of the nodes, and the entries that add nodes (docs/internals/life-cycle.md, "Zones").
 
-They are in the log, because the zone of a dead node matters most.
+A zone is a group of machines that can fail together. The zones are stored in the meta log, because the zone of a dead
+node matters most, and a dead node cannot be asked.
 """
 
 from collections.abc import Mapping
@@ -60,7 +61,7 @@ class Arrival(NamedTuple):
     """True if the node waits as a learner until it takes the place of the `replaced` nodes (`takeovers.py`)."""
 
     def predecessor(self, roster: Roster) -> NodeId | None:
-        """The replaced node that has a place on the ring."""
+        """Return one of the nodes to be replaced that has a place on the ring, or None if none has."""
         return min(self.replaced & roster.table.identifiers, default=None)
 
     def payload(self, node: Node) -> Payload:
@@ -96,9 +97,10 @@ def named_by(new: Introduction, roster: Roster) -> frozenset[NodeId]:
 
 
 def arrival_of(new: Introduction, roster: Roster, successions: Successions | None = None) -> Arrival:
-    """Describe how a new node joins. `successions` is None if the cluster's format has no takeovers.
+    """Return how a new node joins: its zone, the members that it replaces, and whether it takes over from them.
 
-    Only a node that has the order to remove its predecessors takes over. Any other one is a plain addition.
+    A node takes over (gets their place on the ring in a single entry) only if it was told to remove these members. Any
+    other node is simply added. `successions` is None if the cluster's format has no takeovers.
     """
     replaced = named_by(new, roster)
     if successions is None or not replaced or not new.removes_replaced:
@@ -124,7 +126,7 @@ class Zones:
     def planned_ring(self, roster: Roster, without: frozenset[NodeId] = frozenset()) -> list[Place]:
         """Return the ring as it will be after all changes that have begun, and without the nodes in `without`.
 
-        So several nodes can join, or be replaced, at the same time.
+        Planning on this future ring lets several nodes join, or be replaced, at the same time.
         """
         gone = roster.leaving | self.successors.keys() | without
         staying = (node for node in roster.nodes if node.identifier not in gone)
@@ -149,7 +151,10 @@ class Zones:
         return replace(self, successors=successors).after_zone(NodeZone(node, arrival.zone), after)
 
     def limited_to(self, roster: Roster) -> "Zones":
-        """Forget the removed nodes. A replacement is called off if its new node leaves."""
+        """Return the zones without the nodes that are no longer in `roster`.
+
+        A replacement is cancelled if its new node leaves.
+        """
         present = _identifiers(roster)
         return Zones(
             {node: name for node, name in self.names.items() if node in present},

@@ -1,7 +1,8 @@
 """Refuses clones, such as a copy of a node's virtual machine (docs/internals/consensus.md, "Clones").
 
 A clone has the identifier, the secret and the certificate of its original. Only one thing tells them apart: the
-original is the process that responds at the registered address. `tests/models/starts.py` searches the rule.
+original is the process that responds at the registered address. `tests/models/starts.py` checks this rule in a
+model.
 """
 
 from iotdb_cluster.cluster.metagroup.peers.introductions import Introductions
@@ -12,9 +13,10 @@ from iotdb_cluster.types.introduction import Introduction
 
 
 async def confirm_caller(context: Context, introductions: Introductions, caller: Introduction, source: str) -> None:
-    """Raise `NotAuthenticated` unless the caller is the process at its node's address. It has proved the secret.
+    """Raise `NotAuthenticated` unless the caller is the process that responds at its node's registered address.
 
-    `source` is the address that the call comes from. It is only for messages, because a machine may move.
+    This exposes a clone of a node. The caller must already have proved that it knows the cluster secret. `source` is
+    the address that the call comes from. It is only used in messages, because a machine may move.
     """
     if not introductions.needs_call_back(caller):
         return

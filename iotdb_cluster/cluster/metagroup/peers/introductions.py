@@ -17,7 +17,7 @@ from iotdb_cluster.version import VERSION
 
 
 class Introductions:
-    """Introduces this node, and decides whether to accept a peer. Thread-safe."""
+    """Builds this node's `hello` message, and decides from another node's whether to accept it. Thread-safe."""
 
     def __init__(
         self,
@@ -40,7 +40,8 @@ class Introductions:
         self._believed: dict[NodeId, Introduction] = {}
         """The last accepted introduction from each member's registered address.
 
-        A caller's claims never count: see `clones`.
+        The introduction of an incoming call is never stored here, because the caller may be a clone (see
+        `clones.py`).
         """
         self.refusals = Refusals(clock)
         self.newest_format = NEWEST_FORMAT
@@ -50,7 +51,7 @@ class Introductions:
         The dict is replaced, never changed.
         """
         self.foreign_members: dict[NodeId, str] = {}
-        """The members at whose address another cluster last responded, with its id.
+        """The members at whose address a node of another cluster last responded, each with that cluster's id.
 
         The dict is replaced, never changed.
         """
@@ -156,20 +157,22 @@ class Introductions:
         return refusal
 
     def believed(self, node: NodeId) -> Introduction | None:
-        """The last introduction that `believe` has accepted for a node, if any."""
+        """Return the last accepted `hello` message from the process at a node's registered address, if any."""
         return self._believed.get(node)
 
     def has_started_again(self, shown: Introduction) -> bool:
         """Return True if the node that gave this introduction is known to have restarted since.
 
-        The connection of that response is dead then. It may look open, because a machine's reset sends no packet.
+        The connection on which that introduction came is then dead. It may still look open, because a machine's reset
+        sends no packet.
         """
         return any(start.count > shown.start.count for start in self._known_starts(shown.node.identifier))
 
     def needs_call_back(self, caller: Introduction) -> bool:
         """Return True if a caller must be verified by calling its registered address.
 
-        That is the case if it claims to be a member, with a start that this node does not know yet.
+        That is the case if it claims to be a member, and this node does not know the caller's *start* (the id of one
+        run of a node's process) yet.
         """
         identifier = caller.node.identifier
         is_newcomer = caller.blind and self._state().node(identifier) is None
@@ -230,9 +233,10 @@ class Introductions:
         return None if registered is not None and registered.meta_address != node.meta_address else node
 
     def _known_starts(self, node: NodeId) -> list[Start]:
-        """Return the latest starts of a node that are known here: from its last introduction, and from the meta log.
+        """Return the latest starts (ids of runs of its process) that this node knows of `node`.
 
-        The meta log counts too, because a node may have shown its latest starts only to others.
+        They come from the last introduction of `node`, and from the meta log. The meta log counts too, because a node
+        may have shown its latest starts only to other nodes.
         """
         believed = self._believed.get(node)
         starts = (None if believed is None else believed.start, self._state().start_of(node))
@@ -256,7 +260,7 @@ class Introductions:
     def newest_format_of(self, node: NodeId) -> int:
         """The newest format that a node can read, by its last introduction.
 
-        Without one, format 2, which all nodes read.
+        If that node has not introduced itself yet, the result is format 2, which all nodes can read.
         """
         if node == self._me().identifier:
             return self.newest_format

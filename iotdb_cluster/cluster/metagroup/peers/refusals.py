@@ -13,7 +13,10 @@ UNCONFIRMED_MS = 10_000
 """How long the refusal of an unverified caller is reported. A refused node calls again within a second if it runs."""
 
 CLONE_MS = 30 * 60_000
-"""How long a clone is reported after its last call. The alert for warnings needs a quarter of an hour."""
+"""How long a clone is reported after its last call.
+
+The alert for warnings fires only after 15 minutes, so the report must last longer.
+"""
 
 
 class _Note(NamedTuple):
