@@ -6,7 +6,8 @@ from iotdb_cluster.types.identity import LogIndex
 class CatchUp:
     """Decides whether a peer has caught up, by rounds of replication (Raft thesis, "Catching up new servers").
 
-    A round ends when the peer has all that was committed at its beginning. A fast round means caught up.
+    A round ends when the peer has all entries that were committed when the round began. The peer has caught up if a
+    round takes at most `round_ms`.
     """
 
     __slots__ = ("_began_at_ms", "_target", "is_complete")

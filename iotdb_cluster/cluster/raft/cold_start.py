@@ -27,9 +27,10 @@ class ColdStart:
     """
 
     def __init__(self, state: GroupState, nodes: Iterable[NodeId], wait_ms: int) -> None:
-        """Begin the wait.
+        """Begin the wait for the other nodes.
 
-        `nodes` are all nodes of the cluster, since a newer copy of the group may have other members.
+        `nodes` are all nodes of the cluster, because a node with a newer log may know other members of the group than
+        this one does.
         """
         self._state = state
         voters = frozenset() if state.membership is None else state.membership.all_voters
@@ -50,9 +51,10 @@ class ColdStart:
             self._unheard -= {peer}
 
     def compare(self, request: VoteRequest) -> Verdict | None:
-        """Compare the log of a candidate with this one. Returns a refusal, or None if the usual rules decide.
+        """Compare a candidate's log with this member's. Return a refusal, or None if the usual rules of Raft decide.
 
-        The members may have changed between two copies. So this also applies to candidates that this log lacks.
+        The comparison also applies to candidates that are not members according to this log. The nodes may have been
+        restored from copies of different moments, between which the members have changed.
         """
         position = self._state.voting_position
         if request.last > position:
@@ -65,8 +67,9 @@ class ColdStart:
     def _is_behind_newcomer(self, last: EntryId) -> bool:
         """Return True if a log that ends at `last` is shorter than that of a node which has joined more recently.
 
-        A candidate cannot ask a node that joined after its copy was taken, so this member responds for that node. It
-        does so only for the length of one wait, because the newcomer may have stopped since.
+        A candidate that was restored from an old copy does not know the nodes that joined later, and cannot ask them.
+        So this member refuses the vote on behalf of such a newcomer. It does so only for the length of one wait,
+        because the newcomer may have stopped since.
         """
         return any(
             last < position and self._state.now_ms < self._ahead_since_ms[newcomer] + self._wait_ms
@@ -80,8 +83,9 @@ class ColdStart:
     def allows_campaign(self) -> bool:
         """Return True if the member has waited long enough to campaign. Call it when a majority grants a pre-vote.
 
-        The wait begins with the first majority, so a node that has long been alone waits, too. A node with a longer
-        log must sit out a wait of its own, and gets more time for that.
+        The wait begins when a majority first agrees, so a node that has long been alone waits, too. If another node has
+        shown a longer log, this member waits longer, so that the other node can finish its own wait and campaign
+        first.
         """
         now_ms = self._state.now_ms
         if self._majority_since_ms is None:

@@ -51,7 +51,7 @@ from iotdb_cluster.types.status.links import Reluctance
 
 
 class Raft(RaftView):
-    """The Raft state machine of one group member, which turns events into effects. Only it changes term and role.
+    """The Raft state machine of one group member, which turns events into effects. No other class changes term or role.
 
     Invariants: `_leadership` is set exactly while the role is LEADER, and `_ballot` only in other roles. `_follower`
     belongs to the current term.
@@ -101,7 +101,7 @@ class Raft(RaftView):
         self._reset_election_timer()
 
     def begin_log_checks(self) -> None:
-        """Turn on `LogCheck`, because the cluster's format now allows it.
+        """Make heartbeats compare the followers' logs with the leader's (`LogCheck`), now that the format allows it.
 
         A leader checks its present followers, too.
         """
@@ -128,7 +128,7 @@ class Raft(RaftView):
             self._ballot = None
 
     def set_reluctant(self, nodes: Mapping[NodeId, Reluctance]) -> None:
-        """Set the nodes that are reluctant to lead.
+        """Set the nodes that should lead only if no other node can, each with its degree of reluctance.
 
         They campaign later than others, and a leader that must step down asks them last.
         """
@@ -231,7 +231,7 @@ class Raft(RaftView):
                     assert_never(message)
 
     def _answered(self, peer: NodeId, message: Message, answer: Answer) -> None:
-        """Handle a peer's response. It counts only in the term in which the request was sent."""
+        """Handle a peer's response to `message`. The response counts only in the term in which the request was sent."""
         if answer.verdict is Verdict.STALE_TERM and answer.term > self.term:
             membership = self._state.membership
             if membership is not None and peer in membership.members:
@@ -374,7 +374,11 @@ class Raft(RaftView):
             self._leadership.transfer.begin_to_stop()  # its campaign had begun before the stop
 
     def _vote_asked(self, request: VoteRequest, token: Token) -> None:
-        """Judge a vote request. A refusal by `refusal_before_term` does not change the term of this member."""
+        """Grant or refuse a vote request, and reply.
+
+        A request that `refusal_before_term` refuses, for example because a leader is alive, does not change this
+        member's term.
+        """
         state = self._state
         if self._leadership is not None and self._leadership.has_contact(state.settings.election_timeout_min_ms):
             self._watch.heard(state.now_ms)
@@ -409,7 +413,8 @@ class Raft(RaftView):
     def _consider(self, offer: Offer) -> None:
         """Accept or decline the leader's offer to take over, unless the decision must wait.
 
-        If this member campaigns, the voters ignore that the leader is alive.
+        If this member accepts, it campaigns at once, and marks its vote requests so that the voters grant them although
+        the leader is alive.
         """
         verdict = offer.verdict(is_stopping=self._is_stopping)
         if verdict is None:
@@ -471,7 +476,7 @@ class Raft(RaftView):
             self._follower.commit()
 
     def _snapshot_installed(self, last: EntryId, membership: Membership) -> None:
-        """Continue the log after an installed snapshot, unless it does not reach beyond the commit index."""
+        """Continue the log after an installed snapshot, unless the snapshot ends at or before the commit index."""
         state = self._state
         if last.index <= state.commit_index:
             return
@@ -498,7 +503,7 @@ class Raft(RaftView):
 
 
 def _refusal(message: Message, verdict: Verdict, term: Term) -> Answer:
-    """The negative answer that fits the type of `message`."""
+    """Return a refusal with this verdict, as the type of response that belongs to `message`."""
     match message:
         case VoteRequest():
             return VoteAnswer(verdict, term)

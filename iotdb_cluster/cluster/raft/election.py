@@ -55,7 +55,8 @@ class LeaderWatch:
 def refusal_before_term(state: GroupState, watch: LeaderWatch, request: VoteRequest) -> Verdict | None:
     """Return the refusal for a vote request whose term must not be adopted, or None for any other request.
 
-    Otherwise a removed or isolated node could depose a healthy leader with its high term.
+    That applies while a leader is alive, and to candidates that are not in the group. Without this rule, a removed or
+    isolated node could depose a healthy leader with its high term.
     """
     if not request.handover and watch.is_live(state.now_ms, state.settings.election_timeout_min_ms):
         return Verdict.LEADER_STILL_ONLINE
@@ -78,8 +79,9 @@ def judge(state: GroupState, watch: LeaderWatch, request: VoteRequest) -> Verdic
     """Grant the vote if this member has not voted for another node and the candidate's log is up to date.
 
     This is the "Election restriction" of the Raft paper. A learner answers like a voter, because only the candidate
-    counts the votes. A stale meta log is no danger, so it is refused only for a short time after the leader was lost.
-    It is never refused in a hand-over: the candidate's term has deposed the leader, so the group would have none.
+    counts the votes. A candidate whose node is behind in the meta log is no danger to safety, so it is refused only for
+    a short time after the leader was lost. It is never refused for that reason in a leadership transfer: the
+    candidate's term has already deposed the leader, so the group would have no leader.
     """
     # A pre-vote asks about a later term, in which nobody has voted yet.
     vote = state.hard_state.vote if request.term == state.term else None

@@ -118,7 +118,8 @@ class SnapshotInstalled:
 class CommitReported:
     """Reports the entries that another member knows to be committed.
 
-    That member needs them applied here, to repair its damaged or incomplete files.
+    That member needs them applied here, so that it can repair its own damaged or incomplete files from this
+    member's.
     """
 
     committed: CommittedHistory

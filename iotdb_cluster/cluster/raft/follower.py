@@ -25,7 +25,8 @@ class Follower:
 
         Raises an `UnfitReplica` if the log confirms the leader's notice that it has diverged or lost entries.
 
-        A contradiction alone stops nobody. The leader may be the one whose entries the majority has lost.
+        If the two logs only contradict each other, without such a notice, the verdict is `DIVERGED` and no node stops.
+        The leader itself may be the node whose entries the majority has lost.
         """
         state, log = self._state, self._state.log
         if check.follower != state.me:
@@ -127,7 +128,11 @@ class Follower:
 
 
 def _is_chain(request: AppendRequest) -> bool:
-    """True if the entries follow each other, none is newer than `request.term`, and memberships can be decoded."""
+    """Tell whether the entries of an append request are well-formed.
+
+    Their indexes must be consecutive, their terms must neither fall nor exceed `request.term`, and membership entries
+    must be decodable.
+    """
     index, term = request.prev.index, request.prev.term
     for entry in request.entries:
         index += 1

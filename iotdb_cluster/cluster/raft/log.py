@@ -16,7 +16,9 @@ _MEMBERSHIP = int(EntryKind.MEMBERSHIP)
 
 
 class RaftLog:
-    """The in-memory Raft log of a group: the entries after a snapshot point, and the memberships among them.
+    """The in-memory Raft log of a group: its entries, and the memberships among them.
+
+    The log begins after its *snapshot point*, `snapshot`, which is the id of the last entry that was compacted away.
 
     Invariants: indexes are contiguous from `snapshot.index + 1`; terms never decrease; `last_id` is the last entry's
     id, or the snapshot point if there is none. Entry objects are shared with the journal.
@@ -33,7 +35,10 @@ class RaftLog:
         snapshot_history: History = (),
     ) -> None:
         self.history = history_of_snapshot(snapshot_history, snapshot)
-        """Where each term begins, up to the last entry. It reaches back at least to the snapshot point."""
+        """The first entry of each term in this log (its *history*), by which the logs of two members are compared.
+
+        It reaches back at least to the snapshot point.
+        """
         self.snapshot = snapshot
         self.last_id = snapshot
         self.last_index: LogIndex = snapshot.index
@@ -53,7 +58,7 @@ class RaftLog:
 
     @property
     def first_index(self) -> LogIndex:
-        """Index of the first entry after the snapshot point, present or not."""
+        """The index of the first entry after the snapshot point, even if the log does not have that entry yet."""
         return self.snapshot.index + 1
 
     @property

@@ -12,7 +12,10 @@ from iotdb_cluster.types.identity import EntryId, LogIndex, NodeId, Term
 
 
 class Verdict(IntEnum):
-    """The judgement on a vote request or an append. The negative numbers are those of the interface."""
+    """The result of a vote request, an append or a heartbeat.
+
+    The negative numbers are the response codes of the Thrift interface between nodes.
+    """
 
     AGREE = -1
     LOG_MISMATCH = -2
@@ -60,7 +63,8 @@ class VoteAnswer:
 class AppendRequest:
     """A leader's request to append at least one entry after `prev` (Raft's AppendEntries).
 
-    The interface carries no leader and no commit index.
+    Unlike in the Raft paper, it has no leader id and no commit index, because the Thrift interface has none. Heartbeats
+    carry them.
     """
 
     term: Term
@@ -81,11 +85,14 @@ class AppendAnswer:
 
 @value
 class LogCheck:
-    """Asks `follower` to compare its log with the leader's `history`, before it gets entries or a snapshot.
+    """A leader's request that `follower` compare its log with the leader's, before it gets entries or a snapshot.
 
-    The other fields are notices. The follower stops only if its own log confirms them, so a late one is harmless.
-    `forgotten`: it has acknowledged the entries up to here, and then lacked some of them; else 0.
-    `has_diverged`: it has answered DIVERGED, and a majority has the leader's history.
+    `history` says where each term begins in the leader's log. The other two fields tell the follower of a fault that
+    the leader has found. The follower stops only if its own log confirms the fault, so a late request is harmless.
+
+    - `forgotten`: the follower has acknowledged the entries up to this index, and later lacked some of them. Otherwise
+      0.
+    - `has_diverged`: the follower has answered DIVERGED, and a majority has the leader's history.
     """
 
     follower: NodeId
@@ -98,7 +105,8 @@ class LogCheck:
 class Heartbeat:
     """A leader's message that it is alive and has committed up to `commit_index`.
 
-    `round` is the leader's own counter, which is never sent.
+    `round` numbers the rounds of heartbeats that confirm the leader for linearizable reads. It is not sent to the
+    peer.
     """
 
     term: Term
@@ -113,7 +121,7 @@ class HeartbeatAnswer:
     """The response to a `Heartbeat` or a `TimeoutNow`.
 
     For a heartbeat, AGREE means that the sender is accepted as leader, and `last` is the follower's last entry. For
-    `TimeoutNow`, AGREE means that the follower accepts, and META_LOG_STALE that it lags.
+    `TimeoutNow`, AGREE means that the follower accepts, and META_LOG_STALE that its node is behind in the meta log.
     """
 
     verdict: Verdict

@@ -41,7 +41,8 @@ class Progress:
     - A failed call leads to PAUSED, so that a dead peer costs only heartbeats.
     - SNAPSHOT ends only with its own outcome, in PROBING or PAUSED. Late answers to appends do not end it.
 
-    Three parts keep what does not concern the entries: `heartbeats`, the peer's `standing`, and a learner's `catch_up`.
+    Three helper objects keep the rest: `heartbeats` times the heartbeats, `standing` says whether the peer's log can be
+    trusted, and `catch_up` says whether a learner may become a voter.
 
     Invariants: `match_index < next_index`. `match_index` never decreases, unless the peer `has_regressed`.
     """
@@ -76,12 +77,16 @@ class Progress:
         self.installed_index: LogIndex = 0
         """The last index of the snapshot that the peer has installed.
 
-        It proves no match, but heartbeat responses that name an earlier last entry are outdated.
+        It does not prove that the logs match. It only serves to ignore outdated heartbeat responses, which name an
+        earlier last entry.
         """
         self.appends: list[InflightAppend] = []
         self.append_sent_ms = 0
         self.spare_until_ms: int | None = None
-        """The time until which new entries are collected for this peer, because the last quorum did not need it."""
+        """The time until which new entries are held back for this peer, so that one call carries many of them.
+
+        It is set if the last entries were committed without this peer's acknowledgement.
+        """
         self.last_contact_ms = now_ms
         """When the peer last answered as a follower of this leader."""
         self.advanced_at_ms = now_ms
@@ -90,7 +95,7 @@ class Progress:
         self.standing = Standing(voter_since)
         self.catch_up = CatchUp(now_ms)
         self._furthest_bytes = 0
-        """The most bytes that any attempt has sent since the peer last acknowledged something new."""
+        """The most bytes that any one call has sent to the peer since the peer last acknowledged something new."""
         self._retry_at_ms = now_ms
         """The earliest time at which the state PAUSED may end."""
         self._backoff = 1
@@ -188,7 +193,7 @@ class Progress:
     def note_snapshot(self, last: EntryId, log: RaftLog, sendable: LogIndex, now_ms: int) -> None:
         """Record that the peer has installed a snapshot up to `last`.
 
-        The next append shows whether its log continues there.
+        The next append shows whether the peer's log matches the leader's from there on.
         """
         self.flow = Flow.PROBING
         self._backoff = 1
@@ -213,14 +218,15 @@ class Progress:
             self.flow = Flow.PROBING
 
     def require_check(self) -> None:
-        """Send the peer no entries until it has compared its log with the leader's history. Ask it at once."""
+        """Send the peer no entries until it has compared its log with the leader's, and request that at once."""
         self.standing.is_checked = False
         self.heartbeats.make_due()
 
     def note_regressed(self, acknowledged: LogIndex, *, is_told: bool) -> None:
         """Record that the peer has lost acknowledged entries, so that it no longer counts for a quorum.
 
-        With `is_told`, heartbeats tell it so. Otherwise it gets no more calls.
+        With `is_told`, the next heartbeats tell the peer of its loss, so that it stops. Otherwise the peer gets no more
+        calls.
         """
         if is_told:
             self.require_check()
@@ -233,7 +239,10 @@ class Progress:
     # ---- inside ----
 
     def _continue_after(self, last: EntryId, log: RaftLog, sendable: LogIndex) -> None:
-        """Set `next_index` after the peer's `last` entry, or after the last possibly common one if the log lacks it."""
+        """Make the next append begin after `last`, which is the peer's last entry.
+
+        If the leader's log lacks that entry, the append begins after the last entry that both logs may share.
+        """
         if log.contains(last):
             # Keep at least one entry to send: only the answer to an append proves a match.
             meet = min(last.index, max(sendable - 1, log.snapshot.index))

@@ -1,4 +1,4 @@
-"""Strong reads, which wait until a quorum confirms the leader.
+"""Linearizable (strong) reads, which wait until a quorum confirms that this member still leads.
 
 This is ReadIndex (Raft thesis, "Processing read-only queries more efficiently").
 """

@@ -47,10 +47,10 @@ class Leadership:
     """Appends and commits the entries of a leader during one term, and finds out when it must step down.
 
     An entry of this term is committed once a quorum holds it durably, and all earlier entries with it. The leader steps
-    down if no quorum answers, or if entries wait and nothing moves for them.
+    down if no quorum answers, or if uncommitted entries make no progress towards a quorum for too long.
 
-    Its parts do the rest: `progress` follows each peer, `reads` waits for rounds of heartbeats, `transfer` hands the
-    group over, and a `Sender` makes the calls.
+    Helper objects do the rest: `progress` follows each peer, `reads` waits for rounds of heartbeats, `transfer` hands
+    the group over, and a `Sender` makes the calls.
 
     Invariant: `progress` holds exactly the other members of the newest membership. So the leader sends nothing to a
     removed member once the new membership is appended.
@@ -74,7 +74,7 @@ class Leadership:
         These records reveal a leader that commits nothing.
         """
         self.advanced_at_ms = state.now_ms
-        """When a quorum last got closer to holding the next entry that waits. Each tick updates it."""
+        """When a quorum last made progress in receiving the next uncommitted entry. Each tick updates this time."""
         if state.is_bootstrapped:
             self._append_empty()
         elif state.log.last_index > 0:
@@ -131,7 +131,7 @@ class Leadership:
         return None
 
     def change_membership(self, event: ChangeMembership) -> None:
-        """Append the first step of a membership change, or refuse the change."""
+        """Append the new membership, or first a joint one if several voters change, or refuse the change."""
         state = self._state
         current = state.log.membership
         step: Membership | Refusal
@@ -276,8 +276,8 @@ class Leadership:
     def heartbeat_answered(self, peer: NodeId, message: Heartbeat, answer: HeartbeatAnswer) -> None:
         """Handle the response to a heartbeat. AGREE confirms this leader for the reads up to `message.round`.
 
-        The peer's last entry proves no match, because it may not be durable yet. It only shows where to continue, or
-        that the peer lost acknowledged entries.
+        The response names the peer's last entry. That does not advance `match_index`, because the entry may not be
+        durable yet. It only shows where to continue, or that the peer lost acknowledged entries.
         """
         progress = self.progress.get(peer)
         call = progress.heartbeats.take(message) if progress is not None else None
@@ -315,8 +315,9 @@ class Leadership:
         """Handle a peer that lacks entries which it had acknowledged.
 
         A voter that lost entries has an old copy of its disk, so the leader stops counting it, and tells it to stop.
-        But a group that has no majority without this voter could never replace it. There it gets its entries again.
-        A stop ends the whole node, so the same holds if the node's other groups have no majority without it.
+        But a group that has no majority without this voter could never replace it. In such a group, the voter is sent
+        the lost entries again instead. Stopping ends the whole node, so the same applies if the node's other groups
+        have no majority without that node.
         """
         state = self._state
         if not self._must_have(peer, progress, acknowledged):
@@ -331,16 +332,18 @@ class Leadership:
     def _must_have(self, peer: NodeId, progress: Progress, acknowledged: LogIndex) -> bool:
         """Return True if the peer must still have the entries that it acknowledged.
 
-        A learner may have dropped the replica that acknowledged them. So may a new voter that has not acknowledged the
-        membership which made it one: as a learner it received committed entries only.
+        A learner may lack them, because it may have dropped its replica since. The same applies to a new voter that has
+        not yet acknowledged the membership which made it a voter. That loses nothing, because a learner receives only
+        committed entries.
         """
         voter_since = progress.standing.voter_since
         return self._is_voter(peer) and voter_since is not None and acknowledged >= voter_since
 
     def _diverged(self, peer: NodeId, progress: Progress) -> None:
-        """Handle a peer that refuses this leader's history. The peer must stop only if a majority has that history.
+        """Handle a peer that reports that its committed entries contradict this leader's log.
 
-        So all peers are checked again. The majority may have gone another way while this leader stood still.
+        The peer must stop only if a majority has the leader's log, so all peers are asked to compare their logs again.
+        This leader may be the one that is wrong: the majority may have committed other entries while it was paused.
         """
         standing = progress.standing
         if standing.agreement is Agreement.UNDISPUTED:
@@ -356,7 +359,10 @@ class Leadership:
             self._state.emit(PeerDiverged(peer))
 
     def call_failed(self, peer: NodeId, message: AppendRequest | Heartbeat | TimeoutNow) -> None:
-        """Repeat an append or heartbeat later, and end a failed transfer. The peer may have processed the call."""
+        """Handle a call that got no response: repeat an append or heartbeat later, or fail a leadership transfer.
+
+        The peer may have processed the call all the same.
+        """
         self.transfer.call_failed(message)
         progress = self.progress.get(peer)
         if progress is None:
@@ -372,7 +378,10 @@ class Leadership:
         self.transfer.answered(message, answer)
 
     def snapshot_sent(self, event: SnapshotSent) -> None:
-        """Handle the success or failure of a snapshot. Only the response to the next append proves a match."""
+        """Handle the success or failure of sending a snapshot to a peer.
+
+        The peer's `match_index` stays, because only the response to the next append proves that the logs match.
+        """
         progress = self.progress.get(event.peer)
         if progress is None or progress.flow is not Flow.SNAPSHOT:
             return
@@ -505,8 +514,9 @@ class Leadership:
     def _note_advance(self) -> None:
         """Update `advanced_at_ms`, the last time at which a quorum made progress towards the next commit.
 
-        Each member of that quorum must have made progress since then, or need nothing more. So a transfer to a learner
-        or to a minority excuses no stall, and no transfer excuses the leader's own disk.
+        Each member of that quorum must have received data since then, or already have the next entry to commit. So data
+        that flows only to a learner or to a minority does not count as progress. Nothing counts while the leader's own
+        disk has not synced that entry.
         """
         state = self._state
         awaited = max(state.commit_index + 1, self.first_own_index)

@@ -14,14 +14,20 @@ from iotdb_cluster.types.entries import PLAN_FORMATS, Entry
 from iotdb_cluster.types.identity import LogIndex, NodeId
 
 SPARE_MAX_BYTES = 64 * 1024
-"""The most bytes that are collected for a voter that the quorum does not need. Larger calls gain nothing."""
+"""The most bytes of entries that are held back for a voter that the last quorum did not need.
+
+Larger calls would be no more efficient.
+"""
 
 _Requests = dict[tuple[LogIndex, LogIndex], AppendRequest]
-"""The appends of one step, by their first index and their last allowed index."""
+"""The append requests of one step, by first index and last allowed index, so that peers can share a request."""
 
 
 class Sender:
-    """Sends the calls of a leader during one term. It delays those for which nobody waits."""
+    """Sends the appends, heartbeats and snapshots of a leader during one term.
+
+    It delays the calls that no client is waiting for, so that fewer calls carry more.
+    """
 
     def __init__(
         self,
@@ -39,7 +45,8 @@ class Sender:
         self._urgent_index: LogIndex = 0
         """The index up to which entries and the news of their commit are sent without delay.
 
-        A strong read needs these entries, or they include one that is not a plan.
+        That is because a linearizable read waits for these entries, or because one of them is not an ordinary write of
+        data or schema (a plan), but for example a membership change.
         """
         self._appended_at_ms: int | None = None
         self._burst_until_ms = 0
@@ -48,7 +55,10 @@ class Sender:
         """When the next delayed call is due: a new commit index, or entries for a voter outside the last quorum."""
 
     def note_appended(self, entries: Sequence[Entry]) -> None:
-        """Record newly appended entries: mark all but plans as urgent, and notice a burst of appends."""
+        """Record newly appended entries, and notice whether appends come in a burst.
+
+        Entries other than writes of data or schema (plans) are marked to be sent without delay.
+        """
         state, now_ms = self._state, self._state.now_ms
         for entry in entries:
             if entry.kind not in PLAN_FORMATS:

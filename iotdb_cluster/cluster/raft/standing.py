@@ -7,13 +7,13 @@ from iotdb_cluster.types.identity import LogIndex
 
 
 class Agreement(Enum):
-    """What a peer has said about the leader's history."""
+    """What a peer has said about whether the leader's log agrees with the peer's own committed entries."""
 
     UNDISPUTED = auto()
     REFUSED = auto()
-    """The peer has answered DIVERGED. Whether it or the leader is wrong is open until the other peers are checked."""
+    """The peer has answered DIVERGED. Whether the peer or the leader is wrong is open until the others are checked."""
     DIVERGED = auto()
-    """A majority has accepted the leader's history since the peer refused it. The peer is told so, and stops."""
+    """A majority has accepted the leader's log since the peer refused it. The peer is told so, and stops."""
 
 
 @value
@@ -28,8 +28,9 @@ class PeerRecord:
 class Standing:
     """Keeps the evidence that a peer runs on an old copy of its disk.
 
-    Such a peer can lack entries that it has acknowledged, or have other committed entries, or both. So the two findings
-    are independent. A `LogCheck` tells the peer of them.
+    Such a peer can lack entries that it has acknowledged (it has *regressed*), or have committed entries that differ
+    from the leader's (it has *diverged*), or both. So the two findings are kept separately. A `LogCheck` tells the peer
+    of them.
     """
 
     __slots__ = ("acknowledged_before", "agreement", "has_regressed", "is_checked", "voter_since")
@@ -56,13 +57,17 @@ class Standing:
     def may_get_entries(self) -> bool:
         """True if the leader may send the peer entries or a snapshot.
 
-        An unchecked or regressed peer gets neither, because that would overwrite the evidence.
+        A peer gets neither before it has compared its log with the leader's, or if it has lost acknowledged entries.
+        New entries would overwrite the evidence that its disk is an old copy.
         """
         return self.is_checked and not self.has_regressed
 
     @property
     def may_get_heartbeats(self) -> bool:
-        """True if the leader may send the peer heartbeats. A regressed peer gets only those that tell it so."""
+        """True if the leader may send the peer heartbeats.
+
+        A peer that has lost acknowledged entries gets only the heartbeats that tell it of this loss.
+        """
         return not (self.has_regressed and self.is_checked)
 
     def note_accepted(self) -> None:

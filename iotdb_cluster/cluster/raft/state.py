@@ -19,7 +19,7 @@ Draw = Callable[[int, int], int]
 
 
 class GroupState:
-    """Term, vote, log and positions of one member.
+    """The Raft state of one member in any role: its term, vote and log, and its commit and durable indexes.
 
     Invariants: `log.snapshot.index <= commit_index <= durable_index <= log.last_index`; the term never decreases. There
     is no `last_applied`, because the runtime applies committed entries before it sends the answers of the step.
@@ -56,11 +56,11 @@ class GroupState:
         self.is_incomplete = False
         """True while the state machine waits for the rest of a snapshot. The member then votes, but never leads."""
         self.needs_every_node = False
-        """True if other groups would lose their majority for good if the node of a voter stopped."""
+        """True if other groups would permanently lose their majority if a voter's node stopped."""
         self.reluctant: Mapping[NodeId, Reluctance] = {}
         """The nodes that should let others lead, possibly including this one. Safety never depends on this."""
         self.leader_history: History = ()
-        """The leader's history from its last `LogCheck`. It is kept because a snapshot does not carry a history."""
+        """Where each term begins in the leader's log, from its last `LogCheck`. A snapshot does not carry that."""
         self.peer_records: dict[NodeId, PeerRecord] = {}
         """What this member knew of its peers when it last stepped down."""
         self.context = ContextChanged(BEFORE_FIRST, BEFORE_FIRST)
@@ -99,7 +99,7 @@ class GroupState:
         return self._is_bootstrapped
 
     def note_bootstrap(self) -> None:
-        """Set `is_bootstrapped` for good if the first entry is committed. A second entry proves that it was."""
+        """Set `is_bootstrapped` permanently if the log's first entry is committed, which a second entry also proves."""
         if not self._is_bootstrapped and (self.commit_index >= 1 or self.log.last_index >= 2):
             self._is_bootstrapped = True
 
@@ -118,12 +118,16 @@ class GroupState:
 
     @property
     def has_reached_mark(self) -> bool:
-        """False while a recreated replica lacks entries that this node once had, otherwise True."""
+        """False while this log is behind the last entry of a replica of the group that this node dropped earlier."""
         return self.mark is None or self.log.last_id >= self.mark.last
 
     @property
     def voting_position(self) -> EntryId:
-        """The log position that elections compare: the last entry, or that of an earlier replica if newer."""
+        """The log position that elections compare.
+
+        It is this log's last entry, or the last entry of a replica of the group that this node dropped earlier,
+        whichever is newer.
+        """
         return self.log.last_id if self.mark is None else max(self.log.last_id, self.mark.last)
 
     @property
@@ -177,7 +181,8 @@ class GroupState:
     def compact(self, upto: LogIndex) -> None:
         """Drop the applied log up to `upto`, but never the last entry.
 
-        A leader needs one to send: only the answer to an append proves a match.
+        A leader needs an entry that it can send, because only the response to an append proves that a peer's log
+        matches.
         """
         upto = min(upto, self.commit_index, self.log.last_index - 1)
         if upto <= self.log.snapshot.index:
@@ -228,7 +233,10 @@ class GroupState:
 
 
 def _first_hard_state(log: RaftLog, saved: HardState, mark: LeftMark | None) -> HardState:
-    """Return the saved term and vote, or newer ones if the log or an earlier replica's mark is ahead."""
+    """Return the term and vote with which a member starts: the saved ones, or newer ones from `log` or `mark`.
+
+    `mark` has the term and vote of a replica of this group that the node dropped earlier.
+    """
     # A crash may keep entries of a term but lose the term itself. This member had not answered in that term yet.
     if saved.term < log.last_id.term:
         saved = HardState(log.last_id.term)

@@ -1,7 +1,8 @@
-"""The target's side of a hand-over: it accepts or declines a `TimeoutNow` before any term rises.
+"""The target's side of a leadership transfer (hand-over): it accepts or declines before any term rises.
 
-A leader follows moves and new databases by its own applied meta log. So a target that has applied less than the present
-leader declines. It first waits a moment, because a healthy node applies an entry only milliseconds after another one.
+The leader of a data group learns of slot moves and new databases from the meta log that its own node has applied. So a
+target that has applied less of the meta log than the present leader declines the `TimeoutNow`. It first waits a moment,
+because a healthy node applies an entry only milliseconds after the other nodes.
 """
 
 from iotdb_cluster.cluster.raft.effects import Role
@@ -32,7 +33,7 @@ class Offer:
         self._last = state.log.last_id
 
     def verdict(self, *, is_stopping: bool) -> Verdict | None:
-        """Return the response to the offer, or None while this member still waits for its meta log."""
+        """Return whether this member accepts the leadership, or None while it still waits for its meta log."""
         state, message = self._state, self.message
         if state.term != message.term:
             return Verdict.STALE_TERM

@@ -18,12 +18,15 @@ BACKOFF_DOUBLINGS_MAX = 3
 """How often the pause after a refused hand-over may double. It begins at one maximum election timeout."""
 
 PREFERENCE_WAITS = 2
-"""How long a leader that must step down looks for an up-to-date successor, in multiples of `meta_wait_ms`."""
+"""How long a leader that must step down prefers successors with a current meta log, in units of `meta_wait_ms`."""
 
 
 @dataclass(slots=True)
 class Handover:
-    """A hand-over that blocks proposals. `sent` is the `TimeoutNow` to `target` that has not been refused."""
+    """A leadership transfer in progress, during which the leader accepts no proposals.
+
+    `sent` is the `TimeoutNow` that was sent to `target`, as long as the target has not refused it.
+    """
 
     target: NodeId | None
     deadline_ms: int
@@ -40,7 +43,7 @@ class Handover:
 
 @dataclass(slots=True)
 class Backoff:
-    """A peer's refusals in this term, and when it may be asked again."""
+    """How often a peer has failed to take over the leadership in this term, and when it may be asked again."""
 
     refusals: int = 0
     until_ms: int = 0
@@ -62,14 +65,15 @@ class LeadershipTransfer:
         """True if the committed membership excludes this leader, which then steps down even if the hand-over fails."""
         self._stops = False
         self.is_over = False
-        """True when an excluded leader has handed over, or failed to. It must step down."""
+        """True once a leader that is no longer a voter has handed over, or has failed to. It must then step down."""
 
     @property
     def is_under_way(self) -> bool:
         """True while the leader accepts no proposals, because it is handing over or stopping.
 
         A stopping leader accepts none even if it has found no successor. Its followers are then down or stopping, too,
-        so a new entry might never be committed. Only the single voter of a group goes on to the end.
+        so a new entry might never be committed. Only a leader that is its group's single voter accepts proposals until
+        it stops.
         """
         return self._handover is not None or (self._stops and bool(self._successors()))
 
@@ -112,9 +116,10 @@ class LeadershipTransfer:
                 self._insist()
 
     def _insist(self) -> None:
-        """Begin a hand-over that tries every follower, in place of any other hand-over.
+        """Begin a leadership transfer that tries one follower after another, because this leader must step down.
 
-        A target that was already told to campaign stays, so that no second one campaigns.
+        It replaces any transfer in progress. If that transfer's target was already told to campaign, it remains the
+        target, so that no second follower campaigns at the same time.
         """
         handover = self._handover or Handover(target=None, deadline_ms=0)
         handover.deadline_ms = self._deadline_ms()
@@ -151,11 +156,12 @@ class LeadershipTransfer:
             state.emit(Send(handover.target, handover.sent))
 
     def _next_target(self, unavailable: set[NodeId], insists_at_ms: int) -> tuple[NodeId | None, bool]:
-        """Return the next successor to try for a leader that must step down, and whether that one may decline.
+        """Return the next successor to try for a leader that must step down, and whether that successor may decline.
 
-        It may decline if there is time, and another follower that may be up to date. A leader whose meta log lags
-        serves better than no leader for an election timeout. While there is time, the leader also waits for the log of
-        a follower that is willing to lead.
+        It may decline before `insists_at_ms`, if there is another follower whose meta log may be current. After that it
+        may not, because a leader whose meta log lags is better than no leader for an election timeout. Before
+        `insists_at_ms`, the followers that are most willing to lead are chosen even if their logs must catch up
+        first.
         """
         available = [peer for peer in self._live_successors() if peer not in unavailable]
         preferred = [peer for peer in available if not self._is_behind(peer)]
@@ -197,7 +203,8 @@ class LeadershipTransfer:
     def tick(self) -> None:
         """End a hand-over that takes too long.
 
-        If the target still lacks committed entries, its link may never carry them. So the next try goes to another.
+        If the target still lacks committed entries, its network link may be too poor to ever carry them. So the next
+        attempt goes to another follower.
         """
         handover = self._handover
         if handover is None or self._state.now_ms < handover.deadline_ms:
@@ -249,9 +256,10 @@ class LeadershipTransfer:
         return [peer for peer in peers if self._state.reluctance_of(peer) == least]
 
     def _best_of(self, peers: Iterable[NodeId]) -> NodeId | None:
-        """The peer with the longest log.
+        """Return the peer that is best suited to lead: the one that has the most of the leader's log.
 
-        Among equals, it is one that is not known to be behind, then the most willing one, then the lowest number.
+        Among equals, prefer a peer whose meta log is not known to lag, then the least reluctant one, then the lowest
+        identifier.
         """
 
         def merits(peer: NodeId) -> tuple[int, ...]:

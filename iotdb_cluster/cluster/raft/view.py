@@ -66,7 +66,8 @@ class RaftView:
     def left_mark(self) -> LeftMark:
         """The term, vote and last entry to remember when this replica is dropped.
 
-        It is never behind the mark of an earlier replica.
+        A later replica of the group on this node must not vote as if it had less. The result is never behind what was
+        remembered of an earlier replica.
         """
         return LeftMark(self._state.hard_state, self._state.voting_position)
 
@@ -91,7 +92,10 @@ class RaftView:
 
     @property
     def committed_history(self) -> CommittedHistory:
-        """The history of the entries that this member knows to be committed, including those from before its start."""
+        """Where each term begins among the entries that this member knows to be committed, and the last such index.
+
+        It includes the entries that were committed before the node started.
+        """
         index = self._state.kept_index
         return CommittedHistory(history_up_to(self.log.history, index), index)
 
@@ -123,12 +127,15 @@ class RaftView:
 
     @property
     def has_heard_leader(self) -> bool:
-        """True once this member has heard from a leader since its start. Until then, it treats all reads as strong."""
+        """True once this member has heard from a leader since its start.
+
+        Until then it may be far behind, so it makes all reads linearizable.
+        """
         return self._watch.has_heard_leader
 
     @property
     def awaited_nodes(self) -> frozenset[NodeId]:
-        """The silent nodes for which the first election after the start waits. Any thread may ask."""
+        """The unresponsive nodes for which the first election after a start waits. Any thread may ask."""
         cold_start = self._cold_start
         return frozenset() if cold_start is None else cold_start.awaited
 
@@ -179,7 +186,7 @@ class RaftView:
         return self._leadership is not None and self._leadership.is_busy_appending
 
     def awaits(self, event: Answered | CallFailed) -> bool:
-        """Return True if the outcome of a call needs a turn of its own.
+        """Tell whether the outcome of a call must be processed at once, in an iteration of the event loop of its own.
 
         The only exception is a follower's acknowledgement of the newest entry when that is already committed. It can
         wait for the next event. Any thread may call this method.

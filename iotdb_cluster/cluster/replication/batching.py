@@ -8,13 +8,16 @@ from iotdb_cluster.cluster.replication.waiting import Proposal, ProposalBatch
 from iotdb_cluster.types.identity import GroupId
 
 UNTIL_EVENT = 1 << 30
-"""A count of awaited proposals that no batch reaches. It makes a group wait for the next Raft event instead."""
+"""A number of awaited proposals that no batch reaches. A group with this number waits for a Raft event instead."""
 
 WAIT_MAX_MS = 10
-"""The longest wait for the next proposals of callers that were just answered."""
+"""The longest time for which a batch waits for the callers of the last batch to send their next proposals."""
 
 LARGE_PROPOSAL_BYTES = 32 * 1024
-"""The mean size of proposals from which a single-member group with a fast disk does not wait for more callers."""
+"""The mean size of proposals at or above which a group does not wait for more callers to fill a batch.
+
+This applies only to a group with a single member and a fast disk.
+"""
 
 FAST_SYNC_MS = 4
 """The time within which a batch must be answered for the disk to count as fast."""
@@ -30,15 +33,15 @@ The number doubles with each such miss, up to this limit.
 class ExpectedCallers:
     """The callers that the next batch waits for, because they were just answered.
 
-    Most callers send their next call as soon as they are answered. Without a wait they would split into two halves that
-    take turns, which doubles the syncs and calls.
+    Most callers send their next call as soon as they are answered. Without a wait the callers would split into two
+    halves that alternate between batches, which doubles the syncs and calls.
     """
 
     count: int = 0
     """The number of callers to wait for. The wait ends at `until_ms` at the latest."""
     until_ms: int = 0
     misses: int = 0
-    """How often in a row most expected callers did not return."""
+    """For how many batches in a row most of the expected callers did not send another proposal in time."""
     skipped_waits: int = 0
     """How many of the next batches do not wait."""
 
@@ -73,9 +76,10 @@ class _Group:
 
 
 class ProposalBatcher:
-    """Collects proposals for each group until the group can take them.
+    """Collects the proposals of each group into a batch, until the group's leader can send another append.
 
-    It also waits for the callers of the last batch. Only `add` may be called outside of a turn.
+    A batch also waits briefly for the callers of the last batch, which usually send their next proposal at once. Only
+    `add` may be called outside of a turn (an iteration of the node's event loop).
     """
 
     def __init__(self) -> None:
@@ -87,7 +91,10 @@ class ProposalBatcher:
         """True if the next turn has proposals to submit."""
 
     def add(self, group: GroupId, proposal: Proposal) -> bool:
-        """Add a proposal. Return True if it needs a turn now, or False if a later event or a timeout will cause one."""
+        """Add a proposal, and return True if the event loop must be woken for it.
+
+        False means that the proposal waits in a batch, which a later event or a timeout will submit.
+        """
         self._arrived.append((group, proposal))
         if len(self._arrived) < self._missing.get(group, 0):
             return False
@@ -136,7 +143,8 @@ class ProposalBatcher:
     def hold(self, busy: Iterable[GroupId], now_ms: int) -> int | None:
         """Decide at the end of a turn which proposals must wait.
 
-        Those of `busy` groups wait for a Raft event, and the others for the callers that are expected.
+        The proposals of `busy` groups, which cannot send another append now, wait for a Raft event. The others wait for
+        the callers of the last batch to send their next proposals.
 
         Return when the first wait ends, or None. Sets `is_due` if some proposals need not wait.
         """

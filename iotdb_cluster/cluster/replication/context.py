@@ -38,7 +38,8 @@ class Submit(Protocol):
 class Context:
     """The dependencies that a node's group members share, collected so that the simulator can replace them.
 
-    Only `me` and the fields from `is_closing` on change. A node may take another identifier until others rely on it.
+    Only `me` and the fields from `is_closing` on change. `me` changes because a new node may take another identifier,
+    as long as no other node relies on the present one.
     """
 
     me: Node
@@ -64,17 +65,20 @@ class Context:
     stalled_nodes: frozenset[NodeId] = frozenset()
     """The nodes that have said in their last probes that they cannot catch up, maybe including this one."""
     old_sender_steps: dict[str, int] = field(default_factory=dict)
-    """For each pipe, the time of the last step that this node has proposed for a sender of release 0.7.0 or earlier."""
+    """For each pipe, when this node last proposed a log entry for a sender process of release 0.7.0 or earlier."""
     is_disk_overstated: bool = False
     """True while the file system grants less space than it reports as free, as under a quota."""
     may_expiry_wait: bool = False
-    """True if continuous queries or pipes read a database with a time to live, or if the node does not know yet."""
+    """True if expired points may have to be kept until continuous queries or pipes have read them.
+
+    That is so if they read a database with a TTL, or if the node does not know yet whether they do.
+    """
     ballast_bytes: int = 0
     """The size of the ballast (the disk space set aside for emergencies) at its last check."""
     room_on_all_nodes: Callable[[], tuple[int, str]] = lambda: (1 << 62, "")
-    """Returns the bytes of series memory that the fullest node has left, and that node's name.
+    """Returns the bytes that the fullest node has left under its memory limit for series, and that node's name.
 
-    It is set once the node's parts are connected.
+    It is set once the node's controllers have been created.
     """
 
     def __post_init__(self) -> None:
@@ -88,7 +92,7 @@ class Context:
 
     @property
     def is_disk_hanging(self) -> bool:
-        """True while a turn has waited for the disk so long that the groups of this node elect other leaders."""
+        """True while the event loop has waited so long for the disk that this node's groups elect other leaders."""
         return self.runtime.sync_times.running_ms >= self.settings.election_timeout_max_ms
 
     def write_deadline(self) -> Deadline:

@@ -1,4 +1,4 @@
-"""Sends small plans to the leader of a group on another node, many plans in one call.
+"""Sends small plans (encoded writes) to the leader of a group on another node, many plans in one call.
 
 Plans that arrive while a call is in flight share the next call. This needs no extra thread: the first caller sends its
 plan at once. When the answer arrives, one of the waiting callers sends all waiting plans.
@@ -16,7 +16,7 @@ from iotdb_cluster.pending import Pending, while_advancing
 from iotdb_cluster.types.identity import GroupId, Node, NodeId
 
 SMALL_BYTES = 16_384
-"""The largest plan that may share a call. A larger one gets a call of its own, because it would delay others."""
+"""The largest plan (encoded write) that may share a call. A larger one is sent alone, or it would delay others."""
 
 
 class QueuedTooLong(NoLeader):
@@ -36,9 +36,10 @@ class _Caller:
 
 
 class PlanForwarder:
-    """Forwards plans to group leaders on other nodes, and combines concurrent small plans into one call.
+    """Forwards plans (encoded writes) to group leaders on other nodes, and sends concurrent small ones together.
 
-    Any thread may call it. The caller's thread must not wait for another call meanwhile, because it may have to send.
+    Any thread may call it. The caller's thread must not wait for another call meanwhile, because it may be chosen to
+    send the next shared call.
     """
 
     def __init__(self, peers: Peers, clock: Clock) -> None:
@@ -48,7 +49,10 @@ class PlanForwarder:
         # The callers that wait for the next call, by leader and group. A key exists while a call is in flight or due.
         self._waiting: dict[tuple[NodeId, GroupId], list[_Caller]] = {}
         self._senders: dict[tuple[NodeId, GroupId], RequestProgress] = {}
-        """The progress of each call in flight. It is also that of the callers that share the call or wait for it."""
+        """The progress of each call in flight, by leader and group.
+
+        The callers that share the call, or wait behind it, use this progress to extend their own timeouts.
+        """
         self._is_closed = False
 
     def close(self) -> None:

@@ -1,4 +1,4 @@
-"""Calls to the members of a group, with all retries.
+"""Sends requests to the members of a Raft group, and retries them. A *plan* is an encoded write.
 
 A write is repeated only if the previous attempt certainly had no effect: it was never sent, or the member answered "not
 leader". Otherwise a repeated write could replace a newer value.
@@ -36,22 +36,22 @@ T = TypeVar("T")
 RETRY_MS = 30
 """First pause before the members of a group are asked again."""
 PURGE_RETRY_MAX_MS = 500
-"""The longest pause of a call that waits for a purge."""
+"""The longest pause between the retries of a call that waits until a dropped database's data is deleted."""
 SILENT_MS = 30_000
 """How long a member that gave no response is asked only after all others."""
 QUICK_ROUNDS = 6
-"""The number of rounds after which the pauses grow. A planned change of leaders is over by then."""
+"""How many times all members are asked before the pauses grow. A planned change of leaders is over by then."""
 
 _UNAVAILABLE = frozenset({StatusCode.NO_LEADER, StatusCode.TIME_OUT, StatusCode.PARTITION_NOT_READY})
 """The status codes that say that a member is unavailable, not that the request is wrong."""
 
 
 class _Weight(IntEnum):
-    """The priority of a member's error. If all members fail, the error with the highest one is raised."""
+    """The priority of a member's error. If all members fail, the error with the highest priority is raised."""
 
     UNAVAILABLE = 0
     OVERLOADED = 1
-    """The member is overloaded. Unlike a member that is down, it is worth waiting for, as is `NO_REPLICA_YET`."""
+    """The member is overloaded. Like `NO_REPLICA_YET`, this outranks a member that is down, as a retry may succeed."""
     NO_REPLICA_YET = 2
     REFUSED = 3
     """The request itself is refused, and a retry would only delay this error."""
@@ -77,7 +77,7 @@ class LocalMember(Protocol):
         """The presumed leader."""
 
     async def execute(self, plans: Sequence[bytes], deadline: Deadline) -> list[Outcome]:
-        """Propose plans. Raise `NotLeader` if this member does not lead."""
+        """Propose plans (encoded writes), and return their outcomes. Raises `NotLeader` on a non-leader."""
 
 
 class GroupClient:
@@ -104,9 +104,9 @@ class GroupClient:
         self._guard: Callable[[], Awaitable[None]] | None = None
 
     def guarded(self, guard: Callable[[], Awaitable[None]]) -> "GroupClient":
-        """Return a view of this client that awaits `guard` before each attempt to send plans.
+        """Return a copy of this client that awaits `guard` before each attempt to send plans (encoded writes).
 
-        `guard` raises if the plans are out of date.
+        `guard` must raise an error if the plans are out of date. The copy shares its state with this client.
         """
         view = copy(self)
         view._guard = guard
@@ -117,7 +117,7 @@ class GroupClient:
         self._forwarder.close()
 
     def last_leader(self, group: GroupId) -> NodeId | None:
-        """The member that accepted the last plans from this node."""
+        """Return the member that last accepted a write to this group from this node, if any."""
         return self._leaders.get(group)
 
     async def any_member(self, group: GroupId, call: Callable[[Node, int], Awaitable[T]], deadline: Deadline) -> T:
@@ -150,9 +150,10 @@ class GroupClient:
         raise refusal
 
     def _drawbacks(self, group: GroupId, member: NodeId) -> tuple[bool, ...]:
-        """Return the key that sorts members for a read: silent ones come last, after those with a slow disk.
+        """Return the key that sorts a group's members for a read, best first.
 
-        The leader comes first if this node knows it, because a follower may have to catch up before it answers.
+        Members that have recently not responded come last, after those with a slow disk or link. Among the rest, the
+        leader comes first if this node knows it, because a follower may have to catch up before it responds.
         """
         own = self._local(group)
         return self._is_silent(member), member in self._context.slow_nodes, own is None or own.leader != member
@@ -160,7 +161,7 @@ class GroupClient:
     async def leader(
         self, group: GroupId, plans: Sequence[bytes], deadline: Deadline, *, may_share: bool = False
     ) -> list[Outcome]:
-        """Send plans to the leader of a group. Return an outcome for each.
+        """Send plans (encoded writes) to the leader of a group, and return the outcome of each: None or an error.
 
         With `may_share`, a single plan may share a call with plans of other callers. Do not use it inside `gather`.
         """
@@ -202,7 +203,7 @@ class GroupClient:
                 raise
 
     async def one(self, group: GroupId, plan: bytes, deadline: Deadline) -> None:
-        """Send one plan to the leader of a group, and raise its error if it fails.
+        """Send one plan (an encoded write) to the leader of a group, and raise its error if it fails.
 
         The plan may share a call with plans of other callers.
         """
@@ -254,8 +255,8 @@ class GroupClient:
 
         Each member is asked only once per round. None means that all have been asked.
 
-        A node outside the group knows no leader. It asks the last one first, and silent members last, because a call to
-        a machine without power fails only after seconds.
+        A node outside the group knows no leader. It first asks the member that accepted its last write, and asks last
+        those that have recently not responded, because a call to a machine without power fails only after seconds.
         """
         if hint is not None and hint not in asked:
             return hint

@@ -39,12 +39,13 @@ A job asks after each row group whether it must stop, and reading the memory tha
 
 
 class OptionalJobs:
-    """Stops and pauses the jobs of one kind, in all groups of a node.
+    """Stops and pauses one kind of optional background job, such as writing summaries, in all groups of a node.
 
-    One thread runs these jobs, one at a time, each within `attempt`. Any thread may use the other methods.
+    A job is stopped if memory is short, and then paused. It is also paused if the node has repeatedly died while
+    running it. One thread runs these jobs, one at a time, each within `attempt`. Any thread may use the other methods.
 
-    The pauses are those of failed jobs, but the store does not know them. So they hold up no split, and no rewrite
-    on a full disk, even if it has the same inputs.
+    The pauses last as long as those of failed jobs, but the store does not know of them. So they do not hold up
+    necessary work on the same files, such as a split for a move or a rewrite on a full disk.
     """
 
     def __init__(self, work: Work, disk: Disk, clock: Clock, read_memory: Callable[[], Memory]) -> None:
@@ -56,7 +57,7 @@ class OptionalJobs:
         self._lock = Lock()
         self._failures: dict[GroupId, FailedJobs] = {}
         self._unfinished: list[UnfinishedJob] = []
-        """The jobs of earlier starts that have not been completed since."""
+        """The jobs during which the node died in earlier runs, and that have not been completed since."""
         self._is_running = False
         self._gives_way = False
         """True once the running job has been told to stop for lack of memory."""
@@ -67,9 +68,8 @@ class OptionalJobs:
     def open(self, has_file: Callable[[GroupId, str], bool]) -> None:
         """Load the records of unfinished jobs, and pause the jobs during which the node keeps dying.
 
-        Their pauses begin at this start.
-
-        A job whose inputs are all gone is never repeated, so nothing else would remove its record.
+        The pauses count from this start of the node. The record of a job whose input files are all gone is removed
+        here, because that job is never repeated, so nothing else would remove it.
         """
         recorded = load_unfinished_jobs(self._disk, self._path)
         self._unfinished = [job for job in recorded if any(has_file(job.group, path) for path in job.inputs)]
@@ -89,7 +89,7 @@ class OptionalJobs:
     # -- before a job
 
     def paused(self, group: GroupId) -> dict[str, FailedJob]:
-        """Return the files that no job of this kind may use now, by their paths in the group's directory."""
+        """Return the paused jobs of a group, by the path of each input file. No job may use these files now."""
         failures = self._failures.get(group)
         if not failures:
             return {}
@@ -100,7 +100,8 @@ class OptionalJobs:
     def must_wait(self) -> bool:
         """Return True if no job of this kind should begin, because the node is stopping or memory is still short.
 
-        While memory is short, one paused job shows that in `status`. Any other job would only be stopped, too.
+        Once one job was paused for lack of memory, `status` shows the problem. Starting other jobs meanwhile is
+        pointless, because they would be stopped, too.
         """
         jobs = (job for group in list(self._failures) for job in self.paused(group).values())
         has_given_way = any(job.reason == FailureCause.MEMORY for job in jobs)
@@ -110,7 +111,7 @@ class OptionalJobs:
 
     @contextmanager
     def attempt(self, group: GroupId, files: Iterable[DataFile]) -> Iterator[None]:
-        """Return a context that records a job with these input files while it runs.
+        """Return a context manager that keeps a record on disk of a job with these input files while the job runs.
 
         Any exception but a `RequestError` stops the node, and counts as a death during the job.
         """
@@ -140,7 +141,8 @@ class OptionalJobs:
     def _end_attempt(self, group: GroupId, inputs: frozenset[str], others: list[UnfinishedJob]) -> None:
         """Update the records after a job has ended, and pause the job if it was stopped for lack of memory.
 
-        A job that was stopped has not shown that it is harmless, so its earlier deaths still count.
+        A job that was stopped has not shown that it is harmless, so the times that the node died during it still
+        count.
         """
         self._is_running = False
         if self._gives_way:

@@ -27,7 +27,8 @@ LARGE_APPEND_BYTES = 64 * 1024
 def call_timeout_ms(message: Message, settings: Settings) -> int:
     """Return how long a call with this Raft message may stay silent before it times out.
 
-    A large append gets as long as its leader can afford. A lost packet or a long sync must not make it begin again.
+    A large append gets the time after which its leader would step down for lack of progress. Otherwise a lost packet or
+    a long sync would make the whole transfer begin again.
     """
     if isinstance(message, AppendRequest) and sum([len(entry.body) for entry in message.entries]) > LARGE_APPEND_BYTES:
         return max(settings.raft_call_timeout_ms, settings.leader_stall_timeout_ms)
@@ -65,7 +66,7 @@ class Peers(Protocol):
         """Send a snapshot. `on_done` gets None once it is installed, or the error."""
 
     def report(self, leader: Node, plans: Sequence[bytes]) -> None:
-        """Send plans to the leader of the meta group, without waiting. Lost ones are reported again later."""
+        """Send encoded changes to the leader of the meta group, without waiting. Callers repeat lost ones later."""
 
     def tell_removed(self, node: Node, on_told: Callable[[], None]) -> None:
         """Tell a node that it was removed from the cluster."""
@@ -77,15 +78,18 @@ class Peers(Protocol):
         """Ask what a node has committed in a data group. `on_done` gets None if it does not answer."""
 
     def probe(self, to: Node, own: Links, timeout_ms: int, on_done: Callable[[Links | None], None]) -> None:
-        """Call both ports of a node. `on_done` gets its links, or None unless both answer."""
+        """Check both ports of a node, and exchange reports on links, disk and memory (`own` is this node's).
+
+        `on_done` gets the other node's `Links`, or None unless both ports respond.
+        """
 
     def probe_large(self, to: Node, own: Links, timeout_ms: int, on_done: Callable[[bool], None]) -> None:
         """Send a probe that is larger than one packet. `on_done` gets whether it was answered."""
 
     async def propose(self, to: Node, group: GroupId, plans: Sequence[bytes], timeout_ms: int) -> list[Outcome]:
-        """Ask a member to propose plans. It does not forward them.
+        """Ask a group's member to propose plans (encoded writes). A member that does not lead does not forward them.
 
-        `NotLeader` and `Unreachable` mean that they had no effect, `OutcomeUnknown` that they may have.
+        `NotLeader` and `Unreachable` mean that the plans had no effect, `OutcomeUnknown` that they may have.
         """
 
     async def read_index(self, to: Node, group: GroupId, timeout_ms: int) -> LogIndex | None:
@@ -94,7 +98,7 @@ class Peers(Protocol):
     async def read_file(
         self, source: Node, group: GroupId, path: str, offset: int, length: int, timeout_ms: int
     ) -> bytes:
-        """Read a part of an offered file; empty at its end."""
+        """Read a byte range of a file that `source` has offered for copying. The result is empty at the file's end."""
 
     async def offer_store(
         self,
@@ -106,17 +110,23 @@ class Peers(Protocol):
         is_paged: bool = False,
         timeout_ms: int | None = None,
     ) -> bytes:
-        """Ask a member to offer all its files of a group, up to entry `at_least` or later.
+        """Ask a member to make its files of a group available for copying, with the log applied to `at_least` or later.
 
-        `committed` is what this node has committed there. The member may not know that yet. With `is_paged`, the
-        response may leave the files to `list_periods`.
+        `committed` describes the entries that this node has committed in the group, which the member may not yet know
+        to be committed. With `is_paged`, the response may omit the list of files, which `list_periods` then fetches.
         """
 
     async def list_periods(self, source: Node, request: bytes, timeout_ms: int | None = None) -> bytes:
-        """Send an encoded `PeriodsRequest` to the node of an offer. Needs `Feature.PERIOD_CHECKSUMS`."""
+        """Ask a node that has offered its files for copying to list them, by period (files that overlap in time).
+
+        `request` is an encoded `PeriodsRequest`. The call needs `Feature.PERIOD_CHECKSUMS`.
+        """
 
     async def present_periods(self, of: Node, group: GroupId, request: bytes) -> bytes:
-        """Send an encoded `PresentRequest` to a member. Needs `Feature.PERIOD_CHECKSUMS`."""
+        """Ask a member which periods (sets of data files that overlap in time) it has now, to compare the replicas.
+
+        `request` is an encoded `PresentRequest`. The call needs `Feature.PERIOD_CHECKSUMS`.
+        """
 
     async def pull_move(
         self,
@@ -131,8 +141,9 @@ class Peers(Protocol):
     ) -> tuple[bytes, tuple[str, ...]]:
         """Ask a node for the encoded content of a slot move, and for the path of each of its files on that node.
 
-        With `digest`, the content is that of one install entry in the other node's log. With `is_paged`, the response
-        may be the head of an offer instead, which leaves the files to `list_periods`.
+        With `digest`, the content is that of one *install* entry in the other node's log, which is an entry that adds a
+        move's files to the target group. With `is_paged`, the response may omit the list of files, which `list_periods`
+        then fetches.
         """
 
     async def introduce(self, ip: str, meta_port: int, timeout_ms: int) -> Introduction:
@@ -145,13 +156,19 @@ class Peers(Protocol):
         """
 
     async def confirmed_report(self, of: Node, timeout_ms: int) -> Report:
-        """Fetch a node's status report like `report_of`, but with the confirmed current members of its cluster.
+        """Fetch a node's status report like `report_of`, but with a list of members that is certainly current.
 
         Raises `RequestError` unless a majority of that cluster has just confirmed its leader.
         """
 
     async def find_place(self, seed: Node, new: Introduction) -> range:
-        """Ask a node of the cluster for the identifiers that suit the zone of a new node. Needs `Feature.ZONES`."""
+        """Ask a node of the cluster which identifiers would give a new node a place on the ring that suits its zone.
+
+        The call needs `Feature.ZONES`.
+        """
 
     async def add_node(self, seed: Node, new: Node) -> tuple[int, bytes | None]:
-        """Ask a node of the cluster to add `new`. Return the interface's answer, and the partition table on success."""
+        """Ask a node of the cluster to add `new`.
+
+        Return a response code, such as `AGREE`, and on success the encoded partition table.
+        """

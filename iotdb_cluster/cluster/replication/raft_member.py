@@ -52,8 +52,9 @@ class SlowAppend(NamedTuple):
 class RaftMember(ABC):
     """Base class of the members of the meta group and of data groups.
 
-    The Thrift service `RaftService` reaches a member through its handler, `services.peers.raft.RaftService`.
-    Coroutines may run in any thread. Everything else runs in a turn.
+    The Thrift service `RaftService` reaches a member through its handler, `services.peers.raft.RaftService`. Coroutines
+    may run in any thread. Everything else runs in a turn, which is an iteration of the node's event loop
+    (`runtime.py`).
     """
 
     def __init__(self, context: Context, group: GroupId, header: Node | None, raft: Raft) -> None:
@@ -89,7 +90,7 @@ class RaftMember(ABC):
         It is kept for reports, and any thread may read it.
         """
         self._late_index: LogIndex = 0
-        """The last read index that this member has failed to apply in time."""
+        """The last index for which a read has waited in vain until this member applied it."""
         self._leads_alone = False
         self._log = log.bind(group="meta" if group == META_GROUP else group)
         self._note_history(raft.log.snapshot.index)  # the start may have shortened the log
@@ -190,7 +191,7 @@ class RaftMember(ABC):
         refuse(self._queued_events or (), self.group)
 
     def step(self, event: Event) -> None:
-        """Pass one event to the Raft core now. It may only be called in a turn."""
+        """Pass one event to the Raft core now. Call this only in a turn (an iteration of the node's event loop)."""
         self.context.runtime.assert_in_turn()
         self.step_all((event,), self.context.clock.now_ms())
 
@@ -325,8 +326,8 @@ class RaftMember(ABC):
     def transfer_watch(self, to: NodeId, *, is_snapshot: bool = False) -> OnProgress:
         """Return the progress callback for a call by which this leader sends entries or a snapshot.
 
-        The callback tells the core that bytes are moving. It aborts an append when the term ends, because the next
-        leader needs the link. A snapshot is valid in any term.
+        The callback tells the Raft core that bytes are moving. It aborts an append when the term ends, because the next
+        leader needs the network link. It does not abort a snapshot, which is valid in any term.
         """
         term = self.raft.term
         clock, interval_ms = self.context.clock, self.context.settings.heartbeat_interval_ms
@@ -378,7 +379,8 @@ class RaftMember(ABC):
     async def outcomes_of(self, proposal: Proposal, deadline: Deadline) -> list[Outcome]:
         """Wait until a proposal is applied, and return its outcomes.
 
-        The wait is extended while the entries up to the proposal's own are moving to a quorum, in this term.
+        The deadline is extended as long as the term stays the same, and the leader makes progress in sending its
+        uncommitted entries to a quorum.
         """
         raft, term = self.raft, self.raft.term
 

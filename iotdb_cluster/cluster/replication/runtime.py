@@ -90,7 +90,7 @@ class Runtime:
         """The thread that takes a turn now; None between turns."""
         self._batcher = ProposalBatcher()
         self._applied: list[Proposal] = []
-        """The proposals that were applied in this turn. Their callers are answered at its end."""
+        """The proposals that were applied in this iteration of the event loop, which answers them at its end."""
 
     # ---- any thread ----
 
@@ -177,7 +177,8 @@ class Runtime:
     def answer_after_turn(self, group: GroupId, done: Sequence[Proposal], *, is_alone: bool = False) -> None:
         """Answer the callers of applied proposals, but only at the end of the turn.
 
-        A thread that is woken earlier would sleep again at once, because the turn has the interpreter lock.
+        A thread that is woken earlier would sleep again at once, because the thread that runs the turn holds Python's
+        global interpreter lock.
         """
         self._applied += done
         self._batcher.answered(group, done, self._clock.now_ms(), is_alone=is_alone)
@@ -221,7 +222,7 @@ class Runtime:
     def _take_stepped(self) -> tuple[Steppable, ...]:
         """Return and reset the members that may have changed in this turn.
 
-        If a function of `call_soon` has run, that is all of them.
+        If a function of `call_soon` has run, all members are returned, because it may have changed any of them.
         """
         if self._did_work:
             self._did_work = False

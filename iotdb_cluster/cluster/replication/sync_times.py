@@ -1,4 +1,4 @@
-"""Measures how long the turns of a node wait for the disk of its log."""
+"""Measures how long a node's event loop waits for the disk of its Raft log."""
 
 from collections.abc import Callable
 from typing import NamedTuple, TypeVar
@@ -17,9 +17,9 @@ class Syncs(NamedTuple):
 
 
 class SyncTimes:
-    """Measures how long the runtime's turns wait for the disk.
+    """Measures how long the node's event loop waits for the disk.
 
-    Any thread may read `running_ms`. The other methods are called in a turn.
+    Any thread may read `running_ms`. The other methods are called only in a turn (an iteration of that loop).
     """
 
     def __init__(self, clock: Clock) -> None:
@@ -46,7 +46,7 @@ class SyncTimes:
 
     @property
     def running_ms(self) -> int:
-        """How long the present turn has been waiting for the disk; 0 if it is not."""
+        """How long the event loop has been waiting for the disk at this moment, or 0 if it is not waiting."""
         began_at_ms = self._began_at_ms
         return 0 if began_at_ms is None else self._clock.now_ms() - began_at_ms
 

@@ -1,7 +1,8 @@
 """Records which background jobs were running when the node died, so that the next start knows them.
 
 A process that is killed can write nothing. So a job is recorded before it begins, and its record is removed when it has
-ended. No point depends on this file: if it is lost or damaged, the count of deaths only begins again.
+ended. No stored data depends on this file. If it is lost or damaged, the node only begins anew to count how often it
+has died during each job.
 """
 
 import json
@@ -30,9 +31,9 @@ class UnfinishedJob:
     deaths: int
 
     def is_continued_by(self, group: GroupId, inputs: frozenset[str]) -> bool:
-        """Return True if a job with these `inputs` counts as another attempt at this one, because they share a file.
+        """Tell whether a job with these `inputs` counts as another attempt at this job, because they share a file.
 
-        After a restart, a merge often includes one more flushed file.
+        The inputs need not be equal, because after a restart a compaction often includes one more flushed file.
         """
         return group == self.group and not inputs.isdisjoint(self.inputs)
 

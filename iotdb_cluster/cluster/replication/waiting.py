@@ -22,12 +22,15 @@ class NotLeader(NoLeader):
 
 
 class EntryReplaced(NoLeader):
-    """A later leader has put another entry at the index of this one, so it had no effect."""
+    """The error for a proposal that had no effect, because a later leader has put another entry at its index."""
 
 
 @dataclass(slots=True)
 class Proposal:
-    """Payloads to append, and their outcomes. `plans` holds the decoded plan of each payload, or None."""
+    """A caller's request to append payloads to the log, and the outcome of each once it is applied.
+
+    `plans` holds the decoded form of each payload, or None. It saves decoding the entry again on this node.
+    """
 
     payloads: tuple[Payload, ...]
     plans: tuple[object | None, ...]
@@ -80,7 +83,7 @@ def has_left(group: GroupId) -> NotLeader:
 
 
 def node_stops() -> ReadOnly:
-    """The error for plans that a stopping node has neither appended nor sent to a leader."""
+    """Return the error for writes that a stopping node has neither appended to a log nor sent to a leader."""
     return ReadOnly("this node stops; the call had no effect: send it to another node")
 
 
