@@ -18,17 +18,22 @@ log = structlog.get_logger()
 CHECK_INTERVAL_MS = 1_000
 
 STEP_BYTES = 8 * MIB
-"""The step in which the ballast grows. The first step is for the log and the manifests."""
+"""The step in which the ballast (reserved disk space) grows. The first step covers the log and the manifests."""
 
 PROBE_INTERVAL_MS = 3_000
 
 PROBE_SHARE = 20
-"""The inverse of the share of time that disk probes may take. They are slow where space is allocated by writing to it.
+"""The time between disk probes as a multiple of a probe's duration, so probes take at most 1/20 of the time.
+
+A probe tests how much space the file system really grants. That is slow where space is allocated by writing to it.
 """
 
 
 def probe_bytes(reserve_mb: int) -> int:
-    """Return the size of a disk probe. A disk that grants this many bytes is neither full nor low."""
+    """Return how many bytes to allocate in order to test whether the file system really grants enough space.
+
+    A disk that grants this many bytes is neither full nor low.
+    """
     return DiskFloors.of_mb(reserve_mb).low_bytes + STEP_BYTES
 
 
@@ -38,7 +43,7 @@ class BallastKeeper:
         self._groups = groups
         self._ballast = ballast
         self._most_bytes = DiskFloors.of_mb(context.settings.disk_reserve_mb).way_out_bytes
-        """The largest size of the ballast. It is the half of the disk reserve that writes and copies never reach."""
+        """The largest size of the ballast: the half of `disk_reserve_mb` that writes and file copies never use."""
         self._check_at_ms = 0
         self._may_resize = True
         """False while a resize is queued or running, and permanently on a file system that cannot reserve space."""
@@ -89,9 +94,9 @@ class BallastKeeper:
             self._context.submit(lambda: self._resize(wanted))
 
     def _wanted_bytes(self) -> int:
-        """Return the ballast size that suffices to flush the memory and rewrite all files, up to the largest size.
+        """Return how much disk space to reserve: enough to flush all points in memory and to rewrite all files.
 
-        So a node with little data has little ballast.
+        The result is at most `_most_bytes`. A node with little data thus reserves little.
         """
         needed = sum([member.store.space.flush_bytes + member.store.space.file_bytes for member in self._groups])
         steps = 1 + round(needed / STEP_BYTES)

@@ -13,7 +13,8 @@ from iotdb_cluster.types.status.report import CERTIFICATE_DAYS, RENEWAL_DAYS, Sa
 def node_certificates(settings: Settings) -> CheckedCertificates:
     """Load and check the node's TLS certificates.
 
-    Raises a `Fault` if one has expired or is not valid yet, which a later start may cure, and otherwise `StartRefused`.
+    Raises a `Fault` if one has expired or is not valid yet, because the clock may be wrong, and a later start may
+    succeed. Any other problem raises `StartRefused`.
     """
     files = (settings.tls_ca, settings.tls_cert, settings.tls_key)
     is_caller = settings.peer_tls != "off" or settings.tls_client_certificates
@@ -28,8 +29,9 @@ def node_certificates(settings: Settings) -> CheckedCertificates:
 
 
 def expiry_meter(own: CheckedCertificates | None, settings: Settings) -> Callable[[], list[Sample]]:
-    """Return a function that measures the days until the first of the node's certificates expires, and is due for
-    renewal.
+    """Return a function that measures the days until a certificate expires, and until one needs renewal.
+
+    Each figure is the minimum over the node's own certificate and that of the HTTP gateway.
     """
     # It is its own authority here: we do not know that of the HTTP clients.
     files = (settings.http_tls_cert, settings.http_tls_cert, settings.http_tls_key)

@@ -345,7 +345,7 @@ class ClusterNode:
             raise DirectoryUnfit(why) from error
 
     async def live(self) -> None:
-        """Bootstrap or join the cluster, enter this start into the meta log, then watch over the membership.
+        """Bootstrap or join the cluster, record this start in the meta log, then monitor this node's membership.
 
         Returns when the node is removed, or after `end`. Raises `StartRefused` if it has no place in the cluster.
         """
@@ -363,8 +363,8 @@ class ClusterNode:
     async def _enter_cluster(self) -> None:
         """Bootstrap a new cluster, or join an existing one.
 
-        With `is_auto`, a node that finds an existing cluster during its bootstrap joins it, instead of asking a person
-        to.
+        If a node finds an existing cluster while it bootstraps, it normally raises `ClusterExists`. With the start
+        option `is_auto`, it joins that cluster instead.
         """
         parts = (self.context, self.cluster, self.introductions, self._controllers.other_clusters, self)
         joiner = Joiner(*parts, self._options)
@@ -393,7 +393,10 @@ class ClusterNode:
         await self._controllers.repairs.run(self._end)
 
     async def keep_summaries(self) -> None:
-        """Write the summaries of old files; runs beside `live`, and returns soon after `end`."""
+        """Precompute the summaries of old data files, which speed up aggregate queries.
+
+        This runs beside `live`, and returns soon after `end`.
+        """
         await SummaryKeeper(self.context, self.cluster, self.groups, self._end).run()
 
     async def order_history(self) -> None:
@@ -433,16 +436,19 @@ class ClusterNode:
         await self._controllers.loop.stop.hand_over()
 
     def refuse_waiting_calls(self) -> None:
-        """Refuse the calls that wait for a leader before the ports close, so that their callers know they had no
-        effect.
+        """Refuse the calls that wait for a leader, so that their callers know that they had no effect.
 
-        Writes that are in a log or on their way to a leader go on. From any thread.
+        Call this before the ports close. Writes that are already in a log, or on their way to a leader, continue. Any
+        thread may call this.
         """
         self.context.is_closing = True
         self.group_client.refuse_unsent()
 
     async def flush_before_stop(self) -> None:
-        """Flush the groups for which that takes only a moment. The log has the points of the others."""
+        """Flush the data groups whose points in memory can be written in a moment.
+
+        The points of the other groups are safe in the log, and are replayed at the next start.
+        """
         if not self._settings.flush_interval_s:
             return
         deadline = Deadline.after(self.context.clock, FLUSH_AT_STOP_MS)
@@ -517,7 +523,7 @@ class ClusterNode:
             )
 
     def _compare_password(self, secret: str) -> None:
-        """Warn if the setting of this node differs from the password of the main account in the meta log."""
+        """Warn if this node's `password` setting differs from the main account's password, whose hash is `secret`."""
         if not matches_secret(self._settings.password, secret):
             log.warning(
                 "password_ignored",
@@ -536,9 +542,7 @@ class ClusterNode:
         self.context.runtime.journal.use_format(number)
 
     def _note_removals(self, before: Roster, after: MetaState, *, is_news: bool) -> None:
-        """Announce newly removed nodes to those nodes themselves, and to the Raft core, which ignores their votes from
-        now on.
-        """
+        """Tell newly removed nodes of their removal, and make the Raft core ignore their vote requests from now on."""
         assert self.cluster.member is not None
         for identifier in sorted(after.tombstones - before.tombstones):
             gone = before.node(identifier)

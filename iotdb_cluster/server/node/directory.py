@@ -38,7 +38,10 @@ class NodeDirectory:
         return LocalAddress(local.local_ip, local.local_meta_port, local.local_data_port, local.local_client_port)
 
     def open_identity(self, options: StartOptions) -> bool:
-        """Load or create the identity. False if the node was removed, and runs on without groups."""
+        """Load or create the node's identity file.
+
+        Return False if the node was removed from its cluster, and must keep running without groups.
+        """
         disk = self._context.disk
         identity = self._identity.load()
         if identity is None:
@@ -61,7 +64,10 @@ class NodeDirectory:
         return True
 
     def recover_logs(self, maker: GroupMaker, *, joins: bool) -> dict[GroupId, RecoveredGroup]:
-        """Read the log of each group, and compare it with the manifests of the stores."""
+        """Read and return the log of each group.
+
+        Raises `Corruption` if another file, such as the manifest of a store, proves that a log has lost its end.
+        """
         disk = self._context.disk
         manifests = read_manifests(disk)
         identity = self._identity.join() if joins else self._identity.current

@@ -25,7 +25,7 @@ log = structlog.get_logger()
 
 class MakeMember(Protocol):
     def __call__(self, log: RecoveredGroup | None, voters: frozenset[NodeId], /, *, bootstrapped: bool) -> None:
-        """Create the member of the meta group, replacing the present one."""
+        """Create this node's member of the meta group, replacing the present member."""
 
 
 class MetaStart:
@@ -73,7 +73,7 @@ class MetaStart:
     def bootstrap(self) -> Bootstrap | None:
         """Return the first nodes and settings of the cluster, if known.
 
-        After a start, only the log may have them yet.
+        Just after a start they are read from the log, because the entry that has them may not be applied yet.
         """
         return self._cluster.state.bootstrap or bootstrap_in_log(self._recovered)
 
@@ -96,7 +96,7 @@ class MetaStart:
         log.info("seed_nodes_met", nodes=[str(node) for node in initial_members])
 
     def regenerate_identifier(self, among: range) -> None:
-        """Take a new identifier, but only before the seed nodes have met. After that, they rely on it."""
+        """Choose a new random identifier for this node, unless the seed nodes have met and rely on the old one."""
         if self._cluster.member is None and self._identity.current.cluster_id is None:
             self._directory.become(self._identity.change_identifier(self._directory.new_identifier(among)).identifier)
             log.info("identifier_changed", node=str(self._context.me))

@@ -40,23 +40,32 @@ T = TypeVar("T")
 IDLE_MS = 10_000
 
 ROUND_MS = 300_000
-"""How often the node looks for spans to order. Their files must be a round old, so that an import can end first."""
+"""How often the node looks for time ranges of old files to sort by series.
+
+Their files must be at least this old, so that a running import can end first.
+"""
 
 POLL_MS = 100
 
 DISK_SHARE = 1 / 20
-"""The largest size of a span, as a share of the node's free space plus its data files."""
+"""The most bytes of files that one job sorts by series, as a share of the node's free space plus its data files."""
 
 TTL_SHARE = 1 / 8
-"""The longest time range of a tile, as a share of the TTL. Expired points use disk space until most of a tile expires.
+"""The longest time range of a tile (a data file that is sorted by series), as a share of the TTL.
+
+Expired points use disk space until most of their tile has expired.
 """
 
 ROOM_FACTOR = 2
-"""The free disk space that a job needs, as a multiple of its inputs. Widened series or bands can make tiles larger."""
+"""The free disk space that sorting files by series needs, as a multiple of the size of the input files.
+
+The output can be larger than the input, if series were widened to a larger type, or if a wide device's measurements are
+divided among several files.
+"""
 
 
 class _Stopped(Exception):
-    """Raised to end the ordering when the node stops."""
+    """Raised to end the sorting of old files by series when the node stops."""
 
 
 class OrderingKeeper:
@@ -79,10 +88,10 @@ class OrderingKeeper:
         self._takes_earlier_releases = False
         self._latest_versions: dict[DataGroupMember, int] = {}
         self._settled_versions: dict[DataGroupMember, int] = {}
-        """The next file version of each store when the previous round began. Only older files are ordered."""
+        """The next file version of each store when the previous round began. Only older files are sorted by series."""
 
     async def run(self) -> None:
-        """Order the spans that are due, again and again. Returns soon after `end`."""
+        """Sort old files by series whenever some are due, until `end` is resolved."""
         with suppress(_Stopped):
             while True:
                 await self._pause(IDLE_MS)
@@ -90,7 +99,7 @@ class OrderingKeeper:
                     await self.order_due_spans()
 
     async def order_due_spans(self) -> None:
-        """Order one span of each database in rotation, until no span is left that may begin."""
+        """Sort the files of one past time range of each database by series, in rotation, while any may begin."""
         has_worked = True
         while has_worked:
             has_worked = False
@@ -134,10 +143,10 @@ class OrderingKeeper:
         )
 
     def _ttl_limits(self, member: DataGroupMember, database: str) -> set[TtlLimit]:
-        """Return the limits that the TTLs of a database put on the time range of its tiles.
+        """Return how long a time range the TTLs of a database allow for each of its files that are sorted by series.
 
-        If all devices expire together, a limit has no expired time: the store leaves out the spans that expiry has
-        reached.
+        Each limit also has the timestamp up to which its devices have expired. If all devices expire together, that
+        timestamp is not set, because the store itself skips the time ranges that expiry has reached.
         """
         state = self._cluster.state
         ttls_ms = {rule: ttl_ms for rule, ttl_ms in state.ttl_rules.items() if is_prefix(database, rule)}
@@ -150,7 +159,7 @@ class OrderingKeeper:
         }
 
     def _pending_files(self, member: DataGroupMember, database: str) -> int:
-        """Count the files of a database that are due for ordering, including those that wait for disk space."""
+        """Count a database's files that are due to be sorted by series, including those that wait for disk space."""
         with self._context.background.step(Work.ORDERING):
             spans = member.store.ordering.due_spans(database, self._limits(member, database, minds_room=False))
         return sum(len(due.unordered) for due in spans if self._takes_earlier_releases or not due.is_of_earlier_release)
@@ -171,7 +180,7 @@ class OrderingKeeper:
         return None
 
     def _must_wait(self, member: DataGroupMember) -> bool:
-        """Return True if ordering must wait: the node or replica is closing, or files are being moved or copied.
+        """Tell whether sorting files by series must wait: the node or replica closes, or files are moved or copied.
 
         Moves and copies rely on the present files, and need the disk space.
         """
@@ -180,10 +189,10 @@ class OrderingKeeper:
         return self._end.done or member.is_closed or member.store.awaited is not None or is_copying or is_moving
 
     def _must_stop(self, member: DataGroupMember, next_bytes: int) -> bool:
-        """Return True if a running job must stop, because ordering must wait, or `next_bytes` would leave too little
-        space.
+        """Tell whether a running job must stop, because of `_must_wait`, or because the disk would become too full.
 
-        The job never makes the disk so low that expiry stops waiting for queries and pipes.
+        Writing `next_bytes` more must not take the free space below the level at which expired points are deleted
+        without waiting for continuous queries and pipes to read them.
         """
         free_bytes = self._context.disk.free_bytes() if next_bytes else member.room.free_bytes()
         return self._must_wait(member) or free_bytes - next_bytes < self._floors.expiry_wait_bytes
@@ -191,7 +200,7 @@ class OrderingKeeper:
     # ---- one span
 
     async def _order(self, member: DataGroupMember, plan: OrderingPlan) -> bool:
-        """Rewrite one span as tiles, and return True if they have replaced its files.
+        """Rewrite the files of one time range sorted by series, and return True if the new files have replaced them.
 
         Otherwise a later round tries again.
         """
@@ -219,7 +228,7 @@ class OrderingKeeper:
         return is_done
 
     async def _write(self, job: Job, member: DataGroupMember, plan: OrderingPlan) -> None:
-        """Run the job that writes the tiles, and then finish it in a turn.
+        """Run the job that writes the files sorted by series, and then finish it in the node's event loop.
 
         `finish` hands a failure to the store, which logs it, pauses the input files, and keeps it for `status`.
         """

@@ -68,26 +68,32 @@ from iotdb_cluster.types.status.report import ProcessReport
 log = structlog.get_logger()
 
 GRACE_S = 1.0
-"""How long clients' calls get to end by themselves when the node stops. Then those without effect are refused."""
+"""How long the running calls of clients get to finish when the node stops.
+
+After that, the calls that have had no effect yet are refused.
+"""
 
 CALLS_TIMEOUT_S = 1.5
-"""How long a stopping node then waits for calls that still run. A caller that is cut off does not know the outcome."""
+"""How long a stopping node waits, after `GRACE_S`, for calls that still run.
+
+A caller that is cut off after that does not learn the outcome of its call.
+"""
 
 STOP_TIMEOUT_S = 1.0
-"""How long a stopping node waits for each of its other parts."""
+"""How long a stopping node waits for each of its event loop, background threads and connections to end."""
 
 STOP_ALL_S = 4.5
 """The time limit for the whole stop, so that it takes less than 5 s."""
 
 STOP_LEAST_S = 0.2
-"""The time that a part still gets to stop after `STOP_ALL_S` is over."""
+"""The time that each remaining component of a stopping node still gets after `STOP_ALL_S` is over."""
 
 
 class NodeProcess:
     """Runs a node as a process, with its threads, ports and child processes.
 
-    `show_end` is called with the reason when the node exits, unless a signal has stopped it.
-    With a `gateway`, the node has processes beside it: the gateway, and that of the PostgreSQL port.
+    `show_end` is called with the reason when the node exits, unless a signal has stopped it. If `gateway` is given, the
+    node runs two child processes: the HTTP gateway, and the process that serves the PostgreSQL port.
     """
 
     def __init__(
@@ -174,7 +180,7 @@ class NodeProcess:
         )
 
     def _attach_machine(self) -> None:
-        """Give the node what only a real machine has: limits of memory and CPU, a ballast, processes and a resolver."""
+        """Give the node what a simulated one lacks: memory and CPU limits, a disk reserve, child processes and DNS."""
         settings = self._settings
         context = self._node.context
         context.large_queries = LargeQueries(read_memory)
@@ -278,8 +284,9 @@ class NodeProcess:
 
     @property
     def starts_again(self) -> bool:
-        """True if the process must start again after it ends: as a removed node, or as the new node that follows that
-        one.
+        """True if the program must start again after the node has ended because of its removal from the cluster.
+
+        It then runs as a removed node without groups, or, after `rejoin`, as a new node.
         """
         return self._options.is_auto and self._end.is_removal
 

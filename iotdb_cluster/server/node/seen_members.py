@@ -1,7 +1,8 @@
 """Remembers the addresses of all members that this node has seen, also after their removal.
 
-The meta log keeps only the identifier of a removed node. With the address, `remove --if-needed` can tell a node that is
-gone from a mistyped one. The file is only a hint: without it, that command fails, and nothing else changes.
+The meta log keeps only the identifier of a removed node. With the address, `remove --if-needed` can tell the address of
+a removed node from a mistyped address. The file is only a hint: without it, that command fails, and nothing else
+changes.
 """
 
 import json

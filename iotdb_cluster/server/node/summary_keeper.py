@@ -1,4 +1,7 @@
-"""Writes the summaries of this node's stores in the background (docs/internals/storage.md, "Summaries")."""
+"""Writes summaries of old data files in the background (docs/internals/storage.md, "Summaries").
+
+A summary holds precomputed aggregates, which make queries faster.
+"""
 
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
@@ -52,7 +55,10 @@ class SummaryKeeper:
                     await self._pay(max(1, clock.now_ms() - begun_at_ms))
 
     def _count_pending(self, members: list[DataGroupMember]) -> None:
-        """Count the files that wait for a summary, and those that wait for compaction, for which a turn has no time."""
+        """Count the files that wait for a summary, and those that wait for a major compaction (a fold).
+
+        The second count is made in this thread too, because it would take too long in the node's event loop.
+        """
         background = self._context.background
         background.note_pending(Work.SUMMARIES, sum(unsummarized_files(member.store) for member in members))
         background.note_pending(Work.FOLDS, sum(unfolded_files(member.store) for member in members))
@@ -65,7 +71,10 @@ class SummaryKeeper:
 
     @property
     def _may_write(self) -> bool:
-        """True once the cluster's format has summaries. An earlier release would not start with their directory."""
+        """True once the cluster's format allows summaries.
+
+        Until then a node may go back to an earlier release, which would refuse to start if it found their directory.
+        """
         return self._cluster.member is not None and supports(self._cluster.state.format, Feature.SUMMARIES)
 
     def _write_next(self, member: DataGroupMember) -> bool:
@@ -87,7 +96,8 @@ class SummaryKeeper:
     def _has_room_for(self, size: int) -> bool:
         """Return True if the disk has enough free space for a summary of this size.
 
-        A summary only saves time. So it takes nothing of the reserve, and leaves at least as much free as a copy does.
+        A summary only makes queries faster. So it must not use the disk reserve, and must leave at least as much space
+        free as a copy of files from another node must.
         """
         context = self._context
         floor_bytes = max(DiskFloors.of_mb(context.settings.disk_reserve_mb).reserve_bytes, copy_floor_bytes(context))

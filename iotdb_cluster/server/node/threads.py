@@ -1,4 +1,4 @@
-"""The threads of a node besides those of connections: turns, background work, and the wait for the end."""
+"""The threads of a node besides those of connections: its event loop, background work, and the main thread's wait."""
 
 import queue
 import threading
@@ -16,7 +16,7 @@ log = structlog.get_logger()
 SLEEP_MAX_MS = 1_000
 
 TURNS_MAX = 2
-"""The most turns that a thread runs itself after it has posted an event.
+"""The most iterations (turns) of the event loop that a thread runs itself after it has posted an event.
 
 The answer of a follower often arrives while the leader syncs its log. The second turn then commits the entry.
 """
@@ -26,7 +26,9 @@ SIGNAL_POLL_S = 1.0
 
 
 class Turns:
-    """Runs turns of the runtime when events wait or a timer is due, until it is stopped or a turn fails.
+    """Runs the iterations (turns) of the node's event loop when events wait or a timer is due.
+
+    It does so until it is stopped or a turn fails.
 
     Handing work to another thread costs more than a small turn. So a thread that brings an event runs the turn itself,
     unless another thread is running one. That thread looks for new events after its turn. The thread of this class runs
@@ -115,8 +117,9 @@ class Background:
 
     Work that raises an exception ends the node.
 
-    A thread calls `tidy_up` once it had no work for `idle_s`. If it never rests, it does so between two jobs, after
-    each `busy_s`. A long series of merges would otherwise keep hundreds of megabytes that it has freed.
+    A thread calls `tidy_up` once it had no work for `idle_s`. A thread that is never idle calls it between two jobs,
+    every `busy_s`. `tidy_up` returns freed memory to the system, of which a long series of compactions would otherwise
+    keep hundreds of megabytes.
     """
 
     def __init__(
@@ -166,7 +169,10 @@ class Background:
                 return
 
     def _next_work(self, queued: _Queue, tidy_at_s: float | None) -> Callable[[], None] | None:
-        """Wait for the next thing to do. `tidy_at_s` is None if the thread has done nothing since it tidied up."""
+        """Wait for the next queued job, or return `tidy_up` if that is due. None means that the thread must end.
+
+        `tidy_at_s` is None if the thread has done nothing since it last called `tidy_up`.
+        """
         if tidy_at_s is None:
             return queued.get()
         if time.monotonic() >= tidy_at_s:
@@ -193,7 +199,7 @@ class Shutdown:
 
     @property
     def is_removal(self) -> bool:
-        """True if only `removed` has asked the node to end. A signal or a fault makes this False."""
+        """True if the node ends only because it was removed from its cluster. A signal or a fault makes this False."""
         return self._is_removed and not self._has_other_reason
 
     def stop(self, reason: str) -> None:
@@ -206,7 +212,10 @@ class Shutdown:
         self._end(0, reason, self._show)
 
     def fault(self, error: BaseException) -> None:
-        """End the node because of an error. Another start may help, unless the cluster has refused this node."""
+        """End the node because of an error.
+
+        The exit status is 2 for `StartRefused`, where another start would not help, and otherwise 1.
+        """
         if not self.is_set:
             self._has_other_reason = True
             if isinstance(error, ClusterError):

@@ -1,4 +1,4 @@
-"""Makes the controllers of a node, and connects them with each other and with the turns of the runtime."""
+"""Creates the controllers of a node, and connects them with each other and with the node's event loop."""
 
 from collections.abc import Callable, Iterable
 

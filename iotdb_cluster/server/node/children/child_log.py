@@ -1,4 +1,4 @@
-"""Copies the log of a process beside the node into its file, and its warnings and errors to standard error."""
+"""Copies a child process's log into a file, and its warnings and errors to the node's standard error."""
 
 import json
 import logging

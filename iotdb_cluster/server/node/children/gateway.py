@@ -28,7 +28,7 @@ class GatewaySupervisor(Supervisor):
         self._on_address: Callable[[str], None] | None = on_address
         self._time_zone = time_zone
         self.has_pg_port = False
-        """True if the node has bound `pg_port`. The gateway must not send passwords to another program there."""
+        """True if the node has bound `pg_port`. Otherwise the gateway could send passwords to another program there."""
 
     def _next_launch(self) -> Launch | None:
         if not self._settings.http_port:
@@ -46,9 +46,7 @@ class GatewaySupervisor(Supervisor):
             on_address(self._for_browsers(line))
 
     def _for_browsers(self, url: str) -> str:
-        """Return the gateway's URL for a browser: an address that stands for all interfaces is replaced
-        by `local_ip`.
-        """
+        """Return the gateway's URL for a browser. A wildcard address such as 0.0.0.0 is replaced by `local_ip`."""
         settings = self._settings
         if host_to_reach(settings.http_bind_address) == settings.http_bind_address:
             return url

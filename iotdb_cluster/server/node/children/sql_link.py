@@ -30,7 +30,7 @@ class SqlProcessLink:
         self._numbers = itertools.count(1)
 
     def connect(self, own_end: socket.socket | None) -> None:
-        """Use the socket of a process that now serves, or None after its exit. The caller closes the socket."""
+        """Use this socket to reach an SQL process that now serves, or None after its exit. The caller closes it."""
         with self._guard:
             self._socket = own_end
             self._received.clear()

@@ -101,7 +101,9 @@ class SqlPortSupervisor(Supervisor):
         return Launch(command, {SETTINGS_VARIABLE: json.dumps(public)}, [descriptor])
 
     def _run(self, launch: Launch, key: str) -> bool:
-        """Run the SQL process until it exits, with a new socket pair, so that it finds no request for an earlier
+        """Run the SQL process until it exits, and return True if it has served.
+
+        Each process gets a new socket pair, so that it cannot receive a request that was meant for an earlier
         process.
         """
         self._link_end, other_end = socket.socketpair()
@@ -138,7 +140,8 @@ class SqlPortSupervisor(Supervisor):
 def _is_processor_unfit() -> bool:
     """True if DuckDB crashes on this processor.
 
-    Its published builds for x86 need AVX2, but a user's own build may not. So without AVX2, a process tries to load it.
+    Its published builds for x86 need AVX2, but a user's own build may not. So without AVX2, a child process tries to
+    import DuckDB.
     """
     if platform.machine() != "x86_64" or pa.runtime_info().detected_simd_level in ("avx2", "avx512"):
         return False

@@ -28,7 +28,10 @@ def refuse(stream: Stream, tls: Tls | None, reason: str) -> None:
 
 
 def _agree_on_encryption(stream: Stream, tls: Tls | None, ends_at_s: float) -> None:
-    """Answer the client's requests for TLS and GSS encryption. Clients do not show an error that comes before this."""
+    """Answer the client's requests for TLS and GSS encryption.
+
+    Clients do not display an error that the server sends before these responses.
+    """
     unasked = {TLS_REQUEST, GSS_REQUEST}
     while (code := _next_code(stream, ends_at_s)) in unasked:
         unasked.remove(code)

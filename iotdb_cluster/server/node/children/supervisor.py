@@ -100,7 +100,8 @@ class Supervisor(ABC):
     def start(self, key: str) -> None:
         """Start the thread that runs the process.
 
-        The process gets `key`, with which it may name its clients' addresses.
+        The process gets the secret `key`. The node trusts a caller with that key to state the address of the client for
+        which it calls.
         """
         threading.Thread(target=self._keep_running, args=(key,), name=self._name, daemon=True).start()
 
@@ -175,10 +176,9 @@ class Supervisor(ABC):
         return bool(line)
 
     def _temporary_place(self) -> dict[str, str]:
-        """Return the `TMPDIR` variable for the process if the machine has no temporary directory, and otherwise
-        nothing.
+        """Return a `TMPDIR` variable for the process if the machine has no temporary directory, or else nothing.
 
-        The process then gets an empty directory inside the data directory.
+        The variable names a new, empty directory inside the data directory.
         """
         with suppress(FileNotFoundError):
             temporary_root()

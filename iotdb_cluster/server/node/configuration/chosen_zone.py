@@ -1,7 +1,8 @@
 """Distinguishes a `time_zone` that a user has chosen from one that a program has written into the configuration file.
 
-Without `http_time_zone`, REST follows only the first kind. Until 0.6.0 it used the zone of its machine whatever the
-file said, so following a default would shift the timestamps of running collectors.
+Without `http_time_zone`, the REST interface follows `time_zone` only if a user has chosen it. Until 0.6.0, REST used
+the zone of its machine whatever the file said, so following a default would shift the timestamps of running
+collectors.
 """
 
 import re
@@ -20,12 +21,15 @@ _OTHER_SETTINGS = "# ==== All other settings"
 
 
 def init_mark(zone: str) -> str:
-    """The comment above a `time_zone` that the `init` of 0.7.0 has chosen. A joining node inherits it."""
+    """Return the comment that marks a `time_zone` as written by `init` (from 0.7.0 on). A joining node inherits it."""
     return _INIT_MARK.format(zone)
 
 
 def is_default_in(file: Path, zone: str) -> bool:
-    """True if a program may have written this `time_zone`. In an old file of `init`, a later change leaves no trace."""
+    """Tell whether the `time_zone` in a configuration file may have been written by a program instead of a user.
+
+    In a file from an old `init`, a user's later change of the value cannot be detected, so the result is True there.
+    """
     text = file.read_bytes().decode(errors="replace")
     setting = re.search(rf"(?m)^{re.escape(_OLD_COMMENT)}\r?\ntime_zone *:", text)
     if setting is None:
@@ -36,9 +40,7 @@ def is_default_in(file: Path, zone: str) -> bool:
 
 
 def notices_about_default(settings: Settings) -> list[str]:
-    """Return a notice if REST ignores a `time_zone` that `init` may have written, and this machine is in
-    another zone.
-    """
+    """Return a notice if REST ignores a `time_zone` that `init` may have written, and the machine's zone differs."""
     now = datetime.now(UTC)
     has_same_clock = now.astimezone().utcoffset() == now.astimezone(zone_of(normalised(settings.time_zone))).utcoffset()
     if has_same_clock or not settings.http_port or settings.time_zone == Settings().time_zone:

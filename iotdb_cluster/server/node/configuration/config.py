@@ -82,8 +82,8 @@ class Configuration:
 def load(place: Path, *, to_start: bool = True, environment: Mapping[str, str] = os.environ) -> Configuration:
     """Read the configuration from a directory or a file, and from the environment; raises `StartRefused`.
 
-    A relative `data_dir` starts at the directory above the configuration, wherever the node was started. Only a start
-    needs the secret, which may be in the environment of another terminal.
+    A relative `data_dir` starts at the directory above the configuration, wherever the node was started. The cluster
+    secret is required only with `to_start`, because other commands may run in a terminal whose environment lacks it.
     """
     variables = settings_in_environment(environment)
     file = None if _needs_no_file(place, environment) else _find(place)
@@ -113,14 +113,15 @@ def load(place: Path, *, to_start: bool = True, environment: Mapping[str, str] =
 
 
 def load_file(place: Path) -> Configuration:
-    """Read a node's configuration from its file, ignoring the settings in this process's environment, as a service
-    does.
+    """Read a node's configuration from its file alone, as a system service would see it.
+
+    The settings in this process's environment are ignored, except for the cluster secret.
     """
     return load(place, to_start=False, environment=without_settings(os.environ))
 
 
 def is_configured(directory: Path) -> bool:
-    """True if `load` finds a node there, in a file or in the environment."""
+    """Tell whether a node is configured, by a file in `directory` or by environment variables."""
     return bool(files_in(directory)) or _needs_no_file(directory, os.environ)
 
 
@@ -133,9 +134,7 @@ def _needs_no_file(place: Path, environment: Mapping[str, str]) -> bool:
 
 
 def _may_have_file(place: Path) -> bool:
-    """Return True if `place` is or contains a configuration file, or is a directory that this user may
-    not look into.
-    """
+    """Tell whether `place` is or contains a configuration file, or is a directory that this user cannot read."""
     is_closed = os.path.isdir(place) and not os.access(place, os.R_OK | os.X_OK)
     return is_closed or os.path.isfile(place) or bool(files_in(place))
 
@@ -152,9 +151,11 @@ def _settings_in_file(file: Path, notices: list[str]) -> dict[str, Any]:
 
 
 def _check_unknown(environment: Mapping[str, str], *, has_file: bool) -> Iterator[str]:
-    """A notice for each unknown variable. Without a file, a misspelt setting is refused, like a misspelt key.
+    """Yield a notice for each `IOTDB_` environment variable that nothing reads.
 
-    Beside a file, such a variable may be one of the user's own, with which earlier releases have started.
+    Without a configuration file, a variable that looks like a misspelt setting raises `StartRefused`, as a misspelt key
+    in a file does. With a file it causes only a notice, because it may be a variable of the user's own, which earlier
+    releases have accepted.
     """
     for variable, meant in unknown_variables(environment).items():
         problem = f"{variable}: there is no such variable{f'; did you mean {meant}?' if meant else ''}"
@@ -168,8 +169,9 @@ def _defaults_without_file(variables: Mapping[str, Any]) -> dict[str, Any]:
 
     A node that names neither its address nor other nodes is a single node. A missing variable raises `StartRefused`.
 
-    No default stands in for the data directory, because a container would lose it. None stands in for the seed nodes
-    of a machine with an address, because each of three machines would bootstrap a cluster of its own.
+    `data_dir` has no default, because a container would lose the data in a directory that is not a volume. `seed_nodes`
+    has no default if `local_ip` is not a loopback address, because each of three machines would bootstrap a cluster of
+    its own.
     """
     if "data_dir" not in variables:
         raise StartRefused(f"{variable_of('data_dir')} is not set: without a configuration file, it names the data")
@@ -185,7 +187,7 @@ def _defaults_without_file(variables: Mapping[str, Any]) -> dict[str, Any]:
 def _overridden(written: Mapping[str, Any], variables: Mapping[str, Any]) -> dict[str, Any]:
     """Merge the settings of the file with those of the variables, which take precedence.
 
-    The variable of a secret also overrides the setting that names a file for it.
+    A variable with a secret, such as the password, also overrides the setting that names a file with that secret.
     """
     replaced = {f"{name}_file" for name in SECRETS if name in variables}
     return {name: value for name, value in {**written, **variables}.items() if name not in replaced}
@@ -215,9 +217,7 @@ def _with_paths(settings: Settings, paths: RelativePaths) -> Settings:
 
 
 def _check_leaves_no_data(settings: Settings, by_file: Settings, file: Path) -> None:
-    """Raise `StartRefused` if the `data_dir` variable names an empty place, although the file's `data_dir` has the
-    data.
-    """
+    """Raise `StartRefused` if the `data_dir` variable names a place without a node, but the file's has this node."""
     if holds_node(Path(settings.data_dir)):
         return
     directory = RelativePaths(file.parent, file, []).data_directory(by_file.data_dir)
@@ -268,8 +268,8 @@ def check_secret(settings: Settings) -> None:
 def check_address(settings: Settings) -> None:
     """Raise a `Fault` if `local_ip` is a name for a loopback address here, but other machines have to connect.
 
-    Debian writes such a line for the machine's own name into /etc/hosts. systemd-resolved answers so until the network
-    is up, so another start may help.
+    Debian writes such a line for the machine's own name into /etc/hosts. systemd-resolved also resolves that name to a
+    loopback address until the network is up, so a later start may succeed.
     """
     if settings.is_loopback_only or settings.bind_address != settings.local_ip:
         return
@@ -320,7 +320,7 @@ def _find(place: Path) -> Path:
 
 
 def client_addresses(settings: Settings) -> list[str]:
-    """The client ports for the programs beside a node: its own, and then those of the other nodes."""
+    """Return the `host:port` addresses that a node's child processes connect to: this node's, then the others'."""
     own = address_text((settings.local_ip, settings.local_client_port))
     # The other machines usually have the same client port.
     members = [address_text((member.ip, settings.local_client_port)) for member in known_members(settings)]

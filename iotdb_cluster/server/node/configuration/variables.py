@@ -31,7 +31,9 @@ OTHER_VARIABLES = frozenset(
 """The variables of clients, commands and child processes. They are not settings, but cause no warning either."""
 
 IDENTIFYING = ("data_dir", "local_ip", "seed_nodes")
-"""The settings whose variables describe a particular node, so that the single node in the home directory is not meant.
+"""The settings whose environment variables describe a particular node.
+
+If one of them is set, commands do not fall back to the default single node in the home directory.
 """
 
 MISSPELLING_SIMILARITY = 0.8
@@ -53,9 +55,10 @@ def describes_node(environment: Mapping[str, str]) -> bool:
 
 
 def without_settings(environment: Mapping[str, str]) -> dict[str, str]:
-    """The environment for a node that only its file describes, such as each node of a local cluster.
+    """Return the environment without the variables that are settings, for a node that only its file describes.
 
-    The secret stays, because the commands that call such a node take it from there, too.
+    An example is each node of a local cluster. The variable with the cluster secret stays, because the commands that
+    call such a node take the secret from the environment, too.
     """
     return {name: value for name, value in environment.items() if name not in SETTING_OF or name == SECRET_VARIABLE}
 
@@ -83,7 +86,7 @@ def settings_in_environment(environment: Mapping[str, str]) -> dict[str, Any]:
 
 
 def unknown_variables(environment: Mapping[str, str]) -> dict[str, str | None]:
-    """The variables with our prefix that nothing reads. Each has the variable that was probably meant, or None."""
+    """Return the `IOTDB_` variables that nothing reads, each with the variable that was probably meant, or None."""
     known = {variable.removeprefix(PREFIX): variable for variable in (*SETTING_OF, *sorted(OTHER_VARIABLES))}
     unknown: dict[str, str | None] = {}
     for variable, _ in _own_variables(environment):
@@ -94,9 +97,9 @@ def unknown_variables(environment: Mapping[str, str]) -> dict[str, str | None]:
 
 
 def _check_may_be_empty(variable: str, name: str) -> None:
-    """Raise `StartRefused` if an empty variable is the password's.
+    """Raise `StartRefused` if the empty variable is that of the password or of the password file.
 
-    Losing it must not make the well-known default valid.
+    An empty variable otherwise counts as absent, which would make the well-known default password valid.
     """
     if name in ("password", "password_file"):
         raise StartRefused(f"{variable} is empty, so the password would be {Settings().password}: set it, or unset it")

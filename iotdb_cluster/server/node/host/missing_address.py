@@ -10,7 +10,8 @@ _PAGE = "'If an address changes' in docs/configuration.md"
 def remedy_for_missing_address(settings: Settings) -> str:
     """Return the advice for a node that cannot listen on its address.
 
-    A cluster knows a node by its `local_ip` for good. So only a node that nobody calls there can do without it.
+    A cluster knows a node by its `local_ip` for good. So a machine can do without that address only if no other node
+    calls it there.
     """
     if not has_run_here(settings):
         return f"correct local_ip and seed_nodes. Behind NAT, {_listen_everywhere(settings)} instead"
@@ -25,7 +26,7 @@ def remedy_for_missing_address(settings: Settings) -> str:
 def _listen_everywhere(settings: Settings) -> str:
     """Return the advice to listen on all interfaces.
 
-    It leaves out the HTTP and PostgreSQL ports if they are on loopback.
+    The advice does not mention the HTTP and PostgreSQL ports if they listen only on a loopback address.
     """
     names = ("bind_address", "http_bind_address", "pg_bind_address")
     outer = [name for name in names if name == "bind_address" or not is_loopback(getattr(settings, name))]

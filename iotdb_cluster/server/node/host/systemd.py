@@ -28,7 +28,7 @@ def watchdog_interval_s() -> float | None:
 def send_watchdog_messages(call_soon: Callable[[Callable[[], None]], None], end: threading.Event) -> None:
     """Tell systemd regularly that the node lives, until `end` is set. Needs a thread of its own.
 
-    `call_soon` sends each message in a turn of the node. If turns hang, systemd restarts the node.
+    `call_soon` sends each message from the node's event loop. So if that loop hangs, systemd restarts the node.
     """
     interval_s = watchdog_interval_s()
     while interval_s is not None and not end.wait(interval_s):

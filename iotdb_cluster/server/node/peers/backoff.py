@@ -17,8 +17,8 @@ _TIME = re.compile(r"\d+ ms")
 class Backoff:
     """The exponential backoff for connecting to one address. The pause doubles after each failure, up to a limit.
 
-    The actual pause is random, between half and all of it. All connections to an address share it, so a dead node costs
-    few attempts.
+    The actual pause is random, between half and all of it. All connections to an address share one `Backoff`, so a dead
+    node costs few attempts.
     """
 
     def __init__(self, now_ms: Callable[[], int], draw: Callable[[int, int], int]) -> None:
@@ -34,7 +34,7 @@ class Backoff:
             raise Unreachable(self._why)
 
     def failed(self, why: str) -> bool:
-        """Note a failed attempt; True if the reason is new."""
+        """Record a failed attempt to connect, and return True if its reason differs from that of the last attempt."""
         with self._guard:
             news = self._pause_ms == 0 or _TIME.sub("", why) != _TIME.sub("", self._why)
             self._why = why

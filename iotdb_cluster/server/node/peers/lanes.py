@@ -23,22 +23,22 @@ from iotdb_cluster.types.identity import Node
 log = structlog.get_logger()
 
 QUEUE_MAX_COUNT = 1_000
-"""The most calls in the queue of one lane. If it is full, a call fails at once."""
+"""The most calls that may wait in one lane (a queue of calls to one node). Beyond that, a call fails at once."""
 
 IDLE_S = 30.0
 """The time without calls after which a lane ends its thread and its connection."""
 
 LOOK_MS = 1_000
-"""How late a lane may notice that the time of a call is over."""
+"""The longest time for which a lane's thread sleeps, and so how late it may notice that a call has timed out."""
 
 LaneKey = tuple[Node, Port, tuple[Lane, int]]
 
 
 @dataclass(slots=True)
 class QueuedCall:
-    """A call to another node that waits in a lane.
+    """A call to another node that waits in a lane (a queue with its own thread and connection).
 
-    `build` creates it when it is sent; `on_done` gets the result or error.
+    `build` creates the request when it is sent, and `on_done` gets the result or the error.
     """
 
     build: Callable[[], Invocation]
@@ -59,12 +59,13 @@ class QueuedCall:
 
 
 class _LaneThread:
-    """The thread of one lane, which owns the connection.
+    """The thread of one lane (a queue of calls to one node), which owns the lane's connection.
 
-    While no call is under way, whoever brings a call also sends it, because handing it over would cost more. This
-    thread sends the other calls, and reads all answers.
+    While no call is under way, the thread that submits a call also sends it, because waking this thread would cost
+    more. This thread sends the other calls, and reads all answers.
 
-    `put` and `end` are called under the lock of `Lanes`, which guards `_queue`, `_sent`, `_is_waiting` and `_is_over`.
+    `put` and `end` are called under the lock of `Lanes`, which guards `_queue`, `_sent`, `_is_waiting` and
+    `_is_over`.
     """
 
     def __init__(self, lanes: "Lanes", connector: Connector, key: LaneKey) -> None:
@@ -106,7 +107,10 @@ class _LaneThread:
         return not self._queue and self._sent is None
 
     def _send_now(self, connection: PeerConnection, call: QueuedCall) -> bool:
-        """Send a call without waiting. False if the thread of the lane should try, and report the error."""
+        """Send a call from the submitting thread, without blocking.
+
+        Return False if that fails. The lane's own thread then tries again, and reports any error.
+        """
         if self._connector.is_outdated(connection):
             return False
         try:
@@ -199,7 +203,10 @@ class _LaneThread:
 
 
 class Lanes:
-    """The lanes of a node. A lane starts with its first call, and ends when it is idle."""
+    """A node's lanes: queues of calls to other nodes, each with its own thread and connection.
+
+    A lane starts with its first call, and ends when it is idle.
+    """
 
     def __init__(self, connector: Connector, idle_s: float = IDLE_S) -> None:
         self._connector = connector

@@ -38,7 +38,10 @@ class PeerConnection(ThriftClient):
     peer: Introduction
     idle_since_ms = 0
     greeting_ends_at_ms = 0
-    """The deadline for the handshake. It is separate, because the first DNS look-up may use up the time of the call."""
+    """The deadline for the handshake.
+
+    It is separate from the deadline of the call, because the first DNS look-up may use up all of the call's time.
+    """
 
 
 @dataclass
@@ -79,18 +82,21 @@ class Connector:
         return connection
 
     def is_outdated(self, connection: PeerConnection) -> bool:
-        """True if a connection leads to an earlier start of its node. A call on it would have an unknown outcome."""
+        """Tell whether the node at the other end has restarted since the connection was opened.
+
+        A call on such a connection would have an unknown outcome.
+        """
         return self.introductions().has_started_again(connection.peer)
 
     def end_call(self, connection: PeerConnection, call: BegunCall, ends_at_ms: int, timeout_ms: int) -> Any:
-        """Wait for the answer to a call of a lane; raises its error."""
+        """Wait for the response to a call that was already sent, and return it, or raise the call's error."""
         answer = connection.end_call(call, timeout_ms, timeout_ms - self.left_ms(ends_at_ms))
         if call.method == HEARTBEAT:
             self.round_trips(str(connection.peer.node.identifier)).add(perf_counter() - call.begun_at_s)
         return answer
 
     def introduce(self, address: tuple[str, int], ends_at_ms: int) -> Introduction:
-        """The introduction of the node that answers at a meta port, which may be unknown.
+        """Call `hello` at a meta port, and return the introduction of whichever node responds there.
 
         Raises `Unreachable`, or `NotAuthenticated` if that node has another secret.
         """
@@ -98,7 +104,10 @@ class Connector:
             return self._greet(client, address, Port.META)[0]
 
     def call_as_tool(self, to: Node, method: str, arguments: tuple[Any, ...], ends_at_ms: int) -> Any:
-        """Make one call to a meta port without introducing this node; raises `RequestError`."""
+        """Make one call to a node's meta port as a command-line tool does: with the secret, but not as a node.
+
+        Raises `RequestError`.
+        """
         greeting = Greeting(self.secret, None, expected=to)
         with self._connect(to.meta_address, Port.META, ends_at_ms) as client:
             ends_at_ms = client.greeting_ends_at_ms

@@ -30,7 +30,8 @@ Place = tuple[Node, Port]
 class PeerTransport:
     """Sends calls to other nodes over sockets. Any thread may call it.
 
-    `send` queues a call in a lane. `call` runs in the thread that waits for it, on a pooled connection.
+    `send` does not wait: it queues the call in a lane, which has its own thread and connection. `call` runs in the
+    thread that waits for it, on a pooled connection.
     """
 
     def __init__(self, connector: Connector, lane_idle_s: float = IDLE_S) -> None:

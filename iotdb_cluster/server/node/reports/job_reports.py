@@ -1,4 +1,4 @@
-"""Describes the cluster's jobs for `status`, the console and the metrics."""
+"""Describes the cluster's jobs (external programs that report to it) for `status`, the console and the metrics."""
 
 from iotdb_cluster.cluster.metagroup.jobs import Job
 from iotdb_cluster.cluster.metagroup.state import MetaState
@@ -12,9 +12,10 @@ def job_reports(state: MetaState, time_ns: int) -> tuple[JobReport, ...]:
 
 
 def _job_report(job: Job, precision: Precision, time_ns: int) -> JobReport:
-    """Build the report of one job.
+    """Build the report of one job (an external program that reports to the cluster).
 
-    Its texts are included only if it has a problem, because clients ask for reports often.
+    Its texts (the reason for its state, and what data it last dropped) are included only if it has a problem. That
+    keeps reports small, and clients ask for them often.
     """
     status, now_ms = job.status, time_ns // 1_000_000
     troubles = job.troubles(now_ms)

@@ -6,11 +6,17 @@ from iotdb_cluster.storage.timeseries.parquet.aside import ASIDE_DIRECTORY
 from iotdb_cluster.types.disk import DirectorySize, Disk
 
 MEASURE_EVERY_MS = 60_000
-"""How long the measured sizes are reused. An earlier node may have left years of files, and reports are frequent."""
+"""How long the measured sizes are reused.
+
+Measuring is slow, because an earlier node may have left years of files, and reports are frequent.
+"""
 
 
 class KeptDirectories:
-    """Measures the directories `left-*` and `damaged`, which only a person deletes. Any thread may call it."""
+    """Measures the directories that only a person deletes. Any thread may call it.
+
+    `left-*` has the files of earlier nodes on this machine, and `damaged` has the damaged files that were set aside.
+    """
 
     def __init__(self, disk: Disk, clock: Clock, low_bytes: int) -> None:
         self._disk = disk
@@ -20,9 +26,9 @@ class KeptDirectories:
         self._measure_at_ms = 0
 
     def sizes(self) -> dict[str, DirectorySize]:
-        """Return the size of each kept directory by name, or nothing unless the disk is low.
+        """Return the size of each directory that only a person deletes, by name. It is empty unless the disk is low.
 
-        A deleted one is left out at once.
+        Sizes are cached, but a directory that was deleted is left out at once.
         """
         if self._disk.free_bytes() >= self._low_bytes:
             return {}

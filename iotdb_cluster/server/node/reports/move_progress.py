@@ -11,7 +11,10 @@ from iotdb_cluster.types.identity import GroupId, LogIndex
 
 CHECK_MS = 1_000
 AFTER_MOVE_MS = 3 * CHECK_MS
-"""The time after the end of a move by which a replica has heard that its install is committed."""
+"""How long after a move of slots a replica of the target group may still not know of the move's last entry.
+
+That entry (the *install*) adds the moved files to the group.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -24,7 +27,10 @@ class SeenMove:
 
 
 class MoveProgress:
-    """Notes when each move last advanced. `after_turn` runs in a turn; any thread may read `moves`."""
+    """Records when each move of slots last made progress.
+
+    `after_turn` runs in the node's event loop. Any thread may read `moves`.
+    """
 
     def __init__(self, cluster: ClusterView, groups: DataGroups, copies: CopyController) -> None:
         self._cluster = cluster
@@ -58,10 +64,12 @@ class MoveProgress:
 
 
 class MoveTargets:
-    """Notes the replicas that may be behind because of a move. `after_turn` runs in a turn.
+    """Records which replicas of this node may lag because slots have moved to their group.
 
-    A move waits only for a majority of its target. Another member takes no entries after the install until it has the
-    files, too, which may be long after the end of the move. A replica that catches up after a start has no such excuse.
+    A move waits only for a majority of its target group. Any other member accepts no entries after the one that adds
+    the moved files, until it has copied these files too. That may be long after the end of the move. A replica that is
+    catching up after a start of the node is not listed, because the move is not why it lags. `after_turn` runs in the
+    node's event loop.
     """
 
     def __init__(self, cluster: ClusterView, groups: DataGroups) -> None:
@@ -98,7 +106,8 @@ class MoveTargets:
     def _caught_up(self) -> set[GroupId]:
         """Return the groups whose replica has applied all that was committed at the last check.
 
-        While clients write, few replicas have applied everything that is committed now.
+        The earlier commit index is used because, while clients write, hardly any replica has applied everything that is
+        committed at this moment.
         """
         earlier = self._known_commits
         self._known_commits = {

@@ -83,8 +83,8 @@ def node_report(
 ) -> Report:
     """Build a node's report with the fields that must be computed. `ClusterNode.report` adds the others.
 
-    Entries are applied while the report is built. Callers rely on it to contain everything up to the `last_applied`
-    that it states, so these indexes are read before any state.
+    Entries are applied while the report is built. Callers rely on the report to contain everything up to the
+    `last_applied` that it states, so these indexes are read before any state.
     """
     meta = cluster.member
     members: list[RaftMember] = ([meta] if meta else []) + list(groups)
@@ -288,9 +288,10 @@ def _failed_compactions(groups: DataGroups, now_ms: int) -> Iterator[FailedJobRe
 
 
 def _paused_jobs(context: Context, groups: DataGroups, now_ms: int) -> Iterator[FailedJobReport]:
-    """Yield a report for each kind of optional job that is paused after a failure.
+    """Yield a report for each group and kind of optional background job, such as summaries, that is paused.
 
-    Failures are reported only during their pauses, so two power cuts by chance raise no lasting alarm.
+    A job is paused if memory was short, or if the node repeatedly died during it. It is reported only during its pause,
+    so that two power cuts that hit the same job by chance raise no lasting alarm.
     """
     for member in groups:
         for work, jobs in context.optional_jobs.items():
@@ -328,7 +329,7 @@ def _resources() -> Iterator[Sample]:
 
 
 def _moving(state: MetaState, to_move: int) -> str | None:
-    """Describe what is left to move; None if there is nothing."""
+    """Return a message that says which moves of slots remain or what they wait for, or None if there are none."""
     if path := min(filter(state.placement.awaits_sizes, state.placement.due), default=None):
         return f"all moves wait until data group {state.group_of_bucket(path, 0)} reports the size of {path}"
     if state.placement.due:
@@ -403,14 +404,15 @@ def _group_report(
 
 
 def _stopped_since(found_at_ms: Mapping[NodeId, int], reachability: Reachability) -> set[NodeId]:
-    """Return the peers that have stayed off since they were told to stop.
+    """Return the peers that have not responded since a leader found their logs faulty, and told them to stop.
 
-    Before format 5, they go on and may catch up.
+    `found_at_ms` has the time of each finding. Before format 5, such a peer keeps running and may catch up, and is then
+    not returned.
     """
     return {peer for peer, at_ms in found_at_ms.items() if not reachability.has_heard(peer, at_ms + _STOP_MS)}
 
 
 def _of_members(by_address: dict[str, str], state: MetaState) -> dict[str, str]:
-    """Return the entries whose address belongs to a present member, or all if no members are known yet."""
+    """Return the items of `by_address` whose key is a present member's address, or all if no member is known yet."""
     members = {address_text(node.meta_address) for node in state.nodes}
     return {address: text for address, text in by_address.items() if address in members or not members}
