@@ -54,7 +54,7 @@ PAGE_PREFIX = "files-"
 
 
 class PageFile(NamedTuple):
-    """The file of a page, as the root names it."""
+    """The name, size and checksum of the file that holds one page of the catalog, which lists some data files."""
 
     name: str
     size: int
@@ -62,7 +62,10 @@ class PageFile(NamedTuple):
 
 
 class LostPage(NamedTuple):
-    """A damaged page. The first times of its files lie from `first` to `last`, between those of the intact pages."""
+    """A damaged page of the catalog, whose list of data files is therefore unknown.
+
+    The first times of these data files lie from `first` to `last`, between those of the intact pages.
+    """
 
     database: str
     first: int
@@ -77,8 +80,8 @@ class LostPage(NamedTuple):
 class Catalog:
     """The state of a store up to the log entry `root.covered`.
 
-    The databases of `root` have no files: `file_sets` has a set for each of them. `page_files` are the pages that
-    are durable in files of their own.
+    The databases of `root` list no files: `file_sets` has the data files of each database. These lists are divided into
+    pages, and `page_files` has the pages that are durable in files of their own.
     """
 
     root: Manifest
@@ -98,11 +101,14 @@ class Catalog:
 
     @property
     def other_paths(self) -> set[str]:
-        """The schema file and the files of pages."""
+        """The paths of the catalog's other files besides data files: the schema file and the files of its pages."""
         return {*self.root.paths, *(file.name for file in self.page_files.values())}
 
     def plain(self) -> Manifest:
-        """Convert the catalog to a plain manifest. That takes time for each file, so it must not run in a turn."""
+        """Convert the catalog to a manifest that lists all files itself.
+
+        That takes time for each file, so it must not run in the node's event loop.
+        """
         databases = [replace(each, files=tuple(self.file_sets[each.path].between())) for each in self.root.databases]
         return replace(self.root, databases=tuple(databases))
 
@@ -123,7 +129,8 @@ class Catalog:
 def save_catalog(disk: Disk, directory: str, catalog: Catalog) -> Catalog:
     """Make a catalog durable, without the deletions that it no longer needs. Return it as it was saved.
 
-    The pages come first, under new names. So a crash leaves the old catalog whole.
+    The changed pages of the file lists are written first, under new names, and the root last. So a crash leaves the old
+    catalog whole.
     """
     root = replace(catalog.root, deletions=catalog.needed_deletions())
     if not supports(root.format, Feature.STORED_PARTITIONS):
@@ -151,7 +158,7 @@ def _write_page(disk: Disk, directory: str, name: str, page: CatalogPage) -> Pag
 
 
 def _root_text(catalog: Catalog) -> Iterator[str]:
-    """Yield the JSON of the root in pieces, one for each database, so that no piece blocks other threads for long."""
+    """Yield the JSON of the file `manifest`, one piece per database, so that none blocks other threads for long."""
     yield f'{{"format": {catalog.root.format}, "root": '
     yield from catalog.root.json_pieces()
     yield ', "pages": ['
@@ -163,9 +170,9 @@ def _root_text(catalog: Catalog) -> Iterator[str]:
 
 
 def _page_json(page: CatalogPage) -> dict[str, Any]:
-    """Convert a page to JSON.
+    """Convert a page of the catalog, with its partitions and their data files, to JSON.
 
-    Files refer to their shares of buckets by a position, because most have the same shares.
+    Most files have the same `BucketShares`. So the page lists each value once, and a file refers to it by position.
     """
     places: dict[BucketShares, int] = {}
 
@@ -185,7 +192,9 @@ def _page_json(page: CatalogPage) -> dict[str, Any]:
 
 
 def load_root(disk: Disk, directory: str) -> Manifest | None:
-    """Load the root of a group's catalog, which may lack the files. Return None if the directory has no manifest.
+    """Load only the file `manifest` of a group's directory, or return None if it is missing.
+
+    If that file is the root of a catalog, the result lists no data files.
 
     Raise `Corruption` or `ReleaseTooOld`.
     """
@@ -214,7 +223,10 @@ def load_stored(disk: Disk, directory: str, settings: StoreSettings) -> Catalog 
 
 
 def salvage_manifest(disk: Disk, directory: str) -> tuple[Manifest, list[LostPage]] | None:
-    """Load a manifest like `load_manifest`, but without the files of damaged pages. Also return these pages."""
+    """Load a manifest like `load_manifest`, but skip the damaged pages of the catalog, and return them as well.
+
+    The result lacks the data files that these pages list.
+    """
     stored, lost_pages = _load_intact(disk, directory, StoreSettings())
     if stored is None:
         return None
@@ -271,7 +283,7 @@ def _lost_among(database: str, pages: Iterable[CatalogPage | Corruption]) -> Ite
 
 
 def read_page(disk: Disk, directory: str, file: PageFile, *, uncached: bool = False) -> bytes:
-    """Read the bytes of a page. Raise `Corruption` if its file is missing or damaged."""
+    """Read the bytes of a page of the catalog. Raise `Corruption` if its file is missing or damaged."""
     path = f"{directory}/{file.name}"
     data = read_stored(disk, path, uncached=uncached)
     if (len(data), zlib.crc32(data)) != (file.size, file.crc32):
@@ -301,7 +313,10 @@ def _read_root(disk: Disk, directory: str) -> tuple[Manifest, Any] | None:
 
 
 def _decode_root(data: bytes) -> tuple[Manifest, Any]:
-    """The manifest, and the pages of its databases as JSON. A plain manifest has None instead."""
+    """Decode the file `manifest`. Return the manifest, and the JSON of the catalog pages of its databases.
+
+    A plain manifest lists its files itself, and has None in place of the pages.
+    """
     version, body = unframed(data)
     with decoding_json(len(data) - len(body)):
         found = json.loads(body)

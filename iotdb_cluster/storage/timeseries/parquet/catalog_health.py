@@ -22,7 +22,7 @@ class CatalogHealth:
     def __init__(self) -> None:
         self._lock = Lock()
         self.damage: tuple[Corruption, ...] = ()
-        """The files that wait for a flush."""
+        """The damage of the catalog files that the next flush must write again."""
         self._rewritten: list[str] = []
 
     @property

@@ -40,9 +40,10 @@ def parquet_writer(
 ) -> Any:
     """Open a Parquet writer with page checksums, statistics and a page index.
 
-    Texts and the numbers of `repeating` measurements get a dictionary. The floats of the measurements in `by_bytes` get
-    BYTE_STREAM_SPLIT, and integers are stored as differences. In a file whose times are ticks, zstd compresses all but
-    the strings. In other files it compresses only scaled integers.
+    `signature` has the measurement and type of each column. Strings, and the numbers of the measurements in
+    `repeating`, get a dictionary. The floats of the measurements in `by_bytes` get BYTE_STREAM_SPLIT, and integers are
+    stored as differences. If the file stores its timestamps as ticks (multiples of a unit), zstd compresses all but the
+    strings. In other files, it compresses only the integers that stand for decimals.
     """
     has_ticks = pa.types.is_struct(schema.field("time").type)
     number_codec = _SMALL_CODEC if has_ticks else _FAST_CODEC

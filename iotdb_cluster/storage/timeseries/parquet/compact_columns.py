@@ -1,6 +1,6 @@
 """Keeps decoded numbers in as few bytes as their range allows.
 
-Only the rows that a reader chooses get their full width.
+The read cache then holds more columns. Only the rows that a reader selects are converted back to 32 or 64 bits.
 """
 
 from typing import Any, NamedTuple
@@ -14,13 +14,16 @@ from iotdb_cluster.storage.timeseries.parquet.decimals import Scaling, unscale
 
 
 class _Decimals(NamedTuple):
-    """What the integers of a column of decimals stand for."""
+    """The rule that turns the integers of a compact FLOAT or DOUBLE column back into values."""
 
     scaling: Scaling
     plain: Values
     """The values that could not be scaled, such as NaN and -0.0. They have the type of the column."""
     first_plain: int
-    """This integer stands for the first of `plain`, the next one for the second. All scaled values lie below it."""
+    """The integer that stands for the first value of `plain`. The next integer stands for the second, and so on.
+
+    The integers of all scaled values are smaller.
+    """
 
     def values_of(self, integers: Times) -> Values:
         values = unscale(integers, self.scaling.digits, self.plain.dtype, self.scaling.formula)
@@ -67,7 +70,11 @@ class CompactColumn(Column):
 
 
 def compact_decimals(scaled: Column, plain: Column | None, scaling: Scaling, dtype: np.dtype[Any]) -> CompactColumn:
-    """Join the two fields of a stored column. `plain` may be None if `scaled` has all rows."""
+    """Build a compact column from a stored FLOAT or DOUBLE column, given as its two fields.
+
+    `scaled` has the values that are stored as integers, and `plain` the others. `plain` may be None if `scaled` has all
+    rows.
+    """
     if plain is None or scaled.valid is None:
         return CompactColumn(CompactInts.of(scaled.values), _Decimals(scaling, np.empty(0, dtype), 0))
     is_plain = np.ones_like(scaled.valid) if plain.valid is None else plain.valid

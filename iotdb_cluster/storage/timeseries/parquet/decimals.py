@@ -30,17 +30,23 @@ _USUAL_DIGITS_MAX = 4
 """If a formula fits a whole sample with at most this many digits, the other formulas are not tried."""
 
 _SAMPLE_PLACES = np.sort(np.arange(128) * (5**0.5 - 1) / 2 % 1)
-"""Where a column is sampled, as shares of its length. Equal steps could meet only the whole numbers of a ramp."""
+"""The places at which a column is sampled, as fractions of its length.
+
+They are uneven, because equal steps might hit only the whole numbers of a steadily rising series.
+"""
 _DICTIONARY_SAMPLE = 16_384
 
 _WORTHWHILE_SHARE = 0.75
-"""Integers must need at most this share of the bits of the values. Compression would save about as much on those."""
+"""The share of the values' bits that the integers may need at most for scaling to be worthwhile.
+
+Compression would shrink the unscaled values by about as much.
+"""
 _DELTA_EXTRA_BITS = 2
-"""A difference needs a sign, and gets the width of the largest one near it."""
+"""The estimated extra bits of a stored difference: it needs a sign, and gets the width of the largest one near it."""
 _ODD_EXTRA_BITS = 8
-"""A value that stays as it is interrupts the runs of nulls in both fields."""
+"""The estimated extra bits of a value that cannot be scaled, because it interrupts runs of nulls in two fields."""
 _RUN_BITS = 24
-"""A run of equal values in a column with a dictionary."""
+"""The estimated bits for a run of equal values in a column with a dictionary."""
 _ENTRY_BITS = 40
 """The compressed size of one entry of a dictionary."""
 
@@ -57,7 +63,7 @@ class Formula(IntEnum):
 
 
 class Scaling(NamedTuple):
-    """What the scaled integers of a column stand for."""
+    """The number of decimal digits and the formula by which the stored integers of a column become values again."""
 
     digits: int
     formula: Formula = Formula.QUOTIENT
@@ -75,11 +81,14 @@ class Scaling(NamedTuple):
 
 
 SCALING_CHARACTERS = "0123456789abcdefghijklmnopqrst"
-"""Ten times the formula plus the digits, in base 36."""
+"""The characters that name scalings in a footer: ten times the formula plus the digits, in base 36."""
 
 
 class ScaledColumn(NamedTuple):
-    """The two fields of a stored column. A row has a value in at most one of them."""
+    """A FLOAT or DOUBLE column as it is stored: `scaled` has the values that became integers, and `plain` the others.
+
+    A row has a value in at most one of the two.
+    """
 
     scaled: Column
     plain: Column
@@ -125,7 +134,10 @@ def _is_exact(values: Values, integers: Integers, digits: int | Integers, formul
 
 
 def split(column: Column, digits: int | None, formula: Formula = Formula.QUOTIENT) -> ScaledColumn:
-    """Divide a column into its two fields. With None for `digits`, all values stay as they are."""
+    """Divide a column into the values that can be stored exactly as scaled integers, and the others.
+
+    With None for `digits`, all values stay as they are.
+    """
     rows = len(column.values)
     if digits is None:
         return ScaledColumn(Column(np.zeros(rows, np.int64), np.zeros(rows, np.bool_)), column)
@@ -139,7 +151,10 @@ def split(column: Column, digits: int | None, formula: Formula = Formula.QUOTIEN
 
 
 def with_plain(unscaled: Column, plain: Column) -> Column:
-    """Combine the unscaled values with those of the field `plain`. The array of `unscaled` is changed in place."""
+    """Combine the values that were restored from scaled integers with `plain`, those that were stored as they are.
+
+    The array of `unscaled` is changed in place.
+    """
     if plain.valid is None or unscaled.valid is None:
         return plain if plain.valid is None else unscaled
     np.copyto(unscaled.values, plain.values, where=plain.valid)
@@ -153,7 +168,9 @@ def present_values(column: Column) -> Values:
 
 
 def scaling_for(column: Column, formulas: Sequence[Formula], *, has_dictionary: bool) -> Scaling | None:
-    """Choose the scaling with which a column is smallest. Return None if it is smaller without scaling.
+    """Choose the digits and formula with which a column is smallest when its values are stored as integers.
+
+    Return None if scaling would save too little.
 
     `has_dictionary` says whether the values that are not scaled would be stored in a dictionary.
     """
@@ -172,7 +189,7 @@ def scaling_for(column: Column, formulas: Sequence[Formula], *, has_dictionary: 
 
 
 class Estimate(NamedTuple):
-    """The best scaling for a sample of some values, and how well it compresses them."""
+    """The best digits and formula for storing a sample of decimals as integers, and how well they compress it."""
 
     digits: int
     formula: Formula
@@ -196,9 +213,9 @@ def sample_places(values: Values) -> Integers:
 
 
 def estimate_digits(values: Values, formulas: Sequence[Formula] = (Formula.QUOTIENT,)) -> Estimate:
-    """Find the scaling with which the differences between values need the fewest bits. There must be a value.
+    """Find the digits and formula that turn decimals into the integers whose differences need the fewest bits.
 
-    Among equally good formulas, the first one wins.
+    There must be at least one value. Among equally good formulas, the first one wins.
     """
     places = sample_places(values)
     sample, before = values[places], values[np.maximum(places - 1, 0)]

@@ -25,7 +25,11 @@ _Run = tuple[DataType, ...]
 
 
 def whole_signature(parquet: Any, listed: Signature, fills: Sequence[str]) -> Signature:
-    """Find the measurement and type of each column. Raise `MalformedInput` unless they are certain for all values."""
+    """Find the measurement and type of each column in a file whose footer lists too few columns.
+
+    `listed` has the footer's measurements. Each string in `fills` says, with one character per column, in which columns
+    some device has values. Raise `MalformedInput` unless the measurement of every value is certain.
+    """
     fields = list(parquet.schema_arrow)[len(FIXED_COLUMNS) :]
     types: Sequence[DataType | None]
     if pa.types.is_list(fields[0].type):
@@ -59,7 +63,10 @@ def _types_of_cells(parquet: Any, stored: Sequence[DataType], count: int) -> lis
 def _runs_at(
     first: int, types: Sequence[DataType | None], all_types: Sequence[DataType], fills: Sequence[str]
 ) -> Iterator[_Run]:
-    """The runs that may begin with a column. No part has values in two columns of a run."""
+    """Yield the possible types of the adjacent columns that belong to one measurement, if these begin at `first`.
+
+    A device has only one type for a measurement. So no pattern in `fills` may show values in two of these columns.
+    """
     for end in range(first + 1, min(first + len(all_types), len(types)) + 1):
         length = end - first
         if any(length - fill.count(Fill.NONE, first, end) > 1 for fill in fills):
@@ -70,7 +77,10 @@ def _runs_at(
 
 
 def _names(listed: Signature, types: Sequence[DataType | None], runs: Sequence[Sequence[_Run]]) -> list[str]:
-    """Divide the columns into a run for each listed measurement. All ways to do that must agree on the known columns.
+    """Return the measurement of each column, by giving each listed measurement a run of adjacent columns.
+
+    `runs` has the possible runs that begin at each column. All ways to divide the columns must agree on those whose
+    type is known.
 
     A set of measurements is an integer, with a bit for each position in `listed`.
     """

@@ -4,15 +4,18 @@ from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 
 FIRST_PAUSE_MS = 10_000
-"""The pause doubles with each failure. Faulty memory rarely strikes twice, but a fault of the program always does."""
+"""The pause after a job's first failure. It doubles with each further failure.
+
+A retry usually succeeds if faulty memory was the cause, whereas a bug makes the job fail each time.
+"""
 
 LONGEST_PAUSE_MS = 3_600_000
 
 FORGOTTEN_AFTER_MS = 86_400_000
-"""A job that nothing has repeated for so long after its pause is no longer needed."""
+"""The time after the end of its pause at which a failed job is forgotten, if it has not been tried again."""
 
 MEMORY = "memory"
-"""The input of a flush. No file has this path."""
+"""The name that stands for the input of a flush, which is the points in memory. No file has this path."""
 
 
 @dataclass(slots=True)
@@ -22,7 +25,7 @@ class FailedJob:
     reason: str
     attempts: int
     retry_at_ms: int | None = None
-    """None until `FailedJobs.advance` has told the time."""
+    """The time at which the pause ends. None until the next `FailedJobs.advance`, because a store has no clock."""
     is_paused: bool = True
 
     @property
@@ -35,16 +38,19 @@ class FailedJob:
 
 
 class FailedJobs:
-    """The last failure of each input. One thread at a time changes it, and any thread may read it.
+    """The last failed job of each input file, and of the flush. One thread at a time changes it, and any may read it.
 
-    The pause belongs to the inputs, because the next choice may put the same files into another job.
+    The pause before a retry belongs to the input files, because compaction may choose them for another job next.
     """
 
     def __init__(self) -> None:
         self.by_input: dict[str, FailedJob] = {}
-        """By the path of each file in the store's directory, or `MEMORY`. Each change makes a new dictionary."""
+        """The failed jobs by the path of each input file, or by `MEMORY` for a flush.
+
+        Each change makes a new dictionary.
+        """
         self._due_at_ms = 0
-        """Nothing happens before this time."""
+        """The time before which no pause ends, so that `advance` has nothing to do."""
 
     def __bool__(self) -> bool:
         return bool(self.by_input)

@@ -17,10 +17,13 @@ _SPARSE_POINT_BYTES = 4
 """About the size of a point in a sparse file."""
 
 _CELLS_PER_TEXT_KB = 32
-"""Writing and proving a kilobyte of strings takes at least as long as so many numbers."""
+"""The cells that a kilobyte of strings counts as. Writing and verifying it takes at least as long as they do."""
 
 _GREATEST_WEIGHT = 32
-"""Weights are coarse, so that the files of a steady plant have equal ones, and share them."""
+"""The weight of the bucket with the most rows in a file.
+
+Weights are coarse, so that files with similar data have equal weights, and share one `BucketShares` object.
+"""
 
 
 class DeletedRows(NamedTuple):
@@ -28,13 +31,16 @@ class DeletedRows(NamedTuple):
 
     rows: float = 0
     expired: float = 0
-    """The rows that an advancing TTL has removed, or a deletion of the oldest points of all devices."""
+    """The rows that deletions of the oldest points hide: an advancing TTL, or a DELETE of all devices up to a time."""
     final: float = 0
-    """The rows of all deletions but those that remove the oldest points. The next such deletion will remove more."""
+    """The rows that all other deletions hide, apart from those that remove the oldest points.
+
+    A deletion of the oldest points is usually followed by one that removes more of the same file.
+    """
     greatest: float = 0
     """The rows of the largest deletion."""
     deletions: int = 0
-    """Their number, without those of TTLs."""
+    """The number of deletions that hide rows of the file, without those of TTLs."""
     released: float = 0
     """The rows of buckets that have moved to another group."""
 
@@ -44,7 +50,10 @@ NO_DELETED_ROWS = DeletedRows()
 
 @dataclass(frozen=True, slots=True)
 class BucketShares:
-    """How the rows of a file are divided among the buckets: the buckets that have rows, each with a weight above 0."""
+    """How the rows of a file are divided among the buckets, the hash partitions of a database's devices.
+
+    It lists the buckets that have rows, each with a weight above 0 that is proportional to its rows.
+    """
 
     buckets: bytes
     weights: bytes
@@ -63,24 +72,33 @@ def bucket_shares(buckets: bytes, weights: bytes) -> BucketShares:
 
 @dataclass(frozen=True, slots=True)
 class FileFacts:
-    """The size, kind, buckets and deleted rows of a data file.
+    """What compaction and moves must know about a data file without reading it: its size, columns and deleted rows.
 
     Facts decide which files are written or moved, never the result of a query.
     """
 
     cells: int
-    """The work of writing the file again. Values that repeat take as much work as others, but hardly any bytes."""
+    """The number of cells in the file, plus extra ones for long strings, as a measure of the work to rewrite it.
+
+    Its bytes would not do: values that repeat take as much work as others, but hardly any bytes.
+    """
     kind: int
-    """The least hash of its measurements. Files of similar devices mostly have the same, and other files rarely."""
+    """A fingerprint of the file's columns: the least hash of its measurements and types.
+
+    Files of similar devices mostly have the same value, and other files rarely.
+    """
     shares: BucketShares
     has_statistics: bool
     """False for a file from before format 4."""
     deleted: DeletedRows | None = NO_DELETED_ROWS
-    """None while a deletion may affect the file, and no job has counted its rows."""
+    """The estimated rows that deletions hide. None while a deletion may affect the file, and no job has counted."""
 
 
 def text_cells(index: FileIndex) -> list[int]:
-    """Return for each row group how many additional cells its strings count as. Short strings add none."""
+    """Return for each row group how many additional cells its strings count as, when estimating the work of a rewrite.
+
+    Short strings add none.
+    """
     return [_CELLS_PER_TEXT_KB * (index.text_bytes(at) // 1_024) for at in range(len(index.row_groups))]
 
 

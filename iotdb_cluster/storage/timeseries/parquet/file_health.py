@@ -14,7 +14,7 @@ class FileHealth:
     """Files from before the start whose checksums were not compared since."""
     damaged: dict[str, Corruption] = field(default_factory=dict)
     invalid: set[str] = field(default_factory=set)
-    """The damaged files whose bytes have agreed with their checksums since. The disk is not to blame for them."""
+    """The damaged files whose bytes match their checksums. They were written wrongly, so the disk is not to blame."""
     failed_jobs: FailedJobs = field(default_factory=FailedJobs)
 
     @property

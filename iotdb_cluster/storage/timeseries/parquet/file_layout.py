@@ -20,18 +20,24 @@ from iotdb_cluster.types.buckets import BucketSplit, bucket_of
 Kind = frozenset[ColumnKey]
 
 MOSTLY_EMPTY = 0.5
-"""Kinds are divided only if less than this share of the cells of a common file would be used."""
+"""The share of filled cells below which devices with different columns may get separate files."""
 _SIMILAR = 0.75
-"""Kinds stay together if at least this share of their cells is used, such as devices with an optional sensor."""
+"""The share of filled cells from which two sets of devices with different columns stay in one file.
+
+An example is devices that differ only in an optional sensor.
+"""
 _VISITED_KINDS_MAX = 32
 _JOINED_POINTS = 1 << 19
-"""The blocks of a device with more sets of columns become sparse rows, with about so many points at a time."""
+"""The approximate points in each sparse block that is made from the blocks of a device with very many column sets."""
 
 _OWN_FILES_MAX = 128
-"""A kind needs this fraction of all cells for a file of its own. Each file costs memory, and time in each query."""
+"""The most separate files for devices with different columns. Each needs at least one in this many of all cells.
+
+Each file costs memory, and time in each query.
+"""
 
 Layout = Sequence[tuple[Signature, frozenset[str] | None]]
-"""The columns and the devices of some files. None means all devices."""
+"""The columns and the devices of each file that a job will write. None means all devices."""
 
 
 class Share(NamedTuple):
@@ -44,7 +50,10 @@ class Share(NamedTuple):
 
 @dataclass(slots=True)
 class _Family:
-    """Devices of one kind, or of similar ones. `cells` counts only the columns that each device has."""
+    """Devices with the same or similar columns, which may share a file.
+
+    `cells` counts only the columns that each device has.
+    """
 
     columns: Kind
     devices: list[str]
@@ -66,7 +75,11 @@ class _Family:
 
 
 def split_layout(files: Layout, sources: Sequence[Sequence[str]], split: BucketSplit | None) -> Layout:
-    """Divide files so that buckets which go to different groups share none. `sources` have all devices."""
+    """Divide the planned files so that devices which will move to different groups share no file.
+
+    `split` gives the destination of each bucket (hash partition of the devices). `sources` are the devices of each
+    input.
+    """
     if split is None:
         return files
     found: dict[tuple[int, int], set[str]] = {}
@@ -93,13 +106,19 @@ def layout_of_blocks(parts: Sequence[DeviceRows], kind_cells: int) -> Layout:
 
 
 def suits_one_file(columns: Collection[ColumnKey], rows: int, used_cells: int, kind_cells: int) -> bool:
-    """Tell whether rows belong in one file, whatever their devices are. That saves finding the kind of each device."""
+    """Tell whether rows belong in one file, judging only by how many of their cells have values.
+
+    That saves finding the columns of each device.
+    """
     cells = rows * len(columns)
     return fits_one_file(columns) and (used_cells >= MOSTLY_EMPTY * cells or cells - used_cells < kind_cells)
 
 
 def layout_of_shares(shares: Iterable[Share], kind_cells: int) -> Layout:
-    """Distribute devices over files. A kind gets its own if that saves `kind_cells` empty cells."""
+    """Distribute devices over files by their columns.
+
+    Devices with similar columns get their own file if that saves at least `kind_cells` empty cells.
+    """
     kinds = _kinds_of(shares)
     width = min(COLUMNS_MAX, len(frozenset[ColumnKey]().union(*[kind.columns for kind in kinds])))
     rows, cells = sum([kind.rows for kind in kinds]), sum([kind.cells for kind in kinds])
@@ -116,7 +135,7 @@ def layout_of_shares(shares: Iterable[Share], kind_cells: int) -> Layout:
 
 
 def _kinds_of(shares: Iterable[Share]) -> list[_Family]:
-    """Group devices by their kind, in the order of their first devices.
+    """Group devices by the set of columns in which they have values. The groups are ordered by their first devices.
 
     The devices of a share are assumed to have equally many rows.
     """
@@ -144,7 +163,10 @@ def _kinds_of(shares: Iterable[Share]) -> list[_Family]:
 
 
 def _largest_families(kinds: Sequence[_Family]) -> list[_Family]:
-    """Join similar kinds, from the largest on. Small kinds that are like none of the large ones are left out."""
+    """Join groups of devices that have similar columns, beginning with the group that has the most cells.
+
+    There are at most `_OWN_FILES_MAX` results. Further groups that resemble none of them are left out.
+    """
     families: list[_Family] = []
     for kind in sorted(kinds, key=lambda kind: kind.cells, reverse=True):
         similar = next((family for family in families if family.is_similar(kind)), None)
@@ -156,7 +178,7 @@ def _largest_families(kinds: Sequence[_Family]) -> list[_Family]:
 
 
 def _packed(kinds: Sequence[_Family]) -> list[_Family]:
-    """Put kinds into few files, each into the first one that it fits."""
+    """Pack groups of devices into few files, each group into the first file that can take its columns."""
     files: list[_Family] = []
     for kind in kinds:
         file = next((file for file in files if fits_one_file(file.columns | kind.columns)), None)
@@ -168,12 +190,13 @@ def _packed(kinds: Sequence[_Family]) -> list[_Family]:
 
 
 def joined_by_kind(parts: Sequence[DeviceRows]) -> Sequence[DeviceRows]:
-    """Join the blocks of each kind, if there are many blocks with few different sets of columns.
+    """Join the blocks of rows that have the same columns, if there are many blocks with few different sets of columns.
 
     The points stay the same.
 
-    A collector sends a small block for each kind of device. Each column of each row group would visit all of them.
-    Sparse parts count as one kind. A device that gets one series after the other has too many kinds, and turns sparse.
+    A collector sends a small block for each kind of device. Without joining, the flush would visit all these blocks for
+    each column of each row group. All sparse blocks are joined into one. A device that gets one series after the other
+    has too many different sets of columns, so its blocks are converted to sparse ones.
     """
     kinds: dict[frozenset[ColumnKey], list[DeviceRows]] = {}
     sparse: list[DeviceRows] = []
@@ -216,14 +239,17 @@ def _devices_in(parts: Sequence[DeviceRows]) -> set[str]:
 
 
 def _parts_with(devices: set[str], parts: Sequence[DeviceRows]) -> tuple[Sequence[DeviceRows], Sequence[DeviceRows]]:
-    """Return the parts with some devices, and the others. If both share a device, all stay together in their order."""
+    """Divide blocks of rows into those that have any of `devices`, and the others.
+
+    If the two lists would have a device in common, the first one gets all blocks, so that they keep their order.
+    """
     own = [part for part in parts if not devices.isdisjoint(part.devices)]
     others = [part for part in parts if devices.isdisjoint(part.devices)]
     return (own, others) if _devices_in(own).isdisjoint(_devices_in(others)) else (parts, ())
 
 
 def _as_sparse(parts: Sequence[DeviceRows], keys: Iterable[ColumnKey]) -> Iterator[DeviceRows]:
-    """Join neighbouring parts, so that later values still replace earlier ones.
+    """Join blocks of rows into fewer, sparse ones. Only neighbours are joined, so later values replace earlier ones.
 
     All results share one list of names. Otherwise each piece of the flush would sort thousands of them.
     """
@@ -271,7 +297,10 @@ def _shares_of_sparse_block(part: DeviceRows, columns: SparseColumns) -> Iterato
 
 
 def shares_of_file(index: FileIndex) -> Iterator[Share]:
-    """A share for each fill pattern of a file."""
+    """Yield the devices of a file, grouped by the columns in which they have values, each group with its rows.
+
+    A device may be in several groups, because its columns may differ between row groups.
+    """
     fills = index.parts.fill[:]
     device_of = np.repeat(np.arange(len(index.devices)), np.diff(index.part_starts[:]))
     order = np.argsort(fills, kind="stable")
@@ -289,7 +318,10 @@ def select_devices(part: DeviceRows, devices: frozenset[str]) -> DeviceRows:
 
 
 def select_for_file(parts: Iterable[DeviceRows], signature: Signature, devices: frozenset[str]) -> list[DeviceRows]:
-    """The rows of the devices of a file. Its other columns have no value there, so they are not copied."""
+    """Return the rows of `devices` from these blocks, for a file with the columns `signature`.
+
+    The devices have no values in the other columns of a block, so these columns are not copied.
+    """
     found: list[DeviceRows] = []
     for part in parts:
         if devices.isdisjoint(part.devices):

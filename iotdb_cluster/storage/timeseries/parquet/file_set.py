@@ -1,5 +1,8 @@
 """The data files of one database: an immutable tree of pages, partitions and files.
 
+A *partition* is a time range with the files that begin in it, and its *span* is that time range. A *page* is a list of
+consecutive partitions, which the catalog saves as a unit. A *tile* is a data file with few series over a long time.
+
 A change makes a new `FileSet`, which shares all untouched pages with the old one. So a job, a reader and the catalog
 pay for the partitions that they need and for the list of pages, but never for all files.
 """
@@ -38,7 +41,10 @@ _FIRST = attrgetter("first")
 
 
 class CatalogPage:
-    """Consecutive partitions, with totals that let most searches skip all their files. A page never changes."""
+    """A page of a database's file list: consecutive time partitions with their data files. It never changes.
+
+    Its totals let most searches skip all its files.
+    """
 
     def __init__(self, partitions: Iterable[Partition]) -> None:
         self.partitions = tuple(partitions)
@@ -56,7 +62,7 @@ class CatalogPage:
 
     @cached_property
     def unsurveyed(self) -> tuple[DataFile, ...]:
-        """The files whose facts are missing or incomplete."""
+        """The files whose `FileFacts` are missing, or lack the count of deleted rows."""
         return tuple([file for file in self.files if not file.is_surveyed])
 
     @cached_property
@@ -65,12 +71,15 @@ class CatalogPage:
 
     @cached_property
     def least_left_bytes(self) -> int:
-        """The least size that one of its files with deleted rows would have without them."""
+        """The smallest size that any of the page's files with deleted rows would have after a rewrite without them."""
         return min([file.size - file.deleted_bytes for file in self.files if file.deleted_share], default=0)
 
     @cached_property
     def bytes_by_shares(self) -> Mapping[BucketShares | None, int]:
-        """The size of the files that are divided alike among the buckets. None stands for files without facts."""
+        """The total size of the page's files for each distribution of rows over buckets (hash partitions).
+
+        None stands for files whose distribution is not known yet.
+        """
         sizes: Counter[BucketShares | None] = Counter()
         for file in self.files:
             sizes[None if file.facts is None else file.facts.shares] += file.size
@@ -89,10 +98,10 @@ class CatalogPage:
 
 
 class FileSet:
-    """The files of a database at one moment. Any thread may read it. Two sets are equal only if they are the same.
+    """The data files of a database at one moment, by time partition. Any thread may read it. It compares by identity.
 
-    Invariant: partitions ascend and share no time, and each file is in the partition of its first time. No tile
-    crosses a border.
+    Invariant: partitions ascend and share no time, and each file is in the partition of its first time. No tile (a file
+    of history that is sorted by series) reaches into another partition.
     """
 
     def __init__(self, settings: StoreSettings, pages: Iterable[CatalogPage] = ()) -> None:
@@ -131,17 +140,17 @@ class FileSet:
 
     @cached_property
     def bytes_by_bucket(self) -> list[int]:
-        """About how the bytes of the files are divided among the buckets, judged by their rows."""
+        """The estimated bytes of the files in each bucket (hash partition of the devices), judged by their rows."""
         sizes: list[int] = sum([page.bytes_by_bucket for page in self.pages], np.zeros(BUCKETS)).astype(int).tolist()
         return sizes
 
     @cached_property
     def _reach(self) -> list[int]:
-        """For each page, the last time of all files up to its own."""
+        """For each page of partitions, the greatest timestamp in the files of that page and of all earlier pages."""
         return list(accumulate([page.max_time for page in self.pages], max))
 
     def pages_between(self, first: int, last: int) -> list[CatalogPage]:
-        """The pages whose files may have times from `first` to `last`, in order of time."""
+        """Return the pages (lists of partitions) whose files may have times from `first` to `last`, ascending."""
         near = self.pages[bisect_left(self._reach, first) : bisect_right(self.pages, last, key=_FIRST)]
         return [page for page in near if page.max_time >= first]
 
@@ -150,7 +159,7 @@ class FileSet:
         return sorted(self._overlapping(first, last), key=OLDEST_FIRST)
 
     def has_times(self, first: int, last: int) -> bool:
-        """True if the times of a file reach into this range."""
+        """True if the time range of any file overlaps the range from `first` to `last`."""
         return any(True for _ in self._overlapping(first, last))
 
     def _overlapping(self, first: int, last: int) -> Iterator[DataFile]:
@@ -168,7 +177,7 @@ class FileSet:
         return size
 
     def may_hide_points(self, deletion: Deletion) -> bool:
-        """True if a file with the times of a deletion has not applied it."""
+        """True if a file overlaps the time range of a deletion, and was written without applying that deletion."""
         return any(
             deletion.hides_in(file.clean, file.min_time, file.max_time)
             for page in self.pages_between(deletion.since, deletion.until)
@@ -177,7 +186,10 @@ class FileSet:
         )
 
     def changes_since(self, earlier: "FileSet") -> tuple[list[DataFile], list[DataFile]]:
-        """The files that only an earlier set has, and those that only this one has. A file with new facts is both."""
+        """Return the files that only `earlier` has, and those that only this set has.
+
+        A file whose entry was replaced, for example to update its `FileFacts`, is in both lists.
+        """
         old_pages = set(earlier.pages)
         new_pages = set(self.pages)
         old = {id(file): file for page in earlier.pages if page not in new_pages for file in page.files}
@@ -192,7 +204,7 @@ class FileSet:
         return (partition for page in self.pages for partition in page.partitions)
 
     def partitions_between(self, first: int, last: int, *, newest_first: bool = False) -> Iterator[Partition]:
-        """The partitions whose spans or files have times from `first` to `last`."""
+        """Yield the partitions that overlap the range from `first` to `last`, or have a file that does."""
         begin = min(bisect_left(self._reach, first), self._page_at(first))
         pages = self.pages[begin : bisect_right(self.pages, last, key=_FIRST)]
         for page in reversed(pages) if newest_first else pages:
@@ -208,12 +220,15 @@ class FileSet:
                 yield from (each for each in reversed(page.partitions) if each.state in states and each.first < before)
 
     def partition_at(self, time: int) -> Partition | None:
-        """The partition whose span has a time. There is none where no file begins."""
+        """Return the partition whose time range includes `time`, or None. Partitions exist only where a file begins."""
         partition = next(self._up_to(time), None)
         return partition if partition is not None and time <= partition.last else None
 
     def span_at(self, time: int) -> Span:
-        """The span of the partition at a time. If there is none, the longest span that a new one could have."""
+        """Return the time range of the partition at `time`.
+
+        If there is no such partition, return the longest range that a new one could have.
+        """
         earlier = next(self._up_to(time), None)
         if earlier is not None and time <= earlier.last:
             return earlier.span
@@ -227,7 +242,10 @@ class FileSet:
         return span
 
     def spans_for(self, span: Span, loads: Sequence[Load] = ()) -> list[Span]:
-        """Return the partitions into which a result of `span_at` would be divided if it got these additional loads."""
+        """Return the time ranges of the partitions into which `span`, a result of `span_at`, would be divided.
+
+        `loads` are the time ranges and sizes of rows that are about to be added.
+        """
         partition = self.partition_at(span[0])
         if partition is None:
             return divided(span, list(loads), self._loads_before(span[0]), self.settings)
@@ -236,7 +254,7 @@ class FileSet:
         return divided(span, [*map(load_of, partition.files), *loads], [], self.settings)
 
     def spans_over(self, first: int, last: int) -> Iterator[Span]:
-        """The present and the future partitions that have the times from `first` to `last`."""
+        """Yield the time ranges of the present and the future partitions from `first` to `last`."""
         time = first
         while time <= last:
             span = self.span_at(time)
@@ -260,9 +278,9 @@ class FileSet:
         return next((partition for partition in near if partition.first > time), None)
 
     def _loads_before(self, time: int) -> list[Load]:
-        """Return the loads of the latest files that end before a time.
+        """Return the time range and the cells of each of the latest files that end before `time`.
 
-        It stops once they fill a partition, because more of them would change no border.
+        It stops once these files would fill a partition, because more of them would not change how time is divided.
         """
         loads: list[Load] = []
         cells = 0
@@ -284,9 +302,9 @@ class FileSet:
     ) -> "FileSet":
         """Return a set in which some files are removed and others are added.
 
-        The affected partitions are halved where that is due, and get `state` unless it is None.
+        An affected partition is halved if it now has too many cells. The partitions get `state` unless it is None.
 
-        A file may be both removed and added, with other facts.
+        A file may be both removed and added, in order to update its `FileFacts`.
         """
         added = list(added)
         files = self
@@ -300,7 +318,8 @@ class FileSet:
     def _without_borders(self, first: int, last: int) -> "FileSet":
         """Return a set in which one partition covers a whole time range.
 
-        A tile that arrives by a copy or a move may be longer than the partitions here.
+        A tile (a file that is sorted by series) must lie in one partition, but one that arrives by a copy or a move may
+        be longer than the partitions here.
         """
         if last <= self.span_at(first)[1]:
             return self
@@ -324,7 +343,7 @@ class FileSet:
         return self.with_partitions(touched.values(), new)
 
     def _partitions_of(self, files: Iterable[DataFile]) -> Iterator[Partition]:
-        """The partitions whose spans have times of these files. Some may come several times."""
+        """Yield the partitions whose time ranges overlap these files. A partition may come several times."""
         if not self.pages:
             return
         for first, last in sorted({(file.min_time, file.max_time) for file in files}):
@@ -336,7 +355,7 @@ class FileSet:
     def _arranged(
         self, span: Span, files: list[DataFile], old: Partition | None, state: PartitionState | None
     ) -> Iterator[Partition]:
-        """The partitions for all files that begin in a span."""
+        """Yield the partitions for the files that begin in `span`, which is halved as long as it has too many cells."""
         files.sort(key=OLDEST_FIRST)
         if state is None:
             state = PartitionState.CHANGED if old is None else old.state
@@ -375,10 +394,10 @@ class FileSet:
 
 
 def _append_pages(pages: list[CatalogPage], partitions: list[Partition], most_files: int) -> None:
-    """Add partitions after some pages. A page has at most `most_files`, unless one partition has more.
+    """Append partitions to `pages`, as new pages with at most `most_files` files each, unless a partition has more.
 
-    A full page is cut into halves, and two neighbours that fill only a half are joined. So no page is cut and joined
-    in turn, and their number follows that of the files.
+    A full page is cut into halves, and two neighbours that together fill only half a page are joined. So no page is cut
+    and joined again and again, and the number of pages stays proportional to the number of files.
     """
     if not partitions:
         return

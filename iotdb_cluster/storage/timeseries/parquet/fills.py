@@ -1,4 +1,8 @@
-"""Counts the points of each series in the parts of a row group, for the fill patterns in the footer of a data file."""
+"""Counts the points of each series in a row group, and derives the fill patterns for the footer of a data file.
+
+A *fill pattern* describes the rows of one device in one row group. It has a character for each column, which says
+whether all, some or none of these rows have a value there.
+"""
 
 import numpy as np
 
@@ -9,7 +13,10 @@ from iotdb_cluster.storage.timeseries.parquet.format import Fill, Signature
 
 
 def points_of(rows: DeviceRows, signature: Signature, *, is_sparse_file: bool) -> Positions | None:
-    """Count the points of each measurement and device. Return None if each row has all measurements."""
+    """Count the points in a matrix with a row for each measurement of `signature`, and a column for each device.
+
+    Return None if every row of `rows` has a value for every measurement.
+    """
     if rows.points == len(rows) * len(signature):
         return None
     if is_sparse_file and isinstance(rows.columns, SparseColumns):
@@ -39,6 +46,9 @@ def _points_of_cells(rows: DeviceRows, columns: SparseColumns, signature: Signat
 
 
 def fill_patterns(rows: DeviceRows, points: Positions) -> list[str]:
-    """The pattern of each device, with a `Fill` for each measurement. `points` is the result of `points_of`."""
+    """Return a string for each device that says, per measurement, whether all, some or none of its rows have a value.
+
+    The characters are those of `Fill`. `points` is the result of `points_of`.
+    """
     fills = np.select([points == 0, points < rows.counts], [ord(Fill.NONE), ord(Fill.SOME)], ord(Fill.ALL))
     return [each.tobytes().decode() for each in fills.T.astype(np.uint8)]

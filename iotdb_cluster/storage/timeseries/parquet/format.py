@@ -1,5 +1,8 @@
 """The layout of flushed Parquet files: columns, types, and our data in the footer.
 
+Rows are sorted by device and time. A *part* is the rows of one device in one row group. Its *fill pattern* says for
+each column whether all, some or none of these rows have a value. The *index* of a file is our data in its footer.
+
 Columns: `device` (string), `time` (UTC, in the unit of the cluster), then one for each measurement. DuckDB ignores
 upper and lower case in names, so a column gets a number as suffix if its name is not distinct. The footer says which
 measurement each column holds. TEXT is a string column, or a binary column if the file has a value that is not valid
@@ -58,20 +61,26 @@ STATISTICS_KEY, DIGITS_KEY, HOURS_KEY = (_KEY + name for name in ("statistics", 
 TIME_UNITS_KEY = _KEY + "time_units"
 
 NOT_SCALED = "-"
-"""Stands for the digits of a column that has no scaled values in a row group."""
+"""The character in a footer for a column whose values in a row group are not stored as scaled integers."""
 SEGMENT_HOURS_MAX = 1 << 20
-"""No writer makes a segment with more hours. This limits the memory for a footer that lies."""
+"""The most hours in one segment of a file's hourly statistics.
+
+No writer exceeds it. It limits the memory that a footer with false numbers can claim.
+"""
 
 Signature = tuple[tuple[str, DataType], ...]
 """Measurements and their types, sorted by name. All devices of a file share them."""
 
 
 class FileForm(IntEnum):
-    """How a file stores its values. The number is the version in the footer of a file without ticks."""
+    """How a file stores its values: as they are, without empty cells, or with decimals scaled to integers.
+
+    The number is the version in the footer, unless the file stores its timestamps as ticks (`time_units.py`).
+    """
 
     PLAIN = 2
     SPARSE = 3
-    """It has a column for each type. The positions in `FileIndex.columns` only number the measurements."""
+    """The file has a column for each type, not each measurement. `FileIndex.columns` only numbers the measurements."""
     SCALED = 4
 
 
@@ -82,14 +91,17 @@ _FORMS_BY_VERSION = {form.value: form for form in FileForm} | {
 
 
 class TimeUnits(NamedTuple):
-    """What the ticks of a file stand for: a timestamp in `precision` is its ticks times the unit of its row group."""
+    """The unit of the stored timestamps in each row group of a file.
+
+    A timestamp in `precision` is the stored number (its *ticks*) times the unit of its row group.
+    """
 
     precision: Precision
     units: tuple[int, ...]
 
 
 class DevicePart(NamedTuple):
-    """Consecutive rows of one device in one row group, with their first and last time."""
+    """A *part*: the consecutive rows of one device in one row group, with their first and last time."""
 
     row_group: int
     first_row: int
@@ -97,14 +109,17 @@ class DevicePart(NamedTuple):
     min_time: int
     max_time: int
     fill: int = 0
-    """The position of its fill pattern in `FileIndex.fills`."""
+    """The position in `FileIndex.fills` of the pattern that says in which columns these rows have values."""
     number: int = 0
     """Its position among the parts of the file."""
 
 
 @dataclass(frozen=True, slots=True)
 class Parts:
-    """The parts of a file in the order of their rows, with a column for each field of `DevicePart`."""
+    """The parts of a file (each the rows of one device in one row group), in the order of their rows.
+
+    It has an array for each field of `DevicePart`.
+    """
 
     row_group: CompactInts
     first_row: CompactInts
@@ -120,30 +135,39 @@ class Parts:
 
 
 class Fill:
-    """Says whether all, some or none of the rows of a part have a value in a column."""
+    """The characters that say whether all, some or none of a device's rows in a row group have a value in a column."""
 
     ALL, SOME, NONE = "a", "s", "n"
 
 
 class HourSegment(NamedTuple):
-    """Where a file has the hourly statistics of some of the parts from `first_part` up to `end_part`."""
+    """The place in a file of one segment of hourly statistics.
+
+    It describes some of the parts (rows of one device in one row group) from `first_part` up to `end_part`.
+    """
 
     first_part: int
     end_part: int
     hours: int
     offsets: Times
-    """Where the block of the rows and that of each measurement begins, and where the last one ends."""
+    """The file offsets of the segment's blocks: one for the rows, one for each measurement, and then the end."""
 
 
 @dataclass(frozen=True, slots=True)
 class HourIndex:
-    """The segments with hourly statistics, in the order of their parts. Hours begin at multiples of `length`."""
+    """The list of a file's segments of hourly statistics, in the order of the rows that they describe.
+
+    Hours begin at multiples of `length`.
+    """
 
     length: int
     segments: tuple[HourSegment, ...]
 
     def segments_of(self, parts: Times) -> Iterator[tuple[int, int, int]]:
-        """Yield the number of each segment that may have some of these ascending parts, and their range in `parts`."""
+        """Yield each segment that may describe some of these parts: its number, and their begin and end in `parts`.
+
+        `parts` are ascending positions of parts, each of which is the rows of one device in one row group.
+        """
         if not len(parts):
             return
         least, greatest = int(parts[0]), int(parts[-1])
@@ -158,11 +182,12 @@ class HourIndex:
 class FileIndex:
     """Our data from the footer: where the rows of each device are, and which column holds a measurement.
 
-    A cache keeps thousands of them. So files share what is equal, and numbers take few bytes.
+    The rows of one device in one row group are a *part*. A cache keeps thousands of indexes. So they share equal lists
+    of names, and keep their numbers in few bytes.
     """
 
     devices: tuple[str, ...]
-    """Sorted, in the order of their rows."""
+    """The devices of the file, sorted. Their rows are in the same order."""
     columns: Mapping[str, tuple[int, DataType]]
     """By measurement: the position of its column in the file, and its type."""
     keys: Signature
@@ -170,26 +195,29 @@ class FileIndex:
     types: tuple[DataType, ...]
     """The types of the measurements, in the order of their columns."""
     part_starts: CompactInts
-    """The position of the first part of each device, and the number of all parts."""
+    """For each device, the position of its first entry in `parts`. A last number counts all entries."""
     parts: Parts
     row_groups: tuple[int, ...]
     """Rows of each row group."""
     extents: Times
-    """For each row group: the position of its first part, the end of its parts, and their first and last time."""
+    """For each row group: where its entries in `parts` begin and end, and its first and last time."""
     fills: tuple[str, ...]
-    """Fill patterns. Each has a `Fill` for each measurement's column."""
+    """The distinct fill patterns. Each says, by a `Fill` per column, where a device has values in a row group."""
     bucket_rows: CompactInts
-    """The rows of each bucket."""
+    """The number of rows in each bucket (hash partition of the devices)."""
     form: FileForm = FileForm.PLAIN
     digits: tuple[str, ...] = ()
     """For each row group of a scaled file, a character for each measurement: its `Scaling`, or `NOT_SCALED`."""
     time_units: TimeUnits | None = None
-    """None if the file stores timestamps instead of ticks."""
+    """The unit of the stored timestamps in each row group. None if the file stores them unchanged."""
     leaves: tuple[int, ...] = ()
-    """For each column of a scaled file, the position of its first field among Parquet's columns. Then their number."""
+    """For each column of a scaled file, the position of its first field among Parquet's leaf columns.
+
+    A last entry has the number of all leaf columns.
+    """
     hours: HourIndex | None = None
     statistics_rows: int | None = None
-    """Parts with at least so many rows have statistics. None for a file from before format 4."""
+    """The rows that a device needs in a row group to have statistics there. None for a file from before format 4."""
     encoded_bytes: tuple[int, ...] = ()
     """The size of each row group before compression. It is kept only for a file with strings."""
     doubled: Mapping[tuple[str, DataType], int] = field(default_factory=dict)
@@ -229,16 +257,16 @@ class FileIndex:
         return [self.leaves[at] for at in positions] if self.form is FileForm.SCALED else positions
 
     def scaled_by(self, digits: Iterable[str]) -> "FileIndex":
-        """Return this index as that of a scaled file with these digits."""
+        """Return a copy of this index for a file with scaled decimals. `digits` has the scalings of each row group."""
         return replace(self, form=FileForm.SCALED, digits=tuple(map(sys.intern, digits)), leaves=_leaves(self.types))
 
     def extent_of(self, row_group: int) -> tuple[int, int, int]:
-        """How many parts a row group has, and their first and last time."""
+        """Return the number of devices in a row group, and its first and last time."""
         low, high, first, last = self.extents[row_group].tolist()
         return high - low, first, last
 
     def parts_of(self, device: str) -> list[DevicePart]:
-        """The parts of a device in order of time; empty if it has no rows here."""
+        """Return the rows of a device as one part per row group, in order of time. Empty if it has no rows here."""
         at = bisect_left(self.devices, device)
         if at == len(self.devices) or self.devices[at] != device:
             return []
@@ -250,7 +278,10 @@ class FileIndex:
         return position if data_type is key[1] else self.doubled.get(key)
 
     def for_device(self, device: str) -> "FileIndex":
-        """An index with one column for each measurement: that in which the device has its values."""
+        """Return an index in which each measurement has only the column that holds this device's values.
+
+        It differs from this index only for a file of release 0.8.0 that stores a measurement with several types.
+        """
         if not self.doubled:
             return self
         fills = {self.fills[part.fill] for part in self.parts_of(device)}
@@ -262,7 +293,7 @@ class FileIndex:
         return replace(self, columns={**self.columns, **filled}, doubled={})
 
     def fill_of(self, part: DevicePart, measurement: str) -> str:
-        """The `Fill` of a measurement in a part."""
+        """Return the `Fill` that says whether all, some or none of the rows of `part` have a value of a measurement."""
         return self.fills[part.fill][self.columns[measurement][0] - len(FIXED_COLUMNS)]
 
     def rows_in(self, row_group: int) -> tuple[tuple[str, ...], Times]:
@@ -283,7 +314,7 @@ class FileIndex:
         return self.devices[self._device_at(at)], self.parts.max_time.at(at)
 
     def _device_at(self, part: int) -> int:
-        """The position of the device of a part."""
+        """Return the position in `devices` of the device that owns the entry of `parts` at this position."""
         return int(np.searchsorted(self.part_starts[:], part, "right")) - 1
 
     def time_ranges(self) -> list[tuple[str, int, int]]:
@@ -311,7 +342,7 @@ def column_names(measurements: Sequence[str], reserved: Iterable[str] = ()) -> l
 
 
 def columns_by_type(types: Iterable[DataType]) -> Signature:
-    """The columns of a sparse file whose measurements have these types."""
+    """Return the columns of a sparse file, which has one per data type instead of one per measurement."""
     return tuple((data_type.name, data_type) for data_type in sorted(set(types)))
 
 
@@ -337,14 +368,14 @@ def arrow_schema(
 
 @dataclass(frozen=True, slots=True)
 class Footer:
-    """Our data for the footer: all that `read_index` needs but the statistics, and the origin of the file."""
+    """Our own data for the footer of a Parquet file: its index, apart from the statistics, and where it was written."""
 
     form: FileForm
     signature: Signature
     devices: Sequence[str]
     fills: Sequence[str]
     parts: Times
-    """For each part: row group, device, rows, first time, last time, fill."""
+    """A row for each device in each row group: row group, device, rows, first time, last time, position in `fills`."""
     digits: Sequence[str]
     time_units: TimeUnits | None
     hours: HourIndex
@@ -371,7 +402,10 @@ class Footer:
 
 
 WholeSignature = Callable[[Signature, Sequence[str]], Signature]
-"""Finds all columns of a file by its listed ones and its fill patterns, if the patterns show that it has more."""
+"""A function that finds all columns of a file from release 0.8.0 whose footer lists too few (`doubled_columns.py`).
+
+It gets the listed columns, and the fill patterns, which have a character for each real column.
+"""
 
 
 def read_index(metadata: Any, file_bytes: int, whole_signature: WholeSignature | None = None) -> FileIndex:
@@ -481,7 +515,11 @@ def _read_hour_index(found: Mapping[str, Any], index: FileIndex, file_bytes: int
 def _make_index(
     devices: Iterable[str], signature: Signature, parts: Times, row_groups: Sequence[int], fills: Iterable[str]
 ) -> FileIndex:
-    """Make an index from parts in the form of the footer: row group, device, rows, first time, last time, fill."""
+    """Build the index of a file from the tables of its footer.
+
+    `parts` has a row for each device in each row group: row group, device, rows, first time, last time, and position in
+    `fills`.
+    """
     names = _shared_names(devices)
     shared = _shared_columns(signature)
     row_group, device_of, rows, first, last, fill = parts.T
@@ -505,11 +543,11 @@ def _make_index(
 
 
 _SHARED_MAX = 64
-"""Files share their devices and columns with the files that were written or loaded shortly before."""
+"""The number of recent lists of devices or columns that are remembered, so that the indexes of files share them."""
 
 
 def _shared_names(names: Iterable[str]) -> tuple[str, ...]:
-    """Return the names as a tuple that equal lists of names share. Different tuples share their common strings."""
+    """Return the names as a tuple, and the same tuple object for equal lists. Different tuples share common strings."""
     return _first_equal(tuple(map(sys.intern, names)))
 
 
@@ -525,7 +563,7 @@ def _leaves(types: tuple[DataType, ...]) -> tuple[int, ...]:
 
 
 class _Columns(NamedTuple):
-    """The fields of `FileIndex` that follow from its signature."""
+    """The fields of `FileIndex` that depend only on the file's measurements and types."""
 
     keys: Signature
     types: tuple[DataType, ...]

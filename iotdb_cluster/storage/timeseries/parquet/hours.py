@@ -1,7 +1,8 @@
 """Writes and reads hourly statistics: count, first and last time, sum, minimum and maximum of each series.
 
-They lie between the row groups, where other readers of Parquet skip them. A *segment* has the hours of consecutive
-parts: one block of packed arrays for the rows, then one for each measurement. The footer says where the blocks are.
+The statistics lie between the row groups, where other readers of Parquet skip them. A *part* is the rows of one device
+in one row group. A *segment* has the hours of consecutive parts: one block of packed arrays for the rows, then one for
+each measurement. The footer says where the blocks are.
 """
 
 from collections.abc import Iterator, Sequence
@@ -28,10 +29,10 @@ from iotdb_cluster.storage.timeseries.parquet.packed_arrays import PackedArrays,
 from iotdb_cluster.types.schema import DataType
 
 HOUR_PARTIALS = ("sum", "least", "greatest")
-"""The partial aggregates that hours have. TEXT has none."""
+"""The aggregates that are stored for each hour of a series, besides its count and times. TEXT has none."""
 
 SEGMENT_HOURS, SEGMENT_CELLS = 8_192, 131_072
-"""A segment ends with the row group in which it reaches so many hours, or so many hours times measurements.
+"""The size at which a segment of hourly statistics ends after a row group: in hours, and in hours times columns.
 
 A reader of one series unpacks whole segments, and the writer keeps one in memory.
 """
@@ -46,7 +47,11 @@ much later than the rows the points begin, and how much earlier they end. `_DIGI
 
 
 class Hours(NamedTuple):
-    """The hours of a segment, sorted by part and time. Each has its part, its rows, and their first and last time."""
+    """The hours in one segment of hourly statistics, as arrays sorted by part and time.
+
+    A part is the rows of one device in one row group. Each hour has the position of its part, its number of rows, and
+    their first and last time.
+    """
 
     parts: Positions
     rows: Positions
@@ -55,7 +60,10 @@ class Hours(NamedTuple):
 
 
 class HoursWriter:
-    """Collects hourly statistics, one segment at a time, for the parts with enough points to be worth the bytes."""
+    """Collects the hourly statistics of a file that is being written, one segment at a time.
+
+    A device gets them only in the row groups where it has enough points per hour to be worth the bytes.
+    """
 
     def __init__(self, signature: Signature, length: int, least_points: int) -> None:
         self.length = length
@@ -72,7 +80,11 @@ class HoursWriter:
         return self._count >= SEGMENT_HOURS or self._count * len(self._signature) >= SEGMENT_CELLS
 
     def add(self, rows: DeviceRows, first_part: int, points_per_series: Positions) -> None:
-        """Add a row group. `points_per_series` has the average for each part, of the series that have points there."""
+        """Collect the hourly statistics of a row group.
+
+        `first_part` is the position of its first device among the file's parts (rows of one device in one row group).
+        `points_per_series` has the average for each device, over the series that have points here.
+        """
         part_begins = rows.ends - rows.counts
         # A part within one hour needs no hours: its own statistics say the same.
         is_wanted: Mask = rows.times[part_begins] // self.length < rows.times[rows.ends - 1] // self.length
@@ -104,7 +116,10 @@ class HoursWriter:
         self.rows += int(hours.rows.sum())
 
     def take_segment(self, offset: int) -> tuple[HourSegment, bytes]:
-        """End the segment, which must have hours. The caller writes its bytes at `offset` in the file."""
+        """Encode the collected hours as a segment, and begin a new one. There must be at least one hour.
+
+        The caller writes the returned bytes at `offset` in the file.
+        """
         hours = Hours(*map(np.concatenate, zip(*self._hours, strict=True)))
         blocks = [pack((hours.parts, hours.rows, hours.first, hours.last - hours.first))]
         for (_, data_type), collected in zip(self._signature, self._columns, strict=True):
@@ -139,7 +154,10 @@ def _arrays_of(hours: Hours, found: RunStatistics, data_type: DataType) -> Itera
 
 
 def read_hours(block: bytes, segment: HourSegment, parts: Parts, length: int) -> Hours:
-    """The hours of a segment, from its first block. Raise `MalformedInput` unless they add up to their parts."""
+    """Decode the rows and times of each hour from the first block of a segment of hourly statistics.
+
+    Raise `MalformedInput` unless the hours add up to the rows and times that the file's index has in `parts`.
+    """
     arrays = PackedArrays(block, len(Hours._fields))
     numbers, rows, first, spans = (arrays.unpack(at, segment.hours) for at in range(len(Hours._fields)))
     last = first + spans
@@ -158,7 +176,10 @@ def read_hours(block: bytes, segment: HourSegment, parts: Parts, length: int) ->
 
 
 def read_hour_statistics(block: bytes, hours: Hours, data_type: DataType, names: Sequence[str]) -> RunStatistics:
-    """The hours in which a measurement has points, from its block. Raise `MalformedInput` if that is damaged."""
+    """Decode the hourly statistics of one measurement from its block, for the hours in which it has points.
+
+    `names` are the aggregates to include. Raise `MalformedInput` if the block is damaged.
+    """
     arrays = PackedArrays(block, _VALUES + 2 * len(_partials_of(data_type)))
     filled, counts, first, last = np.arange(len(hours.rows)), hours.rows, hours.first, hours.last
     if not arrays.is_zero(_MISSING):

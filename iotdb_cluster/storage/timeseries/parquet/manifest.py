@@ -67,11 +67,14 @@ class DataFile:
     digest: bytes
     block_checks: tuple[int, ...]
     facts: FileFacts | None = field(default=None, compare=False)
-    """Only a catalog stores them. A file from a plain manifest has none until a survey has read its index."""
+    """What compaction must know about the file's content. Only a catalog stores it.
+
+    A file from a plain manifest has None until a background job has read its index.
+    """
     series: SeriesRange | None = None
-    """None for a file from before format 10. It may have any series."""
+    """The least and greatest device and measurement in the file. None before format 10: it may have any series."""
     is_tile: bool = False
-    """True if it is one of the files into which an ordered partition is cut by series. Such a file has a range."""
+    """True for a *tile*, one of the files into which old history is cut by series. A tile always has `series`."""
 
     @property
     def is_surveyed(self) -> bool:
@@ -94,15 +97,15 @@ class DataFile:
         return f"{self.database}/{self.name}"
 
     def with_clean(self, clean: int) -> "DataFile":
-        """Return the entry with another `clean`, for when deletions are renumbered.
+        """Return the entry with another `clean`, the number of the last deletion that was applied to the file.
 
-        If it is the same, no copy is made.
+        This serves the renumbering of deletions. If the number is the same, no copy is made.
         """
         return self if self.clean == clean else replace(self, clean=clean)
 
 
 OLDEST_FIRST = attrgetter("version", "name")
-"""The key that sorts data files so that the points of later ones count."""
+"""The sort key that puts data files from oldest to newest. At equal timestamps, the later file's point counts."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -149,9 +152,9 @@ class DatabaseContent:
 class Manifest:
     """The state of a data group up to the log entry `covered`. Databases are sorted by path, deletions by number.
 
-    `context` holds the owner's bytes (membership, slot states) at the same entry. The `next_` numbers were never used.
-    `schema` is the file with the series; None if `databases` has them. The files pulled for `ended_moves` are no
-    longer needed, unless they are named here.
+    `context` holds the bytes that the store's owner saves for the same entry, such as the group's membership and slot
+    states. Each `next_` field is the first number that was not used yet. `schema` is the file with the series; None if
+    `databases` has them. The files pulled for `ended_moves` are no longer needed, unless they are named here.
     """
 
     covered: EntryId = BEFORE_FIRST
@@ -166,19 +169,24 @@ class Manifest:
     schema: SchemaMark | None = None
     version: int = MANIFEST_VERSION
     format: int = FORMAT_2
-    """A format that the cluster had reached when it was written. It is stored from format 4 on."""
+    """A version of the storage format that the cluster had reached when this was written. Stored from format 4 on."""
     recent_deletions: tuple[Deletion, ...] = ()
     """The latest deletions, even if no file needs them any more. They hide nothing, and are stored from format 9 on.
 
-    A replica that has missed one can apply it to its own files, instead of fetching all files that it has changed.
+    A replica that has missed a deletion can apply it to its own files, instead of fetching all files that the deletion
+    has changed.
     """
     epochs: Mapping[str, tuple[Epoch, ...]] = field(default_factory=dict, hash=False)
-    """For each database, when its times have changed. The indexes count only in this group, so no move takes them."""
-    awaited: EntryId | None = None
-    """The mark of an incomplete store. It needs `Feature.COPIES_IN_STEPS`.
+    """For each database, which log entries have changed which time ranges (`epochs.py`).
 
-    Its time ranges are from different entries, from `covered` up to this committed one, whose schema it has. Nobody may
-    read it, and nothing may be applied to it, until a copy replaces its content.
+    Log indexes are valid only in this group, so a move does not take the epochs along.
+    """
+    awaited: EntryId | None = None
+    """The committed log entry that a partly copied store still has to reach. None for a complete store.
+
+    The time ranges of such a store are in the states of different entries, from `covered` up to this one, whose schema
+    it has. Nobody may read the store, and nothing may be applied to it, until a copy replaces its content. This needs
+    `Feature.COPIES_IN_STEPS`.
     """
 
     @property
@@ -242,7 +250,10 @@ def framed(version: int, text: str) -> bytes:
 
 
 def unframed(data: bytes) -> tuple[int, bytes]:
-    """The version and the JSON of a manifest. Raise `UnknownVersion`, or `MalformedInput` with the offset."""
+    """Check the first line of an encoded manifest, and return its version and the JSON that follows.
+
+    Raise `UnknownVersion`, or `MalformedInput` with the offset of the damage.
+    """
     line, newline, body = data[: _HEAD_MAX_BYTES + 1].partition(b"\n")
     if not newline:
         raise MalformedInput("offset 0: not a manifest")
@@ -429,7 +440,10 @@ def _deletion(entry: list[Any], version: int) -> Deletion:
 
 
 def file_from_json(database: str, entry: list[Any], facts: FileFacts | None = None) -> DataFile:
-    """A start runs this for each file, so it tests the types of all numbers at once."""
+    """Decode the entry of a data file from the JSON of a manifest. Raise `ValueError` if it is invalid.
+
+    A node's start runs this for each file, so it tests the types of all numbers at once.
+    """
     name, version, clean, rows, min_time, max_time, size, digest, checks, *more = entry
     if "/" in _text(name) or name.startswith("."):
         raise ValueError(f"{name!r} is not the name of a data file")

@@ -1,4 +1,8 @@
-"""Merges sorted rows of several sources in bounded memory."""
+"""Merges sorted rows of several sources in bounded memory.
+
+Rows are sorted by their *key*, which is the device and the time. Each source delivers them in *pieces*, such as the row
+groups of a file, which are read only when they are needed.
+"""
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -21,7 +25,9 @@ _DEFAULTS = StoreSettings()
 
 @dataclass(frozen=True, slots=True)
 class UnreadPiece:
-    """Sorted rows that are not read yet. None of them is before `first`, and `read` may return none at all.
+    """A piece of sorted rows, such as a row group, that is not read yet.
+
+    No row is before the device and time `first`, and `read` may return no rows at all.
 
     `read` may be called again, and must then return the same rows.
     """
@@ -31,7 +37,10 @@ class UnreadPiece:
 
 
 class _Head:
-    """Rows of one piece that are in memory. The first `taken` of them are merged already, but never all."""
+    """The rows that one source of a merge has in memory.
+
+    The first `taken` of them are merged already, but never all.
+    """
 
     def __init__(self, rows: DeviceRows) -> None:
         self.rows = rows
@@ -47,19 +56,22 @@ class _Head:
         return len(self.rows) - self.taken
 
     def key_at(self, row: int) -> Key:
-        """The key of one of the rows that are left."""
+        """Return the device and time of a row, counted from the first row that is not merged yet."""
         return key_at(self.rows, self.taken + row)
 
 
 class _Source:
-    """The pieces of one source. Its rows come in this order: `head`, those that were dropped from it, later pieces."""
+    """One input of a merge, which is read piece by piece.
+
+    Its remaining rows come in this order: `head`, those that were dropped from `head` to save memory, later pieces.
+    """
 
     def __init__(self, pieces: Iterable[UnreadPiece]) -> None:
         self._pieces = iter(pieces)
         self._next = next(self._pieces, None)
         self._present: UnreadPiece | None = None
         self._dropped_from: Key | None = None
-        """From this key on, the rows of the present piece must be read again."""
+        """The device and time from which the present piece was dropped from memory, and must be read again."""
         self.head: _Head | None = None
 
     @property
@@ -68,7 +80,10 @@ class _Source:
 
     @property
     def complete_to(self) -> tuple[Key, bool]:
-        """Up to which key its rows were read. An unread piece may begin with this key, so it sorts first."""
+        """The device and time up to which this source's rows are in memory, and whether that row itself is included.
+
+        An unread piece may begin exactly at that key, so a source with False sorts first, and is read first.
+        """
         if self.head is not None:
             return self.head.last_key, True
         if self._dropped_from is not None:
@@ -88,7 +103,7 @@ class _Source:
         self.head = _Head(rows) if len(rows) else None
 
     def take(self, bound: Key) -> DeviceRows | None:
-        """Remove the rows up to `bound` from `head`."""
+        """Remove and return the rows in memory up to the device and time `bound`. Return None if there are none."""
         head = self.head
         end = 0 if head is None else _rows_up_to(head.rows, bound)
         if head is None or end <= head.taken:
@@ -104,7 +119,11 @@ class _Source:
         return 0 if self.head is None else self.head.size_bytes
 
     def can_shrink(self, due: Key) -> bool:
-        """False for a single row that is due. Without it, two sources could displace each other for ever."""
+        """Tell whether this source has rows in memory that may be dropped to make space.
+
+        A single row at or before `due`, the next key of the merge, must stay. Otherwise two sources could displace each
+        other for ever.
+        """
         return self.head is not None and (len(self.head.rows) > 1 or self.head.last_key > due)
 
     def shrink(self) -> None:
@@ -154,7 +173,7 @@ def _take(sources: Sequence[_Source], bound: Key) -> DeviceRows:
 def regrouped(
     pieces: Iterable[DeviceRows], row_target: int, settings: StoreSettings = _DEFAULTS
 ) -> Iterator[DeviceRows]:
-    """Regroup sorted pieces into pieces of the size of a row group. Long strings end one before `row_target`."""
+    """Regroup sorted pieces of rows into row groups of about `row_target` rows. Long strings make them shorter."""
     waiting: list[DeviceRows] = []
     count = size = 0
     for piece in pieces:
@@ -189,7 +208,7 @@ def rows_within(rows: DeviceRows, span: Span) -> DeviceRows:
 
 
 def rows_between(rows: DeviceRows, first: Key, last: Key) -> DeviceRows:
-    """The sorted rows from a first to a last key. They keep no other rows in memory."""
+    """Return the sorted rows from the device and time `first` to `last`. The result keeps no other rows in memory."""
     low, high = _rows_up_to(rows, (first[0], first[1] - 1)), _rows_up_to(rows, last)
     if high - low == len(rows):
         return rows
@@ -205,7 +224,7 @@ def key_at(rows: DeviceRows, row: int) -> Key:
 
 
 def _rows_up_to(rows: DeviceRows, key: Key) -> int:
-    """The number of rows up to a key."""
+    """Return the number of sorted rows up to and including the device and time `key`."""
     device, time = key
     if _last_key(rows) <= key:
         return len(rows)

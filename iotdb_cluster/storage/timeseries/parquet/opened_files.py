@@ -16,10 +16,10 @@ from iotdb_cluster.storage.timeseries.parquet.format import STATISTICS_KEY
 from iotdb_cluster.types.disk import Disk
 
 FOOTER_FACTOR, TEXT_FACTOR = 12, 5
-"""An open file needs 12 times as much memory as its footer on disk, but only 5 times as much as our texts in it."""
+"""The memory of an open file per byte of its footer: for Parquet's own metadata, and for our texts in the footer."""
 
 IDLE_MAX_COUNT = 2_048
-"""Each open file takes a descriptor and a mapping, however small its footer is."""
+"""The most files that stay open without a reader. Each takes a descriptor and a mapping, however small it is."""
 
 
 def _memory_bytes(metadata: pq.FileMetaData) -> int:
@@ -44,14 +44,17 @@ class OpenedFile(pq.ParquetFile):  # type: ignore[misc]
         self._source = source
 
     def batches(self, row_group: int, leaves: Sequence[int], rows: int) -> Iterator[Any]:
-        """Read some columns of a row group as tables of so many rows. None of them is a dictionary array."""
+        """Read some leaf columns of a row group, as Arrow tables of `rows` rows. No column is a dictionary array."""
         plain = OpenedFile(self._source, metadata=self.metadata)
         for batch in plain.reader.iter_batches(rows, [row_group], column_indices=leaves, use_threads=False):
             yield pa.Table.from_batches([batch])
 
     @cached_property
     def statistics_words(self) -> list[bytes]:
-        """The statistics in the footer. They are split once, because each of thousands of columns needs its word."""
+        """The encoded statistics in the footer, split at the spaces: a threshold, and then one word for each column.
+
+        They are split only once, because a file may have thousands of columns.
+        """
         words: list[bytes] = self.metadata.metadata.get(STATISTICS_KEY.encode(), b"").split()
         return words
 
@@ -119,14 +122,17 @@ class OpenedFiles:
     def __init__(self, disk: Disk, directory: str, idle: IdleFiles | int, health: FileHealth) -> None:
         """Serve the files of a directory.
 
-        `idle` keeps them open between readers, or is the limit in bytes for doing so.
+        `idle` is the cache that keeps them open between readers, or the limit in bytes for a cache of their own.
         """
         self.disk = disk
         self.directory = directory
         self._health = health
         self._idle = idle if isinstance(idle, IdleFiles) else IdleFiles(idle)
         self._owner = object()
-        """A later store may have other files at the same paths, so the directory does not identify them."""
+        """The token that identifies this object's files in the shared cache of open files.
+
+        The directory would not do, because a later store may have other files at the same paths.
+        """
         self._is_closed = False
 
     @contextmanager
@@ -135,7 +141,7 @@ class OpenedFiles:
     ) -> Iterator[OpenedFile]:
         """Lend an open file to this thread alone. `verify_footer` is called before its footer is parsed.
 
-        The columns at the positions `text_leaves` keep their dictionaries when they are read.
+        The columns at the positions that `text_leaves` returns are read as dictionary arrays.
         """
         file = self._idle.take((self._owner, path))
         if file is None:
@@ -182,7 +188,10 @@ class OpenedFiles:
         self._idle.forget_all(self._owner)
 
     def _open(self, path: str, text_leaves: Sequence[int], metadata: pq.FileMetaData | None = None) -> OpenedFile:
-        """Map a file to memory, or only read it if it may have bad sectors, which would kill the process."""
+        """Open a file by mapping it to memory, or with ordinary reads if it is damaged or not checked yet.
+
+        A bad sector under a mapping would kill the process.
+        """
         full = f"{self.directory}/{path}"
         if path in self._health.unchecked or path in self._health.damaged:
             return OpenedFile(pa.PythonFile(self.disk.reader(full), mode="r"), text_leaves, metadata=metadata)

@@ -31,7 +31,7 @@ class _Packed(NamedTuple):
 
 
 def pack(arrays: Iterable[Integers]) -> bytes:
-    """A block with these arrays. It does not store their lengths."""
+    """Pack these arrays into one block of bytes with a checksum. The block does not store their lengths."""
     body = b"".join(map(_pack_array, arrays))
     return _CHECKSUM.pack(crc32(body)) + body
 
@@ -70,7 +70,7 @@ class PackedArrays:
         return not (first or least or width)
 
     def unpack(self, position: int, length: int) -> Integers:
-        """The array at a position. Its `length` limits the memory, whatever the block says."""
+        """Unpack the array at a position. The caller's `length` limits the memory, whatever the block says."""
         first, least, width, compressed = self._arrays[position]
         numbers = np.zeros(length, _NUMBER)
         if not length or self.is_zero(position):

@@ -1,8 +1,9 @@
 """The partitions of a database's time, and the rule that halves them (docs/internals/storage.md, "Partitions").
 
-All time is halved again and again, as long as a half holds too many cells. So a partition lasts minutes for a fast
-machine, and years for a weather station. Two such spans either nest or share no time, also on different replicas.
-Borders decide which files are written, never what a reader gets.
+A *span* is a time range with both ends included. The span of all time is halved again and again, as long as it holds
+too many cells (rows times columns). So a partition lasts minutes for a fast machine, and years for a weather station.
+Two such spans either nest or share no time, also on different replicas. Borders decide which files are written, never
+what a reader gets.
 """
 
 from collections import Counter
@@ -17,13 +18,22 @@ from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME, Precision
 from iotdb_cluster.types.spans import Span
 
 KINDS_MAX = 32
-"""A partition that release 0.8 has joined, with files for each kind, may hold so many times `partition_cells`."""
+"""How many times `partition_cells` a partition of release 0.8 may hold without being halved.
+
+That release has joined partitions, with separate files for each set of columns.
+"""
 
 ORDERING_DAYS_MAX = 32
-"""An ordered partition is not longer, so that a slow plant does not wait for years. Only bands justify a longer one."""
+"""The most days in a partition that is rewritten sorted by series, so that slow data does not wait for years.
+
+A longer partition is rewritten only if a device's columns would be divided among several files.
+"""
 
 ORDERING_AGE_MS = 26 * 3_600_000
-"""A span waits so long after its end. A daily backup then has all its points, and need not copy the tiles."""
+"""How long after its end a time range waits before it is rewritten sorted by series.
+
+A daily backup then has all its points, and need not copy the new files.
+"""
 
 
 class PartitionState(IntEnum):
@@ -32,18 +42,21 @@ class PartitionState(IntEnum):
     CHANGED = 0
     """Its files have changed since compaction last looked at them."""
     DEFERRED = 1
-    """It needs no merge now. It may need a fold or more room, or it is still being filled."""
+    """The partition needs no merge now, but compaction must look at it again.
+
+    It may have late or deleted points to fold in, a job may lack disk space, or new points are still arriving.
+    """
     JOINED = 2
-    """Only release 0.8 has set it, while it merged a joined partition kind by kind. It counts as `DEFERRED`."""
+    """A state that only release 0.8 has set, while it merged a joined partition. It counts as `DEFERRED`."""
     AWAITS_SWEEP = 3
-    """It has so few late or deleted points that only a sweep folds them."""
+    """The partition has so few late or deleted points that only a sweep, the weekly pass of compaction, rewrites it."""
     TIDY = 4
     """Compaction does not look at it until its files change."""
 
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Partition:
-    """The files that begin within a span of time, by version and name. There is at least one.
+    """A time range of a database with the files that begin in it, sorted by version and name. There is at least one.
 
     No job writes a file across a border, but an existing file crosses one if its partition is halved later.
     `first` and `last` may lie beyond the times that points can have.
@@ -60,7 +73,10 @@ class Partition:
 
 
 class Load(NamedTuple):
-    """The times and cells of a file, or of rows that will be written."""
+    """The time range and the number of cells of a file, or of rows that will be written.
+
+    Partitions are halved by these numbers. `kind` is a fingerprint of the columns, as in `FileFacts`.
+    """
 
     first: int
     last: int
@@ -70,9 +86,10 @@ class Load(NamedTuple):
 
 
 def load_of(file: DataFile) -> Load:
-    """Return the load of a file.
+    """Return the time range and the number of cells of a file.
 
-    Without facts, it is the least possible one, because a partition can be halved later.
+    If the cells are not known yet, each row counts as one cell. Too low an estimate does no harm, because a partition
+    can still be halved later.
     """
     if file.facts is None:
         return Load(file.min_time, file.max_time, file.rows, is_tile=file.is_tile)
@@ -80,7 +97,7 @@ def load_of(file: DataFile) -> Load:
 
 
 def ordered_before(wall_ns: int, precision: Precision) -> int:
-    """Return the time before which a span must have ended to be ordered now."""
+    """Return the timestamp before which a time range must have ended to be rewritten sorted by series now."""
     return precision.from_ns(wall_ns) - ORDERING_AGE_MS * precision.per_ms
 
 
@@ -89,7 +106,7 @@ def shortest_length(settings: StoreSettings) -> int:
 
 
 def all_time(settings: StoreSettings) -> Span:
-    """The span from which all others come by halving."""
+    """Return the time range that includes every timestamp. All partitions come from it by repeated halving."""
     half = shortest_length(settings) << 63
     return -half, half - 1
 
@@ -101,7 +118,7 @@ def halves(span: Span) -> tuple[Span, Span]:
 
 
 def span_around(first: int, last: int, settings: StoreSettings) -> Span:
-    """The shortest span with both times that comes from halving."""
+    """Return the shortest possible partition, a result of halving all time, that includes both `first` and `last`."""
     span = all_time(settings)
     while span[1] - span[0] >= shortest_length(settings):
         left, right = halves(span)
@@ -112,7 +129,7 @@ def span_around(first: int, last: int, settings: StoreSettings) -> Span:
 
 
 def possible_times(span: Span) -> Span:
-    """The part of a span in which points can lie. It ends before it begins if there is none."""
+    """Clip a time range to the timestamps that points can have. The result ends before it begins if none is left."""
     return max(span[0], LEAST_TIME), min(span[1], GREATEST_TIME)
 
 
@@ -124,7 +141,10 @@ def cells_by_kind(loads: Iterable[Load]) -> Counter[int]:
 
 
 class _Loads:
-    """Loads with their sum and extent. Most halvings leave all of them on one side, and then cost nothing."""
+    """The time ranges and cells of some files, with their total cells and their common time range.
+
+    Most halvings of a partition leave all files on one side, and then need not look at each file.
+    """
 
     def __init__(self, loads: list[Load]) -> None:
         self.loads = loads
@@ -143,10 +163,12 @@ class _Loads:
 
 
 def divided(span: Span, own: list[Load], earlier: list[Load], settings: StoreSettings) -> list[Span]:
-    """Divide a span into partitions for its loads, in order of time. Loads that cross a border count on neither side.
+    """Divide a time range into partitions, in order of time, by halving each range that has too many cells.
 
-    A span is also halved if the equally long one before it is too full. So new data finds its borders before it is
-    merged. `earlier` are the loads before the span.
+    `own` has the times and cells of the files in the range. A file that crosses a border counts on neither side.
+
+    A range is also halved if the equally long one before it is too full. So new data gets its final borders before it
+    is merged. `earlier` describes the files before the range.
     """
     return _divided(span, _Loads(own).within(span), _Loads(earlier), settings)
 
@@ -168,9 +190,10 @@ def _divided(span: Span, own: _Loads, earlier: _Loads, settings: StoreSettings) 
 
 
 def _is_stored_by_kind(own: _Loads, crossing_cells: int, settings: StoreSettings) -> bool:
-    """Tell whether a span is filled by long files of several kinds, each of which fits into one merge.
+    """Tell whether a time range is filled by long files with different columns, so that it need not be halved.
 
-    Halving such a span would only cause these files to be written again.
+    The files of each set of columns must fit into one merge. `crossing_cells` are the cells of the files that cross the
+    middle of the range. Halving such a range would only cause these files to be written again.
     """
     limit = settings.partition_cells
     if crossing_cells <= limit or own.cells > KINDS_MAX * limit:

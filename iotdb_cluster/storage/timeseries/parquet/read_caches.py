@@ -33,8 +33,9 @@ class ReadCache:
     def new_section(self) -> "ReadCache":
         """A cache that shares the memory and the limit of this one, but none of its keys.
 
-        A store that is dropped and made again has the same directory, and gives other files the same names. So a
-        section has no name. It is an object, which its entries keep alive until they are displaced.
+        A store that is dropped and made again has the same directory, and gives other files the same names. So the new
+        section is identified by a unique object instead of a name. Its entries keep that object alive until they are
+        displaced.
         """
         cache = copy(self)
         cache._section = object()
@@ -72,9 +73,9 @@ class ReadCache:
 
 
 class NodeCaches:
-    """The read caches of a node. Each store takes a section of each cache.
+    """The read caches of a node. All its stores share their memory, but each store has its own keys in them.
 
-    The kinds of cache stay apart, so that a long scan displaces no index.
+    Indexes, columns and statistics have separate caches, so that a long scan displaces no index.
     """
 
     def __init__(self, settings: StoreSettings) -> None:

@@ -1,4 +1,7 @@
-"""Reads data files: checksums, the index, and the points of a series in one part."""
+"""Reads data files: verifies their checksums, loads the index in their footer, and decodes columns and statistics.
+
+A *part* is the rows of one device in one row group. `parquet/format.py` describes the layout.
+"""
 
 from collections.abc import Container, Iterator, Sequence
 from contextlib import contextmanager
@@ -140,26 +143,31 @@ _TIMES = FIXED_COLUMNS.index("time")
 
 COLUMNS_TOGETHER = 16
 VALUES_TOGETHER = 16_384
-"""Columns of few rows are decoded together, because each call costs as much as decoding some thousand values."""
+"""The most columns, and the most values, that are decoded in one call when a row group has few rows.
+
+Each call costs as much as decoding some thousand values.
+"""
 
 SHARED_ROWS = 16_384
 SHARED_PARTS = 8
-"""Most readers of a row group with so many rows and devices want few of its rows, but must decode all of them.
+"""The rows and the devices from which a row group's times and decimals are cached as small integers.
 
-So the cache keeps its times and decimals compact. It then holds more of them, and readers widen the rows they choose.
+Most readers of such a row group want few of its rows, but must decode all of them. The cache then holds more columns,
+and readers convert only the rows that they select.
 """
 
 LONG_TEXT_BYTES = 8 << 20
 _BATCHES_MAX = 64
 _BATCH_COLUMNS_MAX = 1_024
-"""A row group with more bytes of strings is decoded in batches. At once, pyarrow would hold four copies of them.
+"""The limits for decoding a row group in batches, which is done if it has more than `LONG_TEXT_BYTES` of strings.
 
-Each column of each batch takes time, so many columns have fewer batches.
+If it decoded them at once, pyarrow would hold four copies of the strings. Each column of each batch takes time, so many
+columns have fewer batches.
 """
 
 VALUE_BYTES = 8
 _COMPACT_VALUE_BYTES = 4
-"""The range of a sensor mostly needs 2 bytes, and that of the times 4."""
+"""The estimated bytes per value in a compact column. A sensor's values mostly need 2 bytes, and timestamps 4."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -172,7 +180,10 @@ class FileAccess:
     indexes: ReadCache = field(default_factory=lambda: ReadCache(0))
 
     def index_of(self, file: DataFile) -> FileIndex:
-        """The index of a file that the caller has pinned. Raise `FileDamaged`, and note the damage for its repair."""
+        """Return the index from a file's footer, through the cache. The caller must keep the file from being removed.
+
+        If the footer is damaged, note that for its repair, and raise `FileDamaged`.
+        """
         index = self.cached_index(file)
         if index is None:
             disk, directory = self.opened.disk, self.opened.directory
@@ -204,11 +215,14 @@ class FileReader:
         self._path = file.directory_path
 
     def times(self, part: DevicePart, *, keep: bool = False) -> Times:
-        """The times of a part. With `keep`, the whole column stays in the cache."""
+        """Return the timestamps of one device's rows in a row group. With `keep`, the whole column is cached."""
         return self._sliced(part, _TIMES, keep=keep).values
 
     def column(self, part: DevicePart, measurement: str, *, keep: bool = False) -> Column:
-        """The column of a measurement in a part. With `keep`, the whole column stays in the cache."""
+        """Return a measurement's values in one device's rows of a row group.
+
+        With `keep`, the whole column stays in the cache.
+        """
         position, data_type = self.index.columns[measurement]
         if self.index.is_sparse:
             column = self._sparse(part.row_group).column(measurement, data_type)
@@ -216,9 +230,10 @@ class FileReader:
         return self._sliced(part, position, keep=keep)
 
     def first_texts(self, part: DevicePart, measurement: str, low: int, high: int, max_bytes: int) -> Column:
-        """Return the strings of a part from its row `low` on. They may end before `high`, once they exceed `max_bytes`.
+        """Return a measurement's strings in the rows from `low` up to `high` of `part`, or only the first of them.
 
-        They do if the row group is too long for the cache, because its other strings would be kept for nothing.
+        If the row group's strings do not fit the cache, the result ends soon after it exceeds `max_bytes`, because
+        further strings would be kept for nothing.
         """
         fits_cache = self.index.text_bytes(part.row_group) <= self._access.cache.limit_bytes
         if fits_cache or self.index.is_sparse or not self._has_long_texts(part.row_group):
@@ -238,11 +253,11 @@ class FileReader:
         return Column(*joined_column(pieces, key))
 
     def is_filled(self, part: DevicePart, measurement: str) -> bool:
-        """True if the series has a value in every row of a part."""
+        """True if a measurement has a value in every row of `part`, which is one device's rows in a row group."""
         return self.index.fill_of(part, measurement) == Fill.ALL
 
     def has_statistics(self, rows: "int | Positions") -> "bool | Mask":
-        """True for parts with these numbers of rows if they have statistics."""
+        """Tell whether a device with this many rows in a row group has statistics there. `rows` may be an array."""
         return rows >= (self.index.statistics_rows or self.file.rows + 1)
 
     def column_bytes(self, row_group: int) -> int:
@@ -252,7 +267,10 @@ class FileReader:
         return value_bytes * self.index.row_groups[row_group]
 
     def statistics(self, parts: Positions, column: ColumnKey, names: Sequence[str]) -> RunStatistics:
-        """The statistics of a column in the parts at some positions, with the named partial aggregates."""
+        """Return a column's statistics for some parts (rows of one device in one row group), given by their positions.
+
+        `names` are the aggregates to include, such as the sum.
+        """
         position = self._position_of(column)
         found = self._access.statistics.get((self._path, position))
         if found is None:
@@ -265,7 +283,10 @@ class FileReader:
         return statistics_in(found[1], found[0].searchsorted(parts), column[1], names)
 
     def hours(self, segment: int) -> Hours:
-        """The hours of a segment of `FileIndex.hours`. They stay cached, because each measurement needs them."""
+        """Return the rows and times of each hour in one segment of the file's hourly statistics.
+
+        They stay cached, because each measurement needs them.
+        """
         index, key = self.index.hours, (self._path, "hours", segment)
         assert index is not None
         found: Hours | None = self._access.cache.get(key)
@@ -279,7 +300,10 @@ class FileReader:
     def hour_statistics(
         self, segment: int, column: ColumnKey, names: Sequence[str], *, keep: bool
     ) -> RunStatistics | None:
-        """The hours of a segment in which a column has points, or None. With `keep`, they stay in the cache."""
+        """Return a column's hourly statistics in one segment of `FileIndex.hours`, or None if it has no points there.
+
+        `names` are the aggregates to include. With `keep`, the result stays in the cache.
+        """
         position = self.index.position_of(column)
         if position is None:
             return None
@@ -344,7 +368,10 @@ class FileReader:
         return {data_type: _concatenated(own) for data_type, own in parts.items()}
 
     def whole_columns(self, row_group: int, keys: Sequence[ColumnKey | None], *, keep: bool) -> list[Column]:
-        """Columns of a whole row group, or its times for None. With `keep`, they stay in the cache."""
+        """Return these columns of a whole row group, where the key None stands for the times.
+
+        With `keep`, they stay in the cache.
+        """
         if self.index.is_sparse and any(keys):
             values, (times,) = self._sparse(row_group), self.whole_columns(row_group, [None], keep=keep)
             return [times if key is None else values.column(*key) for key in keys]
@@ -360,7 +387,7 @@ class FileReader:
         return position
 
     def _sliced(self, part: DevicePart, position: int, *, keep: bool) -> Column:
-        """Return the rows of a part from one column.
+        """Return one device's rows in a row group (`part`) from the column at `position`.
 
         In a short row group, the next columns are decoded and cached, too, because a query often reads several.
         """
@@ -392,7 +419,7 @@ class FileReader:
         return found
 
     def _converted(self, row_group: int, position: int, array: Any) -> Column:
-        """Convert a column that has no scaled values from Arrow. Ticks become timestamps."""
+        """Convert an Arrow column without scaled decimals. Times that are stored as ticks become timestamps."""
         time_units = self.index.time_units
         if position != _TIMES or time_units is None:
             return column_from_arrow(array, self._type_at(position))
@@ -405,7 +432,7 @@ class FileReader:
         return self.index.leaves[position] if self.index.form is FileForm.SCALED else position
 
     def _long_texts(self, row_group: int, positions: list[int]) -> dict[int, Column]:
-        """Decode those of some columns that have strings, in batches."""
+        """Decode the TEXT columns among `positions`, a few rows at a time."""
         keys = {at: self.index.keys[at - len(FIXED_COLUMNS)] for at in positions if self._type_at(at) is DataType.TEXT}
         if not keys:
             return {}
@@ -417,7 +444,10 @@ class FileReader:
         return {at: Column(*joined_column(pieces, key)) for at, key in keys.items()}
 
     def _unscaled(self, row_group: int, positions: list[int], *, is_compact: bool) -> dict[int, Column]:
-        """Decode columns of a scaled file. The field `plain` is read only if `scaled` lacks some rows."""
+        """Decode columns of a file that stores decimals as scaled integers.
+
+        The field `plain`, with the values that could not be scaled, is read only if `scaled` lacks some rows.
+        """
         leaves, digits = self.index.leaves, NOT_SCALED * len(FIXED_COLUMNS) + self.index.digits[row_group]
         decimals = {at: data_type for at in positions if (data_type := self._type_at(at)) in DECIMAL_TYPES}
         # `plain` is the last field of its column.
@@ -523,7 +553,7 @@ class FileReader:
 
 
 def _concatenated(parts: Sequence[Cells]) -> Cells:
-    """Join cells with the same names, whose rows follow each other."""
+    """Concatenate the sparse cells of consecutive batches of rows, which must have the same measurement names."""
     if len(parts) == 1:
         return parts[0]
     rows = np.concatenate([part.rows for part in parts])

@@ -11,7 +11,7 @@ from iotdb_cluster.storage.timeseries.parquet.format import FileIndex
 class SeriesRange(NamedTuple):
     """The least and the greatest device and measurement of a file, by their stored names.
 
-    A wrong range would hide points without an error. So the test of usable files compares it with the file.
+    A wrong range would hide points without an error. So `parquet/usable.py` compares it with the file's content.
     """
 
     first_device: str

@@ -1,4 +1,7 @@
-"""Count, first and last time, sum, minimum, maximum, first and last value of each series in the large parts of a file.
+"""Writes and reads the statistics in a data file's footer, which exist for the large parts of the file.
+
+A *part* is the rows of one device in one row group. Each series in it has a count, a first and last time, a sum, a
+minimum, a maximum, and a first and last value.
 
 In the footer they are words with spaces between them. The first is the number of rows from which a part has statistics.
 Then each column has a table of 64-bit numbers, compressed by zlib, in Base64. It has a row for each of the eight
@@ -27,7 +30,10 @@ _ROWS = 3 + len(PARTIALS)
 
 
 class StatisticsWriter:
-    """Collects the statistics of the parts with at least `least_rows` rows. For fewer, they would cost too much."""
+    """Collects the statistics of each device that has at least `least_rows` rows in a row group.
+
+    For fewer rows, statistics would take too much space.
+    """
 
     def __init__(self, signature: Signature, least_rows: int) -> None:
         self._signature = signature
@@ -61,7 +67,11 @@ def _as_numbers(values: NDArray[np.generic]) -> Table:
 
 
 def read_table(words: Sequence[bytes], column: int, parts: int) -> Table:
-    """The table of the measurement at a position, for so many parts. Raise `MalformedInput` if it is damaged."""
+    """Decode the statistics of the measurement at position `column` from the words of a footer.
+
+    The table has a row for each statistic, and a column for each of the `parts` large parts (rows of one device in one
+    row group). Raise `MalformedInput` if it is damaged.
+    """
     try:
         stream = zlib.decompressobj()
         data = stream.decompress(base64.b64decode(words[1 + column]), 8 * _ROWS * parts + 1)
@@ -73,7 +83,10 @@ def read_table(words: Sequence[bytes], column: int, parts: int) -> Table:
 
 
 def statistics_in(table: Table, places: Positions, data_type: DataType, names: Sequence[str]) -> RunStatistics:
-    """The statistics at some places of a table, with the named partial aggregates."""
+    """Return the statistics in some columns (`places`) of a table from `read_table`, with the aggregates `names`.
+
+    Places without points are left out.
+    """
     (filled,) = table[0, places].nonzero()
     counts, first, last, *numbers = table[:, places[filled]]
     partials: Mapping[str, NDArray[np.generic]] = {

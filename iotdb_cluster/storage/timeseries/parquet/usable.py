@@ -35,10 +35,10 @@ from iotdb_cluster.storage.timeseries.parquet.series_range import series_range_o
 from iotdb_cluster.types.disk import Disk
 
 _CACHE_BYTES = 1 << 20
-"""The hours of a segment stay in memory while its measurements are read."""
+"""The size of the cache for checking a file, which keeps a segment's hours while its measurements are read."""
 
 _STEP_CELLS = 1 << 19
-"""About so many cells are decoded at a time. That bounds the memory, and the time between two steps."""
+"""The approximate number of cells that are decoded at a time. It bounds the memory, and the time of one step."""
 
 DECODING_ERRORS = (
     pa.ArrowException,
@@ -53,7 +53,7 @@ DECODING_ERRORS = (
     OverflowError,
     RecursionError,
 )
-"""The readers trust a file, because they have verified its checksums. A wrong one can make them fail in these ways."""
+"""The errors that a file with right checksums but wrong content can cause, because the readers trust such a file."""
 
 
 class Miswritten(Corruption):
@@ -84,7 +84,10 @@ def check_footer(disk: Disk, directory: str, file: DataFile) -> FileIndex:
 
 
 def check_whole(disk: Disk, directory: str, file: DataFile) -> None:
-    """Read all bytes, rows and statistics of a file. Raise `Corruption`. This takes too long for a turn."""
+    """Read and check all bytes, rows and statistics of a file. Raise `Corruption`.
+
+    This takes too long for the node's event loop.
+    """
     verify_file(disk, f"{directory}/{file.directory_path}", file)
     check_content(disk, directory, file)
 
@@ -136,7 +139,10 @@ def checked_rows(disk: Disk, directory: str, file: DataFile, index: FileIndex) -
 
 @contextmanager
 def _blaming_writer(disk: Disk, directory: str, file: DataFile, *, has_rows: bool = False) -> Iterator[None]:
-    """Turn an error of a reader into `Miswritten`, unless the file has decayed or vanished since it was verified."""
+    """Turn a decoding error into `Miswritten`, which says that the file was written wrongly.
+
+    If the file no longer matches its checksums, or has vanished, a plain `Corruption` is raised instead.
+    """
     path = f"{directory}/{file.directory_path}"
     try:
         yield
@@ -156,7 +162,10 @@ def invalid_content_text(error: Exception) -> str:
 
 
 def _bands(index: FileIndex) -> Iterator[tuple[int, slice]]:
-    """Divide each row group into ranges of columns. A sparse file stores its columns together."""
+    """Yield each row group with ranges of its columns that are small enough to decode at once.
+
+    A sparse file stores its columns together, so it gets one range.
+    """
     count = max(1, len(index.keys))
     for row_group, rows in enumerate(index.row_groups):
         width = count if index.is_sparse else max(1, _STEP_CELLS // rows)
@@ -181,7 +190,7 @@ def _mismatch_in_index(file: DataFile, index: FileIndex) -> str | None:
 def _mismatch_in_rows(index: FileIndex, row_group: int, columns: slice, rows: DeviceRows) -> str | None:
     """Describe how the rows of a row group contradict the index, or return None if they agree with it.
 
-    Queries skip parts by their times and fill patterns, and search their rows by time.
+    Queries rely on the index to skip rows by their times and by their empty columns, and they search rows by time.
     """
     low, high = index.extents[row_group, :2].tolist()
     has_first_times = np.array_equal(index.parts.min_time[low:high], rows.times[rows.ends - rows.counts])
@@ -203,7 +212,8 @@ def _mismatch_in_rows(index: FileIndex, row_group: int, columns: slice, rows: De
 def _read_statistics(reader: FileReader) -> None:
     """Read all statistics of a file, which raises an error if they are damaged.
 
-    Each table has a checksum of its own. All are read, because a lost separator shifts them to other columns.
+    The statistics of each column have a checksum of their own. All are read, because a lost separator in the footer
+    would shift them to other columns.
     """
     index = reader.index
     described = np.flatnonzero(reader.has_statistics(index.parts.rows[:]))

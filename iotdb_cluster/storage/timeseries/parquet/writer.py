@@ -66,7 +66,10 @@ from iotdb_cluster.types.schema import DataType
 TEMPORARY_SUFFIX = ".tmp"
 _BUFFER_BYTES = 1024 * 1024
 _NO_PART_ROWS = 1 << 30
-"""No part has so many rows. So a sparse file has no statistics, which could outweigh its points."""
+"""A threshold for statistics that no device reaches in a row group.
+
+A sparse file uses it in order to have no statistics, because they could be larger than its points.
+"""
 SPARSE_GROUP_BYTES = 4 * 1024 * 1024
 """The memory of a row group of a sparse file: about 100,000 numbers. A reader of one series decodes them all."""
 
@@ -84,11 +87,11 @@ class FilePlan:
     precision: Precision
     origin: Mapping[str, object]
     format: int = FORMAT_2
-    """The format of the cluster. The file has nothing of a later one."""
+    """The version of the storage format that the cluster has reached. The file uses no feature of a later one."""
     thresholds: StoreSettings = field(default_factory=StoreSettings)
-    """They say from which size on the file has statistics and scaled decimals."""
+    """The settings that say from which size on the file has statistics and scaled decimals."""
     before_write: Callable[[int], None] = lambda size: None
-    """Gets the size of each write to the disk. It may raise to give the file up."""
+    """A callback that gets the size of each write before it goes to the disk. It may raise to give the file up."""
     is_tile: bool = False
 
     @property
@@ -97,7 +100,7 @@ class FilePlan:
 
 
 SortedRows = Callable[[], Iterable[DeviceRows]]
-"""Returns rows sorted by device and time, each time once. May be called several times."""
+"""A function that returns pieces of rows sorted by device and time, without duplicates. It may be called again."""
 
 
 class _BinaryNeeded(Exception):
@@ -132,7 +135,10 @@ class Checksums:
         return tuple(self._blocks)
 
     def digest(self, rows: int, min_time: int, max_time: int) -> bytes:
-        """The digest of a complete file. A hash of all its bytes would take half as long as the rest of its flush."""
+        """Return a digest that identifies a complete file, computed from its rows, times, size and block checksums.
+
+        A hash of all its bytes would take half as long as the rest of its flush.
+        """
         content = repr((rows, min_time, max_time, self.size, self.blocks)).encode()
         return hashlib.md5(content, usedforsecurity=False).digest()
 
@@ -156,7 +162,10 @@ def row_groups(ends: Ends, row_target: int) -> Iterator[tuple[int, int]]:
 
 
 def text_groups(piece: DeviceRows, thresholds: StoreSettings) -> Iterator[tuple[int, int]]:
-    """Divide a piece into row groups by the size of its strings. Most pieces stay whole."""
+    """Divide rows into row groups by the size of their strings, and yield the begin and end of each.
+
+    Most pieces stay whole.
+    """
     before = np.append(0, text_sizes(piece).cumsum())
     sizes = np.array([thresholds.group_text_bytes, thresholds.most_text_bytes_with(len(piece.columns))])
     low = 0
@@ -185,10 +194,10 @@ def write_data_file(disk: Disk, plan: FilePlan, rows: SortedRows) -> tuple[DataF
 
 
 def _write_in_best_form(disk: Disk, plan: FilePlan, rows: SortedRows) -> DataFile | None:
-    """Write a file in the dense form, and begin again if it needs the sparse form or a binary column.
+    """Write a file with a column per measurement, and begin again if it needs the sparse form or a binary column.
 
-    In the dense form, each piece becomes a row group. The points of all rows are counted only if the first rows are
-    sparse.
+    The sparse form stores no empty cells, and a binary column is for strings that are not UTF-8. In the dense form,
+    each piece of `rows` becomes a row group. The points of all rows are counted only if the first rows are sparse.
     """
     binary: frozenset[str] = frozenset()
     is_written_sparse = False
@@ -209,7 +218,7 @@ def _write_in_best_form(disk: Disk, plan: FilePlan, rows: SortedRows) -> DataFil
 
 
 def gathered(pieces: Iterable[DeviceRows]) -> Iterator[DeviceRows]:
-    """Join pieces to the row groups of a sparse file."""
+    """Join pieces of rows until each has about `SPARSE_GROUP_BYTES`, the size of a row group in a sparse file."""
     waiting: list[DeviceRows] = []
     size = 0
     for piece in pieces:
@@ -239,7 +248,7 @@ class _Sink(io.BytesIO):
 
 
 class _Writer:
-    """One attempt to write a file."""
+    """One attempt to write a data file with a column for each measurement. Another attempt may need another form."""
 
     IS_SPARSE = False
 
@@ -289,7 +298,7 @@ class _Writer:
                 self._file.close()
 
     def _choose_layout(self, rows: int, decimals: Mapping[str, Values]) -> None:
-        """Choose the form of the file and the columns that get a dictionary, by its first row group."""
+        """Choose by the first row group how decimals and times are stored, and which columns get a dictionary."""
         plan = self._plan
         is_large = rows >= plan.thresholds.scaled_rows
         self._has_ticks = is_large and supports(plan.format, Feature.COMPACT_ENCODINGS)
@@ -302,7 +311,10 @@ class _Writer:
         self._repeating = frozenset(name for name, values in decimals.items() if distinct_if_few(values))
 
     def _open(self, decimals: Mapping[str, Values]) -> None:
-        """Begin the file, after the scalings of its first row group have been chosen."""
+        """Create the file and its Parquet writer.
+
+        The first row group must be converted already, because its scalings decide the encodings.
+        """
         by_bytes: set[str] = set()
         if self._has_ticks:
             scaled = {key[0] for key, digits in zip(self._stored, self._digits[0], strict=True) if digits != NOT_SCALED}
@@ -340,7 +352,7 @@ class _Writer:
         self._drain()
 
     def _time_array(self, times: Times) -> Any:
-        """Convert the timestamps of a row group to Arrow. If they become ticks, note their unit."""
+        """Convert the timestamps of a row group to Arrow. If they are stored as multiples of a unit, note that unit."""
         if not self._has_ticks:
             return times_to_arrow(times, self._plan.precision)
         ticks, unit = to_ticks(times, self._plan.precision)
@@ -348,7 +360,7 @@ class _Writer:
         return ticks_to_arrow(ticks)
 
     def _arrays(self, rows: DeviceRows) -> list[Any]:
-        """Convert the columns of the measurements in a row group to Arrow, and note their scalings."""
+        """Convert the measurements of a row group to Arrow, and note how each decimal column is scaled."""
         arrays: list[Any] = []
         all_digits = [NOT_SCALED] * len(self._stored)
         for at, key in enumerate(self._stored):
@@ -379,7 +391,11 @@ class _Writer:
         self._segments.append(segment)
 
     def _parts_of(self, rows: DeviceRows, first: int, points: Positions | None) -> Times:
-        """One part for each device: row group, device, rows, first time, last time, fill."""
+        """Return the footer's entry for each device of a row group.
+
+        An entry has the row group, the device, the rows, the first and last time, and the number of the fill
+        pattern.
+        """
         ends, counts = rows.ends, rows.counts
         begins = ends - counts
         parts = np.empty((len(ends), 6), TIME)
@@ -391,7 +407,10 @@ class _Writer:
         return parts
 
     def _fill_of(self, rows: DeviceRows, points: Positions | None) -> int | list[int]:
-        """The position of each device's fill pattern."""
+        """Return for each device the number of its fill pattern, which says in which columns it has values.
+
+        A pattern that is new to the file gets the next number. A single number applies to all devices.
+        """
         if points is None:
             return self._fills.setdefault(Fill.ALL * len(self._plan.signature), len(self._fills))
         return [self._fills.setdefault(pattern, len(self._fills)) for pattern in fill_patterns(rows, points)]
@@ -462,7 +481,7 @@ class _Writer:
 
 
 class _SparseWriter(_Writer):
-    """One attempt to write a file with a column for each type."""
+    """One attempt to write a sparse data file, which has a column for each data type and stores no empty cells."""
 
     IS_SPARSE = True
 
