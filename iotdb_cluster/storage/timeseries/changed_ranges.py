@@ -1,4 +1,8 @@
-"""Records the time ranges in which a database's points have changed, so that continuous queries recompute them."""
+"""Records the time ranges in which a database's points have changed, so that continuous queries recompute them.
+
+The meta group collects these ranges in *rounds*. A round reports the *taken* ranges, while new changes are *waiting*
+for the next round. So a change is never forgotten before it was reported.
+"""
 
 from dataclasses import dataclass, field
 
@@ -29,7 +33,7 @@ class ChangesUnreported(ChangeRunning):
 class ChangedRanges:
     """The changed time ranges of a database that the meta group may not know yet.
 
-    They need `Feature.CONTINUOUS_QUERIES`.
+    Recording them needs a cluster format with `Feature.CONTINUOUS_QUERIES`.
 
     The manifest stores them, so they stay with the database through snapshots and moves.
     """
@@ -38,9 +42,9 @@ class ChangedRanges:
 
     @property
     def is_recording(self) -> bool:
-        """True once changes are being recorded, which begins with the first round of taking them.
+        """True if changes are being recorded, which begins when the meta group first collects this database's changes.
 
-        So a database that no query reads or writes pays nothing.
+        So a database that no continuous query reads or writes pays nothing for the record.
         """
         return self.backlog.round != 0
 
@@ -49,7 +53,10 @@ class ChangedRanges:
         return self.is_recording and all(span.first > until for span in (*self.backlog.taken, *self.backlog.waiting))
 
     def after_take(self, number: int) -> "ChangedRanges":
-        """Return the state after round `number` ends: the taken changes are forgotten, and the waiting ones are taken.
+        """Return the state after the round `number` of reporting changes to the meta group has ended.
+
+        The ranges of that round (`taken`) are forgotten, and those that changed meanwhile (`waiting`) are reported
+        next.
 
         Before the first round, anything may have changed. A wrong `number` changes nothing.
         """
@@ -59,7 +66,7 @@ class ChangedRanges:
         return ChangedRanges(backlog.after_step(ALL_TIMES.last + 1, takes=True))
 
     def with_moved(self, moved: "ChangedRanges") -> "ChangedRanges":
-        """Return the changes with those of buckets added that have moved here.
+        """Return these changed ranges together with `moved`, those of a shard of the database that has moved here.
 
         If only one of the two sides was recording changes, anything may have changed.
         """

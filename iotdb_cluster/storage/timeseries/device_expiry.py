@@ -1,4 +1,7 @@
-"""Tracks how far the points of each device have expired, when the devices of a database have different TTLs."""
+"""Tracks how far the points of each device have expired, when the devices of a database have different TTLs.
+
+A *rule* is a device, or a pattern for all devices below a path, that has a TTL of its own.
+"""
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
@@ -13,9 +16,15 @@ class DeviceExpiry:
     """The last expired timestamp for each device or pattern with its own TTL. The manifest stores these times."""
 
     times: Mapping[str, int] = field(default_factory=dict, hash=False)
-    """The timestamp up to which points are deleted, by rule. It is empty if all devices follow their database."""
+    """The timestamp up to which points are deleted, by rule: a device or pattern with its own TTL.
+
+    It is empty if all devices follow the TTL of their database.
+    """
     refused: Mapping[str, int] = field(default_factory=dict, hash=False)
-    """The timestamp up to which clients cannot write, by rule, even while the deletion waits for queries."""
+    """The timestamp up to which clients cannot write, by device or pattern with its own TTL.
+
+    It applies even while the deletion of these points waits for continuous queries to read them.
+    """
     number: int = 0
     """The highest number of an `ExpirePlan` so far. `refused` and `number` need `Feature.WAITING_EXPIRY`."""
 
@@ -32,11 +41,11 @@ class DeviceExpiry:
         return max([database_until, *self.times.values(), *self.refused.values()])
 
     def all_times(self, database_until: int) -> frozenset[int]:
-        """The times up to which the database and each of its rules have deleted their points."""
+        """The times up to which points have expired: that of the database, and those of devices with their own TTL."""
         return frozenset([database_until, *self.times.values()])
 
     def with_moved(self, moved: "DeviceExpiry") -> "DeviceExpiry":
-        """Return the expiry after buckets with the expiry `moved` have moved here.
+        """Return this expiry combined with `moved`, that of a shard of the same database which has moved here.
 
         If the two have different times, only the time of the database counts until the next expiry.
         """
@@ -44,15 +53,15 @@ class DeviceExpiry:
         return replace(newer, times=self.times if self.times == moved.times else {})
 
     def exceptions_to(self, rule: str) -> frozenset[str]:
-        """Return the devices and patterns within the pattern `rule` that keep their points for longer than it says."""
+        """Return the devices and patterns within the pattern `rule` whose points expire later than `rule` says."""
         below = rule.removesuffix(BELOW) + "."
         until = self.times[rule]
         return frozenset(other for other, time in self.times.items() if time < until and other.startswith(below))
 
     def reached_before(self, rule: str, before: "DeviceExpiry") -> int:
-        """Return the time up to which all devices that `rule` expires now had already expired in `before`.
+        """Return the time up to which all devices that `rule` expires now had already expired in the state `before`.
 
-        Both must have the same rules.
+        A rule is a device or pattern with its own TTL. `self` and `before` must have the same rules.
         """
         if not rule.endswith(BELOW):
             return before.times[rule]
@@ -62,7 +71,7 @@ class DeviceExpiry:
         return min([before.times[each] for each in (rule, *included)])
 
     def expired_paths(self, rule: str, devices: Iterator[tuple[str, Sequence[str]]]) -> list[tuple[str, str]]:
-        """Return the paths without wildcards that a rule governs, each with its device.
+        """Return the paths without wildcards that expire by the TTL of `rule`, each with its device.
 
         `devices` are the devices at and below the rule's path, with their measurements.
         """

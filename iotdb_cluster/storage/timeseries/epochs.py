@@ -20,7 +20,10 @@ from iotdb_cluster.types.spans import Span, spans_without
 
 EPOCHS_MAX = 8
 EPOCH_SPANS_MAX = 4
-"""The maximum number of time ranges per epoch. Every job writes them with the catalog, so they must be few."""
+"""The maximum number of time ranges per epoch.
+
+Every flush and compaction writes the epochs again with the store's catalog, so they must be few.
+"""
 
 _ALL_TIMES = ((LEAST_TIME, GREATEST_TIME),)
 
@@ -46,7 +49,10 @@ def is_unchanged(epochs: Sequence[Epoch], after: LogIndex, first: int, last: int
 
 
 def after_flush(epochs: tuple[Epoch, ...], covered: LogIndex, changed: Sequence[Span]) -> tuple[Epoch, ...]:
-    """Return the epochs with the time ranges added that a flush's entries have written or deleted."""
+    """Return a database's epochs with a new one for a flush, whose entries up to `covered` have changed `changed`.
+
+    An epoch is a sequence of log entries with the time ranges that they have written or deleted.
+    """
     if epochs and not changed:
         return epochs
     spans = _few_spans(changed)
@@ -59,8 +65,9 @@ def after_flush(epochs: tuple[Epoch, ...], covered: LogIndex, changed: Sequence[
 def _with_two_joined(epochs: tuple[Epoch, ...]) -> tuple[Epoch, ...]:
     """Merge the two adjacent epochs whose merging loses the least information.
 
-    A merge dates the changes of the earlier epoch too late. It loses the proofs for time ranges that have not changed
-    again, and for replicas at the entries in between. Long absences count less, because they are rare.
+    A merge dates the changes of the earlier epoch too late. A replica whose last entry lies between the ends of the two
+    epochs can then no longer be shown to be current in the earlier epoch's time ranges. Old epochs count less, because
+    a replica rarely lags that far.
     """
 
     def lost_proofs(at: int) -> float:

@@ -1,4 +1,8 @@
-"""Keeps files on the disk while a reader may still open them."""
+"""Keeps files on the disk while a reader may still open them.
+
+A reader *pins* the files of its snapshot while it is open. A file is *retired* once the catalog no longer lists it, and
+may be removed when no pin holds it.
+"""
 
 from collections import Counter
 from collections.abc import Iterable
@@ -7,19 +11,20 @@ from iotdb_cluster.storage.timeseries.parquet.file_set import FileSet
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
 
 Pin = FileSet | str
-"""What a reader can keep on disk: all files of a set, or the schema file with this name."""
+"""What a reader can keep on disk: all data files of a database at one moment, or the schema file with this name."""
 
 Retired = DataFile | str
-"""A file that the catalog no longer names: a data file, or another one by its name."""
+"""A file that the catalog no longer lists: a data file, or the name of a schema file or catalog page."""
 
 
 class Pins:
     """Keeps replaced files on disk until their last reader has ended.
 
-    It counts the readers of each state of the store, so that a reader costs the same however many files there are.
+    It counts the readers of each *pin*, which is a database's whole set of files at one moment, or a schema file. So a
+    reader costs the same however many files there are.
 
-    A retired file waits for one pin that holds it. When that pin ends, the file looks for the next one. No new pin
-    can hold it, because readers pin only the present state. The lock of the store's state guards all methods.
+    A replaced file waits for one pin that holds it. When that pin ends, the file looks for the next one. No new pin can
+    hold the file, because readers pin only the present state. The lock of the store's state guards all methods.
     """
 
     def __init__(self) -> None:
@@ -57,7 +62,7 @@ class Pins:
         return [pin for pin in self._counts if isinstance(pin, FileSet)]
 
     def take_free(self) -> list[str]:
-        """Forget and return the paths of the retired files that no reader holds."""
+        """Return the paths of the replaced files that no reader holds, for removal, and stop tracking them."""
         free, self._free = self._free, []
         return sorted(free)
 

@@ -1,4 +1,9 @@
-"""Limits of a group's store, and thresholds for its background work."""
+"""Limits of a group's store, and thresholds for its background work.
+
+A *cell* is one row of one column, whether it has a value or not. A *flush*, as an input of compaction, means all data
+files that one flush or merge has written. *Ordering* rewrites old history into *tiles*, which are data files with few
+series over a long time.
+"""
 
 from dataclasses import dataclass, replace
 
@@ -20,11 +25,17 @@ class StoreSettings:
     memtable_limit_bytes: int = 64 * MIB
     """The size of the points in memory above which the store asks for a flush."""
     rows_per_row_group: int = 65_536
-    """Rows that are read together. A larger value speeds up reads of whole series and slows down short ranges."""
+    """The most rows in a Parquet row group, which is read as a whole.
+
+    A larger value speeds up reads of whole series and slows down short ranges.
+    """
     piece_cells: int = 1 << 19
-    """The number of cells, including empty ones, that a merge handles at a time. It holds about ten such pieces."""
+    """The number of cells (rows times columns) that a merge handles at a time. It holds about ten such pieces."""
     least_group_rows: int = 1_024
-    """The fewest rows to which many columns may shorten a row group. Each column of a row group costs 600 bytes."""
+    """The least number of rows to which a row group is usually shortened because it has many columns.
+
+    Each column of a row group costs 600 bytes.
+    """
     most_group_cells: int = 1 << 23
     """The maximum number of cells in a row group. A writer, or a reader of all columns, holds a whole one in memory."""
     group_text_bytes: int = 4 * MIB
@@ -33,21 +44,24 @@ class StoreSettings:
     A reader of one string decodes them all, and they must fit the cache.
     """
     statistics_rows: int = 512
-    """The number of rows in a row group from which a device has statistics there. They take up to 64 bytes a series."""
+    """The number of rows that a device needs in a row group to get statistics there, such as sums and extremes.
+
+    The statistics take up to 64 bytes per series.
+    """
     scaled_rows: int = 512
-    """The number of rows in its first row group from which a file stores scaled decimals and ticks.
+    """The rows that a file needs in its first row group to store decimals and timestamps as small integers.
 
     Fewer rows would gain nothing.
     """
     hour_points: int = 32
-    """The points per hour and series from which a device's part of a row group has hourly statistics.
+    """The points per hour and series that a device needs in a row group to get hourly statistics there.
 
     They take about 5 bytes per series.
     """
     hours_per_day: int = 24
     """The number of "hours" per day in hourly statistics. Tests raise it, so that a few points fill an hour."""
     kind_cells: int = 65_536
-    """The number of empty cells that must be saved for a kind of device to get a file of its own.
+    """The number of empty cells that must be saved for devices with the same columns to get a file of their own.
 
     That many cells take as long to handle as one more file.
     """
@@ -59,58 +73,79 @@ class StoreSettings:
     Longer ones begin at midnight UTC, or divide a day evenly.
     """
     ordering_partitions: int = 32
-    """The maximum size of a time range that is ordered by series, in cells of this many full partitions."""
+    """The maximum size of a time range that is rewritten sorted by series, as a multiple of `partition_cells`."""
     least_ordering_partitions: int = 4
     """The number of partitions that a time range of less than a day needs in order to be ordered by series."""
     ordering_bytes: int = 1_024 * MIB
-    """The maximum size of an ordered partition. One missed late point makes a snapshot fetch all of it."""
+    """The maximum size of a partition that is rewritten sorted by series.
+
+    A replica that has missed one late point there must fetch the whole partition with a snapshot.
+    """
     tile_cells: int = 3 << 23
     """The approximate number of cells in a tile, a file that is sorted by series.
 
     A late point or a deletion causes a whole tile to be rewritten.
     """
     tile_group_rows: int = 32_768
-    """The number of rows per row group in a tile. Reading a short range costs this many rows for each device."""
+    """The number of rows per row group in a tile, a file that is sorted by series.
+
+    Reading a short time range costs this many rows for each device.
+    """
     tile_group_cells: int = 7 << 19
-    """The most cells in all row groups of a device's tiles that cover one timestamp. They should fit the cache."""
+    """The most cells in the row groups that hold one timestamp of a device, over all its files sorted by series.
+
+    A reader of whole rows needs these row groups at once, so they should fit the cache.
+    """
     band_columns: int = 256
-    """The number of columns above which a device is split into bands, groups of columns with their own tiles.
+    """The number of columns above which a device's history is split into *bands*, groups of columns with own files.
 
     A reader parses the footer for all columns of a file.
     """
     sparse_band_columns: int = 1
     """Like `band_columns`, but for a sparse device, whose reader would also decode the rows of all other columns."""
     band_points: int = 1 << 16
-    """The fewest points in a band of columns. With fewer, opening its file would take longer than reading them."""
+    """The fewest points in a band, a group of a device's columns that has files of its own.
+
+    With fewer points, opening the file would take longer than reading them.
+    """
     page_files: int = 256
-    """The maximum number of files in a page of the catalog. Each job writes the pages that it has changed."""
+    """The most data files that one page of the catalog lists. Each job rewrites the pages that it changes."""
     compact_at_tiers: int = 4
-    """The number of flushes at which compaction merges them.
+    """The number of flushes (the files of one flush or merge) that must accumulate before compaction merges them.
 
     They must have about the same number of cells, or be smaller ones after a larger one.
     """
     many_device_rows: int = 16_384
-    """The average rows per device that each flush needs for flushes to count as being in order.
+    """The average rows per device and file that flushes need to count as *in order*, so that merging gains little.
 
     The rows of newer flushes must also have later timestamps.
     """
     ordered_at_tiers: int = 32
-    """The number of small flushes at which they are merged although they are in order. Readers gain little from it."""
-    large_flush_bytes: int = 16 * MIB
-    """The size from which flushes that are in order are never merged.
+    """The number of small flushes at which compaction merges them even if they are *in order*.
 
-    The same holds for those with half of `compacted_max_cells`.
+    Such flushes follow each other in time and have many rows per device, so readers gain little from the merge.
+    """
+    large_flush_bytes: int = 16 * MIB
+    """The size from which a flush is never merged if it is *in order* with its neighbours (see `many_device_rows`).
+
+    The same holds for a flush with at least half of `compacted_max_cells`.
     """
     compact_at_deleted: float = 0.25
-    """Rewrite a flush without its deleted rows when they are more than this share of all its rows."""
+    """The share of deleted rows above which the files of one flush or merge are rewritten without these rows."""
     compact_at_deletions: int = 64
-    """Rewrite a flush without its deleted rows when this many deletions affect one of its files."""
+    """The number of deletions in one file at which all files of its version are rewritten without deleted rows."""
     compacted_max_bytes: int = 256 * MIB
     """Greatest total size of merged flushes. Larger ones are rewritten only to drop deleted points."""
     compacted_max_cells: int = 1 << 25
-    """The greatest number of cells in merged flushes. A larger merge would last so long that memory fills meanwhile."""
+    """The greatest number of cells that one merge takes.
+
+    No flush runs during a merge, so a larger one would last until new points have filled the memory.
+    """
     least_sweep_bytes: int = 32 * MIB
-    """The bytes that a sweep may always write to drop a few deleted points, even beyond its share of a small store."""
+    """The bytes that a sweep, the weekly pass of compaction, may always rewrite just to drop a few deleted points.
+
+    Its usual budget is a share of the store's size, which would be too little in a small store.
+    """
     index_cache_bytes: int = 64 * MIB
     """Size of the cache of the indexes of files."""
     start_files: int = 64
@@ -118,9 +153,15 @@ class StoreSettings:
     batch_files: int = 32
     """The approximate number of files that a reader of a long range takes at a time, in whole partitions."""
     summary_files: int = 64
-    """The approximate number of data files that one summary describes. Newer files have none until they are as many."""
+    """The approximate number of data files that one summary, a file of statistics by series, describes.
+
+    The newest data files get no summary until there are this many of them.
+    """
     summary_runs: int = 1 << 19
-    """The limit on hours times series in one summary. Its writer takes about 200 bytes of memory for each."""
+    """The limit on hours times series in one summary file.
+
+    Its writer takes about 200 bytes of memory for each hour of each series.
+    """
     summary_hour_points: int = 256
     """The points per hour and series from which a summary has hourly statistics.
 
@@ -137,7 +178,7 @@ class StoreSettings:
     precision: Precision = Precision.MS
     """The unit of all timestamps."""
     format: int = NEWEST_FORMAT
-    """The format of the cluster, which new files have."""
+    """The version of the storage format that the cluster has reached. New files are written in it."""
 
     def with_cache_bytes(self, total: int) -> "StoreSettings":
         """Return these settings with a node's cache budget of `total` bytes divided among the caches."""
@@ -153,9 +194,9 @@ class StoreSettings:
 
     @property
     def held_bytes(self) -> int:
-        """The memory for decoded rows that a job keeps of all its inputs.
+        """The memory limit for the decoded rows that a merge keeps from all its input files together.
 
-        With less, it would decode them more often.
+        With less memory, the merge would decode the same rows more often.
         """
         return 8 * _HELD_PIECES * self.piece_cells
 

@@ -1,4 +1,8 @@
-"""The state of a data group in memory: schema, memory tables, files and deletions. Applies plans."""
+"""The state of a data group in memory: schema, memory tables, files and deletions. Applies plans.
+
+A *plan* is a logged change, such as an insert or a delete. New points go into a database's *active* memory table. A
+flush *freezes* that table and writes it to files. A *bucket* is one of the hash partitions of a sharded database.
+"""
 
 from collections.abc import Collection, Iterable, Sequence
 from functools import partial
@@ -84,7 +88,7 @@ from iotdb_cluster.types.widening import former_types, with_watch
 
 
 class Unflushed(NamedTuple):
-    """What has accumulated in a `StoreState` between the beginnings of two flushes, besides points."""
+    """The schema changes and the counters of deletes that a `StoreState` has gathered since the last flush began."""
 
     journal: SchemaJournal
     deletes: int
@@ -114,11 +118,14 @@ class StoreState:
         Expiry does not count, as its deletions replace each other.
         """
         self.removable_bytes = 0
-        """The size of the files that have lost all their points since the last flush began. The next one drops them."""
+        """The size of the files whose points were all deleted since the last flush began. The next flush drops them."""
         self.has_dropped_files = False
         """True if a database with files was dropped since the last flush began."""
         self.has_generations = False
-        """True once a database with a generation of format 5 was here."""
+        """True once a database here has had a generation, the number that tells it from earlier ones with its path.
+
+        Only databases that were created in format 5 or later have one.
+        """
         self.active_bytes = 0
         self.frozen_bytes = 0
         self.applied_points = 0
@@ -168,7 +175,7 @@ class StoreState:
             self.has_dropped_files |= unflushed.has_dropped_files
 
     def apply(self, plan: Plan, buckets: Buckets | None = None, generation: Generation = OLD_GENERATION) -> None:
-        """Apply a plan to the state.
+        """Apply a plan, which is a logged change such as an insert or a delete, to the state.
 
         After `RowsNotWritten`, the other rows are written. After any other error, nothing has changed.
 
@@ -230,7 +237,7 @@ class StoreState:
                 assert_never(plan)
 
     def install(self, move: TranslatedMove) -> None:
-        """Add the databases of a move, or more buckets of them."""
+        """Add the databases that a move brings from another group. An existing database gets the moved shard added."""
         file_sets = [self._with_moved_files(database) for database in move.databases]
         with self.lock:
             for database, files in zip(move.databases, file_sets, strict=True):
@@ -273,16 +280,16 @@ class StoreState:
             self.has_dropped_files |= bool(database.files or database.frozen)
 
     def generations_near(self, path: str) -> dict[str, Generation]:
-        """The databases at, above and below a path, with their generations."""
+        """Return the generation number of each database whose path equals, contains or lies below `path`."""
         near = (
             database for other, database in self.databases.items() if is_prefix(other, path) or is_prefix(path, other)
         )
         return {database.path: database.generation for database in near}
 
     def view(self, path: str) -> SeriesView | None:
-        """The current state of a series, or None if it does not exist. For any thread.
+        """Return a snapshot of a series for a reader, or None if the series does not exist. Any thread may call it.
 
-        The caller must release the pin on its files afterwards. Until then, they stay on disk.
+        The view's files stay on disk until the caller releases their pin in `pins`.
         """
         device_path, measurement = split_series(path)
         self._join_blocks((device_path,))
@@ -314,7 +321,7 @@ class StoreState:
             return view
 
     def database_views(self, devices: Collection[str]) -> list[DatabaseView]:
-        """The current state of some devices, one view for each database. Unknown devices are left out.
+        """Return a snapshot of some devices for readers, one view for each database. Unknown devices are left out.
 
         The caller must release the pin on the files of each view.
         """
@@ -339,7 +346,7 @@ class StoreState:
         return views
 
     def matching(self, pattern: Pattern, *, by_alias: bool = False) -> list[Series]:
-        """The matching series in any order, with `by_alias` also those whose alias matches.
+        """Return the series that match a pattern, in any order. With `by_alias`, a series may also match by its alias.
 
         For any thread. Holds the lock only briefly.
         """
@@ -476,7 +483,7 @@ class StoreState:
             self._add_rows(database, rows)
 
     def _typed_rows(self, block: Block) -> tuple[DeviceRows, CheckedLayout | CheckedCells]:
-        """The rows of a block as memory holds them, and how they fit the schema."""
+        """Return a block as rows for a memory table, and the result of checking it against the schema."""
         layout = checked_block(self.schema, block)
         if layout.missing and (untyped := block.untyped):
             raise ValueRefused(f"{untyped[0]}: texts that the leader did not convert")
@@ -520,10 +527,12 @@ class StoreState:
                 self._expire_rule(expiry, rule, done_until, allows_exceptions=plan.allows_exceptions)
 
     def _expire_rule(self, expiry: DeviceExpiry, rule: str, done_until: int, *, allows_exceptions: bool) -> None:
-        """Delete the expired points of a device or pattern. Those up to `done_until` were deleted before.
+        """Delete the expired points of `rule`, a device or pattern with its own TTL.
 
-        Each query pays for each deletion, so a pattern gets only one. Before format 7, a manifest cannot store its
-        exceptions, and each device gets a deletion instead.
+        The points up to `done_until` were deleted before.
+
+        Every query must check every deletion, so a pattern gets only one, which lists as exceptions the devices with a
+        longer TTL. Before format 7, a manifest cannot store exceptions, and each device gets a deletion instead.
         """
         above = rule.removesuffix(BELOW)
         until = expiry.times[rule]
@@ -551,7 +560,10 @@ class StoreState:
     def _delete_named(
         self, plan: DeletePlan | DeleteTimeseriesPlan, named: NamedSeries, buckets: Buckets | None
     ) -> None:
-        """Delete what a statement has named, and record just that for continuous queries and pipes."""
+        """Delete the points or the series that a statement has selected as `named`.
+
+        Exactly these series are recorded as changed, for continuous queries and pipes.
+        """
         wide = Pattern.parse(plan.path)
         for owner in [database for path, database in self.databases.items() if wide.may_match_below(nodes_of(path))]:
             targets, exact = stored_patterns(self.schema, owner.path, named, buckets)
@@ -569,8 +581,9 @@ class StoreState:
     def delete_series(self, path: str, buckets: Buckets | None, *, is_release: bool = False) -> None:
         """Delete the series that match `path`, with their points.
 
-        With `is_release`, which is for buckets that have moved away, this also deletes whole rows of devices that have
-        no series left. They would hide rows that return.
+        `is_release` is for buckets that have moved to another group. The deletion of points is then recorded even if no
+        series matches, so that it also removes the rows of devices without any series left. These old rows would
+        otherwise hide the rows that a later move brings back.
         """
         pattern = Pattern.parse(path)
         self.deletes += 1
@@ -590,7 +603,9 @@ class StoreState:
     ) -> list[Database]:
         """Add a deletion, which is applied when points are read, joined or flushed. Return the affected databases.
 
-        An expiry repeats its deletion with a later time. `done_until` keeps each flush from counting all older files.
+        An expiry repeats its deletion with a later time, and passes the previous time as `done_until`. Only the newer
+        range is then noted as deleted, so that the next flush need not count the deleted rows of all older files
+        again.
         """
         databases = [database for path, database in self.databases.items() if pattern.may_match_below(nodes_of(path))]
         for database in databases:
@@ -632,9 +647,10 @@ class StoreState:
                 self.journal.series_replaced(device, series)
 
     def _check_watches(self, rows: DeviceRows) -> None:
-        """End the watch on each series that is being widened and gets an integer which DOUBLE would round.
+        """Make the change to DOUBLE fail for each series that gets an integer in `rows` which DOUBLE would round.
 
-        The write wins: the integer is stored, and the widening of its series will fail.
+        Such a series is *watched* while its type is being widened, and this ends the watch. The write wins: the integer
+        is stored, and the widening of its series will fail.
         """
         for device, name in broken_watches(self.schema.watched, rows):
             series = self.schema.devices[device].template.measurements[name]

@@ -39,9 +39,9 @@ from iotdb_cluster.types.plans import Plan
 class GroupStore:
     """Applies the log of one data group, and keeps the points in one directory.
 
-    The runtime's thread applies plans, and begins and finishes jobs. Any thread may read. One job runs at a time, in
-    any thread. Use `open` to get a store. Everything except applying entries is done by its parts, such as `reads` and
-    `jobs`.
+    The thread of the node's event loop applies log entries, and begins and finishes background jobs. Any thread may
+    read. One job runs at a time, in any thread. Use `open` to get a store. Everything except applying entries is done
+    by the store's components, such as `reads` and `jobs`.
 
     Invariant: the files on disk hold exactly the state after the log entry `covered`. Later changes are in memory, and
     a restart reads them from the log.
@@ -106,8 +106,9 @@ class GroupStore:
     ) -> "GroupStore":
         """Open a store that `open` has refused, for its repair. It serves only `snapshots.take` and `jobs.install`.
 
-        It has the files that its catalog names. If that is lost, it reads all data files of the directory, and calls
-        `on_read` with the size of each. It removes no file: open the directory again after the install.
+        The store has the files that its catalog lists. If the catalog is lost, this reads all data files of the
+        directory, and calls `on_read` with the size of each intact one. It removes no file: open the directory again
+        after the install.
         """
         place = StoreDirectory(disk, directory, settings)
         surviving = surviving_catalog(place, at_least)
@@ -133,7 +134,7 @@ class GroupStore:
 
     @property
     def awaited(self) -> EntryId | None:
-        """The entry that a snapshot must reach to complete this store, or None if the store is complete.
+        """The log entry that a snapshot must reach to finish a partial copy into this store. None if it is complete.
 
         Any thread may read it.
         """
@@ -189,7 +190,7 @@ class GroupStore:
     # -- the entries of moves
 
     def install_move(self, entry_id: EntryId, move: int, content: MoveContent, spread: Collection[str] = ()) -> None:
-        """Apply an install entry, which adds the databases of a move.
+        """Apply the log entry that installs a move: it adds the databases from another group to this store.
 
         A database that is already here gets more data only if it is in `spread`, the sharded databases.
 
@@ -211,13 +212,16 @@ class GroupStore:
                 self.jobs.request_flush()
 
     def release_buckets(self, entry_id: EntryId, database: str, buckets: Buckets) -> None:
-        """Delete the devices of some buckets of a database that were moved away, or whose move was aborted."""
+        """Delete the devices in some buckets (hash partitions) of a database.
+
+        These buckets have moved away, or their move was aborted.
+        """
         self._state.applied = entry_id
         self._state.delete_series(database, buckets, is_release=True)
         self.jobs.request_flush()
 
     def end_move(self, entry_id: EntryId, move: int) -> None:
-        """Record that a move has ended, so that its staged files which are not part of the store can be removed.
+        """Record that a move has ended, so that the files which were fetched for it but not installed can be removed.
 
         They are removed after the next flush, which is requested here. Until then, a replay may need them.
         """

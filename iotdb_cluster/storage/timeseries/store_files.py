@@ -1,4 +1,4 @@
-"""The files of a store: which ones count, how new ones are laid out, and when replaced ones leave the disk."""
+"""Tracks which files belong to a store, how new files are laid out, and when replaced files may leave the disk."""
 
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -25,7 +25,7 @@ Submit = Callable[[Callable[[], None]], None]
 
 
 class StoreFiles:
-    """Holds a store's catalog of files, and removes replaced files. Other parts only read its fields.
+    """Holds a store's catalog of files, and removes replaced files. The store's other components only read its fields.
 
     A file is removed only after a durable catalog has dropped it, and its last reader or snapshot has ended.
     """
@@ -42,7 +42,7 @@ class StoreFiles:
         self.place = place
         """The directory and the layout rules for new files.
 
-        The object is replaced when the format or the splits change. A running job keeps the one that it got.
+        The object is replaced by `use_format` and `use_splits`. A running job keeps the object that it got.
         """
         self.access = FileAccess(
             OpenedFiles(place.disk, place.directory, caches.idle_files, place.health),
@@ -108,9 +108,10 @@ class StoreFiles:
     # -- the layout of new files
 
     def use_format(self, number: int) -> bool:
-        """Write future files in this format. Return True if that is a change.
+        """Write future files in this version of the storage format. Return True if that is a change.
 
-        After a start, the meta log may not be applied yet. Sparse files must not become dense meanwhile.
+        The format never falls below that of the manifest. After a start, the node may not have applied the meta log
+        yet, and an older format would make compaction rewrite sparse files with all their empty cells.
         """
         number = max(number, self.manifest.format)
         if is_new := number != self.place.settings.format:
@@ -118,7 +119,10 @@ class StoreFiles:
         return is_new
 
     def use_splits(self, splits: Mapping[str, BucketSplit]) -> bool:
-        """Split all files by these groups of buckets from now on. Return True if that is a change."""
+        """From now on, keep buckets that will move to different groups in separate files. Return True on a change.
+
+        `splits` gives, by database, the destination of each bucket (hash partition of the devices).
+        """
         if is_new := splits != self.place.splits:
             self.place = replace(self.place, splits=splits)
             self._look_for_mixed_files()
@@ -130,7 +134,7 @@ class StoreFiles:
 
     @property
     def needs_split(self) -> bool:
-        """True if the manifest names a file that mixes buckets which go to different groups.
+        """True if a data file may mix buckets (hash partitions of the devices) that will move to different groups.
 
         `StoreJobs.check_split` makes moves wait then.
         """
@@ -144,9 +148,9 @@ class StoreFiles:
     # -- replaced files
 
     def adopt(self, catalog: Catalog, widened: WidenedSeries | None = None) -> None:
-        """Replace the catalog by one whose list of files is durable. Remove files that only the old one names.
+        """Switch to a new catalog that is already durable. Remove the files that only the old catalog lists.
 
-        A catalog with another schema comes with its `widened` series.
+        If the new catalog has another schema, `widened` gives the series whose data type was widened in that schema.
         """
         old = self.catalog
         before = {file.directory_path: file for file in self._moves.take_covered(catalog.root)}

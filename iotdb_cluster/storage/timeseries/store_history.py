@@ -1,4 +1,9 @@
-"""Describes the stored data of one store by periods and checksums, for copies and comparisons between replicas."""
+"""Describes the stored data of one store by periods and checksums, for copies and comparisons between replicas.
+
+A *period* is a set of data files of one database whose time ranges overlap. Replicas compare the checksums of their
+periods to find out where they differ, and copy only those periods. A *dispute* is a time range in which two replicas
+have been found to differ.
+"""
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
@@ -37,7 +42,7 @@ MEMORY_SPANS = 64
 
 
 def recent_deletions(manifest: Manifest, deletions: Sequence[Deletion]) -> tuple[Deletion, ...]:
-    """Return the recent deletions that the next flush after `manifest` records.
+    """Return the latest deletions, which the next flush after `manifest` saves for replicas that have missed them.
 
     Each expiry replaces the one before it, so expiries displace few other deletions.
     """
@@ -61,11 +66,14 @@ class PresentDatabase:
     expiry_times: frozenset[int]
 
     def periods_from(self, time: int) -> Iterator[Period]:
-        """Yield the database's periods from `time` on, as `periods_from` in history/periods.py does."""
+        """Yield the database's periods (sets of files with overlapping times) that end at or after `time`."""
         return periods_from(self.files, deletions_of(self.owner.path, self.all_deletions), time)
 
     def periods_within(self, first: int, last: int) -> list[Period]:
-        """Return the periods with files in a time range, with extra deletions that hide all points outside of it."""
+        """Return the periods (sets of files with overlapping times) that reach into a time range.
+
+        Each period gets extra deletions that hide all its points outside of the range.
+        """
         path = self.owner.path
         files = self.files.between(first, last)
         number = max([self.next_deletion, *(file.clean + 1 for file in files)])
@@ -100,9 +108,10 @@ class PresentDatabase:
 
 
 class StoreHistory:
-    """Provides a store's periods, their checksums, and the disputes with other replicas about them.
+    """Provides a store's periods, their checksums, and the time ranges in which other replicas differ from it.
 
-    Any thread may call it, but only `present` is quick enough for a turn.
+    A period is a set of data files with overlapping times. Any thread may call this class, but only `present` is quick
+    enough for the node's event loop.
     """
 
     def __init__(self, place: StoreDirectory, state: StoreState, unpin: Callable[[Sequence[Pin]], None]) -> None:
@@ -114,12 +123,15 @@ class StoreHistory:
         self.disputes = Disputes(place.disk, place.directory)
         self.undecided = UndecidedNotes(place.disk, place.directory)
         self.knows_generations = True
-        """True if the generations of the databases are known.
+        """True if the generation of each database is known: the number that tells it from earlier ones with its path.
 
-        They are lost with the catalog: no data file names them.
+        The generations are lost with the catalog, because no data file records them.
         """
         self.usable_earlier_files: dict[str, bool] = {}
-        """For the path of each file of an earlier node that a copy has tested, whether it may be linked."""
+        """The test result of each data file from before this node rejoined, by path.
+
+        A copy may link such a file instead of fetching it only if it has passed.
+        """
         self._copies: list[object] = []
 
     @property
@@ -139,9 +151,10 @@ class StoreHistory:
         return StoreDirectory(self._place.disk, directory, replace(self._place.settings, format=file_format))
 
     def unknown_ranges(self, manifest: Manifest) -> tuple[UnknownRange, ...]:
-        """Return the time ranges that others must not copy from this store, because they are damaged or outvoted.
+        """Return the time ranges that other replicas must not copy from this store.
 
-        Every offer of a snapshot names them.
+        Their files are damaged, or a majority of the replicas has other points there. Every offer of a snapshot names
+        these ranges.
         """
         outvoted = [
             UnknownRange(database.path, span.first, span.last, UnknownCause.OUTVOTED)

@@ -1,4 +1,8 @@
-"""Starts the background jobs of a store, and applies their results. The work itself is in `jobs/`."""
+"""Starts the background jobs of a store, and applies their results. The work itself is in `jobs/`.
+
+A *flush* writes the points in memory to files. A *compaction* merges or rewrites files. A *survey* reads the indexes of
+files, so that a compaction can be chosen. An *install* replaces the store's content by a snapshot.
+"""
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import replace
@@ -47,13 +51,17 @@ _DELETES_IN_MEMORY = 256
 """The number of deletes after which the store asks for a flush."""
 
 _SURVEY_ROOM_BYTES = 16 * MIB
-"""The free disk space that a survey needs to save its results. With less, the next job's catalog saves them."""
+"""The free disk space that a survey of file indexes needs to save its results in the catalog.
+
+With less, the results are saved by the next job that writes the catalog.
+"""
 
 
 class StoreJobs:
-    """Runs flushes, compactions, surveys and installs, one at a time.
+    """Runs a store's jobs, one at a time: flushes, compactions, surveys of file indexes, and installs of snapshots.
 
-    Only the runtime's thread begins and finishes a job. Until a job is finished, readers see the state before it.
+    Only the thread of the node's event loop begins and finishes a job. Until a job is finished, readers see the state
+    before it.
     """
 
     def __init__(
@@ -90,7 +98,7 @@ class StoreJobs:
         return self._job is not None
 
     def begin_job(self, job: Job) -> None:
-        """Exclude other jobs until this one calls `end_job`. Call `check_idle` before the job is prepared."""
+        """Block other jobs until `job` calls `end_job`. Call `check_idle` before the job is prepared."""
         self._job = job
 
     def end_job(self) -> None:
@@ -102,7 +110,7 @@ class StoreJobs:
             raise Busy("a flush or compaction of this group is running")
 
     def _keep_needed_deletions(self, manifest: Manifest) -> None:
-        """Forget the deletions that the manifest no longer needs. Newer ones stay."""
+        """Drop from memory the deletions that `manifest` has dropped. Those that are newer than `manifest` stay."""
         later = [d for d in self._state.deletions.all() if d.number >= manifest.next_deletion]
         self._state.deletions = DeletionList((*manifest.deletions, *later))
 
@@ -125,7 +133,8 @@ class StoreJobs:
         That is so if no job runs, and memory is full, or a flush was requested, or it would free more than
         `worth_bytes`.
 
-        Requests and free disk space count only with `has_time`. A damaged catalog is always worth a flush.
+        A request, the space that it would free, and a damaged catalog count only with `has_time`. The last two also
+        need `worth_bytes`. A damaged catalog is worth a flush however little space is freed.
         """
         state = self._state
         # Each delete ends a block in memory, and is compared with all blocks before it.
@@ -231,7 +240,7 @@ class StoreJobs:
     def begin_sweep(self) -> None:
         """Start a sweep, the periodic pass in which compaction and ordering lower their thresholds.
 
-        They then also take late and deleted points that are otherwise too few.
+        They then also rewrite files for late or deleted points that would otherwise be too few to be worth it.
         """
         self._chooser.begin_sweep(self._space.file_bytes)
         self.swept_version = self._files.next_version
@@ -243,7 +252,7 @@ class StoreJobs:
         return any(file.min_time <= last and first <= file.max_time for file in self._compacted.files)
 
     def reserve(self, files: Iterable[DataFile]) -> None:
-        """Keep compaction away from these files. They replace the files that were reserved before."""
+        """Keep compaction away from these files, instead of the files of the previous call."""
         self._reserved_paths = frozenset(file.directory_path for file in files)
 
     def begin_compaction(
@@ -258,11 +267,13 @@ class StoreJobs:
     ) -> Job | None:
         """Begin a job that merges files or drops deleted points, or return None if none is worth it; see `Chooser`.
 
-        The job may be a survey that the choice needs first. So call this again after each job.
+        The job may instead be a survey, which loads the file indexes that the choice needs first. So call this again
+        after each job.
 
         Old and new files exist together for a while, so files of more than `most_bytes` in total are not chosen. The
-        job stops without an effect if `should_stop` returns true, or if memory reaches twice its limit; for a split,
-        four times. Only a split takes a `postponed` file. Raise `Busy` if another job runs.
+        job stops without an effect if `should_stop` returns true, or if the points in memory reach twice their limit. A
+        *split*, which gives the buckets of a move files of their own, may continue up to four times the limit. Only a
+        split takes a `postponed` file. Raise `Busy` if another job runs.
         """
         self.check_idle()
         self._compaction_room = most_bytes
@@ -300,9 +311,10 @@ class StoreJobs:
         return self._begin_chosen(choice, should_stop)
 
     def check_split(self, parts: Mapping[str, Buckets | None]) -> None:
-        """Raise `Busy` while these buckets of databases share files with other buckets. Any thread may call this.
+        """Raise `Busy` while buckets that are to move share files with other buckets. Any thread may call this.
 
-        It raises `DiskNearlyFull` instead if the disk lacks the space to split such a file.
+        `parts` gives the moving buckets (hash partitions) by database, or None for a whole database. It raises
+        `DiskNearlyFull` instead if the disk lacks the space to split such a file.
         """
         if any(parts.values()):
             own_files(self._files.catalog.files, parts, self._compaction_room)
@@ -315,7 +327,10 @@ class StoreJobs:
         return self._space.waiting([Usable(database, unusable) for database in databases], reclaim)
 
     def _usable_databases(self, postponed: frozenset[str] = frozenset(), ordered_before: float = -inf) -> list[Usable]:
-        """Return the databases that may be compacted. Those with moved files that no catalog names yet may not."""
+        """Return the databases that may be compacted.
+
+        A database is left out while it has files from a move that no saved catalog lists yet.
+        """
         unnamed = self._moves.unnamed_databases
         databases = self._state.databases
         paused = self._files.place.health.unusable | self._reserved_paths

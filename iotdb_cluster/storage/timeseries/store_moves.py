@@ -1,5 +1,9 @@
 """Tracks the slot moves into one store: their staged files, and installed files that no manifest names yet.
 
+A *move* transfers databases, or some *buckets* (hash partitions) of them, from one data group to another. The target
+first *stages* the files, which means that it fetches them to its disk. An entry of its log then *installs* them, which
+makes them part of the store.
+
 An installed move is only in memory, but its files are durable and its entry is in the log. After a crash, the replay of
 the entry finds the files again. The first manifest that covers the entry names them. The other files of a move are
 removed only after a manifest covers its end, because a replay may need them until then.
@@ -53,7 +57,8 @@ class MoveOffer:
     def of(cls, snapshot: StoreSnapshot, parts: Mapping[str, Buckets | None], schema: SchemaTree) -> "MoveOffer":
         """Build the offer for some databases or buckets of a snapshot.
 
-        Raises `Busy` while the buckets share files with other buckets.
+        `parts` gives the moving buckets (hash partitions) by database, or None for a whole database. Raises `Busy`
+        while these buckets share files with other buckets.
         """
         own = own_files(snapshot.manifest.files, parts).__contains__
         content = of_buckets(move_content_of(snapshot.manifest, snapshot.databases), parts)
@@ -65,7 +70,9 @@ class MoveOffer:
 
 
 def own_files(files: Iterable[DataFile], parts: Mapping[str, Buckets | None], room: float = inf) -> set[DataFile]:
-    """Return the files that hold these databases or buckets. Raises `Busy` if one also holds other buckets.
+    """Return the files that hold the data of a move. Raises `Busy` if a file also holds buckets that do not move.
+
+    `parts` gives the moving buckets (hash partitions) by database, or None for a whole database.
 
     Raises `DiskNearlyFull` if such a file is larger than `room`. It will not be split then, so the move should take
     another source.
@@ -88,9 +95,11 @@ def own_files(files: Iterable[DataFile], parts: Mapping[str, Buckets | None], ro
 
 
 def widened_in(widened: WidenedSeries, parts: Mapping[str, Buckets | None]) -> WidenedSeries:
-    """Return the widened series within these databases or buckets.
+    """Return those series with a widened data type that belong to a move.
 
-    Those of other buckets are left out, because they must not invalidate a saved checksum.
+    `parts` gives the moving buckets (hash partitions) by database, or None for a whole database.
+
+    The series of other buckets are left out, because their widening must not invalidate a saved checksum.
     """
     return WidenedSeries(
         {
@@ -104,8 +113,9 @@ def widened_in(widened: WidenedSeries, parts: Mapping[str, Buckets | None]) -> W
 def _without_leftovers(moved: Iterable[DatabaseContent], here: StoreState) -> list[DatabaseContent]:
     """Return the moved databases that should be installed, and drop the store's older ones that they replace.
 
-    Of two generations with overlapping paths, the older one is a leftover of a DROP of format 4. If the two were mixed,
-    the purge of the leftover would delete points of the newer one.
+    A database's *generation* tells it from earlier ones with the same path. Of two generations with overlapping paths,
+    the older one was left behind by an interrupted DROP of format 4. If the two were mixed, the later removal of the
+    older one would delete points of the newer one.
     """
     living = []
     for database in moved:
@@ -118,9 +128,9 @@ def _without_leftovers(moved: Iterable[DatabaseContent], here: StoreState) -> li
 
 
 def _with_facts(move: TranslatedMove, facts: Mapping[tuple[str, bytes], FileFacts | None]) -> TranslatedMove:
-    """Return the move with the known facts attached to each file.
+    """Return the move with the `FileFacts` of each file attached, which `facts` has by database and digest.
 
-    The rows that the move's deletions hide are left for a survey to count.
+    The rows that the move's deletions hide are not counted here. A background job (`SurveyJob`) does that later.
     """
 
     def completed(file: DataFile) -> DataFile:
@@ -132,9 +142,9 @@ def _with_facts(move: TranslatedMove, facts: Mapping[tuple[str, bytes], FileFact
 
 
 class StoreMoves:
-    """Stages, verifies and installs the files of moves into one store.
+    """Keeps, verifies and installs the files that moves bring into one store from other data groups.
 
-    Threads other than the runtime's may only stage and prepare files.
+    Threads other than that of the node's event loop may only stage and prepare files.
     """
 
     def __init__(self, place: StoreDirectory) -> None:
@@ -144,11 +154,12 @@ class StoreMoves:
         self._converted: dict[MoveContent, MoveContent] = {}
         self._conversion_lock = Lock()
         self._facts: dict[int, dict[tuple[str, bytes], FileFacts | None]] = {}
-        """For each move, the facts of the files that were verified since the start, by database and digest."""
+        """For each move, the `FileFacts` of the files that were verified since the start, by database and digest."""
         self._checksums: dict[int, ChecksumCache] = {}
         """For each move, the cached checksums of its staged files.
 
-        They are never saved, and the store's own cache would forget them.
+        These checksums are never saved. They are kept apart because the store's own cache forgets all checksums of
+        files that are not in the store.
         """
         self._installed: dict[str, tuple[DataFile, LogIndex]] = {}
         """Files that no manifest names yet, by their paths in the directory, each with the index of its install entry.
@@ -161,11 +172,11 @@ class StoreMoves:
         return tuple(sorted(self._ended))
 
     def staging(self, move: int) -> MoveStaging:
-        """The staged files of a move, including those from earlier starts."""
+        """Return access to the files that were fetched for a move, also before the node's last restart."""
         return MoveStaging(self._disk, self._directory, move, self._place.empty_directories.lock)
 
     def staged(self) -> list[int]:
-        """The moves with staged files here, including those from earlier starts."""
+        """Return the numbers of the moves for which files were fetched, also before the node's last restart."""
         return recorded_moves(self._disk, self._directory)
 
     def checksums_of(self, move: int, database: str, widened: WidenedSeries) -> PeriodChecksums:
@@ -178,7 +189,9 @@ class StoreMoves:
         return PeriodChecksums(place, cache, database, widened)
 
     def prepare(self, move: int, content: MoveContent) -> None:
-        """Verify the files that are not prepared yet, so that the install reads none. The files must be complete.
+        """Verify a move's files that were not verified yet, so that the install need not read any.
+
+        The files must have been fetched completely.
 
         Raise `MalformedInput` if a deletion affects other databases, and `Corruption` for a damaged file.
         """
@@ -191,7 +204,7 @@ class StoreMoves:
         return [file for file in content.files if (file.database, file.digest) not in known]
 
     def prepare_file(self, move: int, file: DataFile) -> None:
-        """Verify one staged file of the present format, and record its facts.
+        """Verify one fetched file of a move, and remember its `FileFacts`. The file must be in the present format.
 
         Raises `Corruption` if the file is missing or damaged.
         """
@@ -201,7 +214,7 @@ class StoreMoves:
         self._facts.setdefault(move, {})[file.database, file.digest] = surveyed(staged, index).facts
 
     def _current(self, move: int, content: MoveContent) -> MoveContent:
-        """The content in the current format. A move of format 1 is converted once."""
+        """Return the content of a move in the current format. The files of a move of format 1 are converted once."""
         if content.version == MANIFEST_VERSION:
             return content
         with self._conversion_lock:
@@ -210,7 +223,7 @@ class StoreMoves:
             return self._converted[content]
 
     def install(self, move: int, content: MoveContent, here: StoreState, spread: Collection[str], at: LogIndex) -> None:
-        """Apply the install entry with the index `at`.
+        """Apply the log entry with the index `at`, which adds the databases of a move to the state `here`.
 
         A database that is already here gets more data only if it is in `spread`, the sharded databases.
 
@@ -228,11 +241,11 @@ class StoreMoves:
 
     @property
     def unnamed_databases(self) -> set[str]:
-        """The databases with installed files that no manifest names yet."""
+        """The databases with files that a move has installed, but that no saved manifest lists yet."""
         return {file.database for file, _ in self._installed.values()}
 
     def take_covered(self, manifest: Manifest) -> list[DataFile]:
-        """Remove and return the installed files whose install entry a new manifest covers.
+        """Return the moved files whose install entry a new manifest covers, and stop tracking them as unsaved.
 
         The manifest names those of them that are still needed.
         """
@@ -250,7 +263,10 @@ class StoreMoves:
         decode_seal.cache_clear()
 
     def remover(self, manifest: Manifest, kept: Callable[[], set[str]]) -> Callable[[], None] | None:
-        """A function that removes the files of moves whose end a durable manifest covers; None if there are none."""
+        """Return a function that removes the unused files of the moves whose end a durable manifest covers.
+
+        `kept` returns the paths that are still in use. The result is None if no such move has ended.
+        """
         over = sorted(self._ended.intersection(manifest.ended_moves))
         if not over:
             return None

@@ -1,6 +1,7 @@
 """Rewrites one time range of a store at a time into files that are sorted by series.
 
-This runs beside the store's other jobs (docs/internals/storage.md, "Ordering a span").
+This is called *ordering*, and the new files are *tiles*. It runs beside the store's other jobs
+(docs/internals/storage.md, "Ordering a span").
 """
 
 from collections.abc import Callable, Container, Sequence
@@ -54,8 +55,8 @@ class StoreOrdering:
     """Rewrites a store's history into tiles, the data files that are sorted by series.
 
     `plan` chooses the files, `begin` returns the job that writes the tiles, and `begin_switch` the job that puts them
-    into the catalog. Only the latter excludes other jobs. The methods are for the runtime's thread, unless they say
-    otherwise.
+    into the catalog. Only the second job excludes other jobs. The methods are for the thread of the node's event loop,
+    unless they say otherwise.
     """
 
     def __init__(
@@ -104,9 +105,10 @@ class StoreOrdering:
             deletions = deletions_of(database, present.all_deletions)
 
             def has_checksums(due: DueSpan) -> bool:
-                """Return True if the checksums of all periods in the range are known, except for expiring periods.
+                """Tell whether each period (set of overlapping files) in the range has a checksum, or is expiring.
 
-                A backup needs them to find the points of its own files in the tiles. Expiring periods get none.
+                A backup needs these checksums to recognise the points of its own files in the rewritten files. A period
+                that a TTL is still deleting gets no checksum.
                 """
                 periods = (each for each in periods_of(due.files, deletions) if _lies_in(each.files, due))
                 awaited = (period for period in periods if not period.is_expiring(present.expiry_times))
@@ -130,7 +132,7 @@ class StoreOrdering:
     def is_disputed(self, files: Sequence[DataFile]) -> bool:
         """Return True if another replica differs within the time range of these files.
 
-        Tiles would extend the dispute to their whole time range.
+        Sorting the files by series would extend that dispute, because each new file covers the whole time range.
         """
         first, last = span_of(files)
         spans = self._history.disputes.by_database().get(files[0].database, ())
@@ -148,7 +150,9 @@ class StoreOrdering:
     def begin(
         self, plan: OrderingPlan, should_stop: Callable[[int], bool] = lambda next_bytes: False
     ) -> OrderingJob | None:
-        """Return the job that writes a plan's tiles, or None if it cannot begin or the plan is outdated.
+        """Return the job that writes a plan's files again, sorted by series.
+
+        The result is None if the job cannot begin, or if the plan is outdated.
 
         See `CompactionJob` for `should_stop`.
         """
@@ -191,7 +195,7 @@ class StoreOrdering:
             ordering.stage = _Stage.READY
 
     def stop(self) -> bool:
-        """Give up the running ordering. Return False while its job still writes, so that the directory must stay."""
+        """Give up the running rewrite by series. Return False while its job still uses the store's directory."""
         ordering = self._ordering
         if ordering is not None and ordering.stage is _Stage.WRITING:
             ordering.stage = _Stage.STOPPING
@@ -211,7 +215,7 @@ class StoreOrdering:
     # -- the switch
 
     def begin_switch(self) -> SwitchJob | None:
-        """Return the job that puts finished tiles into the catalog, or None if there are none.
+        """Return the job that puts the finished files, sorted by series, into the catalog. None if there are none.
 
         Raises `Busy` if another job runs.
         """
@@ -239,8 +243,9 @@ class StoreOrdering:
     def _holds(self, plan: OrderingPlan) -> bool:
         """Return True if the new files of a plan can still replace its inputs.
 
-        A file with a greater version overrides the new files as it did the inputs, so flushes do not matter. No other
-        file of this time range may have come or gone. An input that a flush has dropped takes its deletion along.
+        Later flushes do not matter, because a file with a greater version overrides the new files as it did the inputs.
+        No other file of this time range may have been added or removed. For example, if a flush has dropped a wholly
+        deleted input, it has also dropped that deletion, and the new files would bring the points back.
         """
         database = plan.choice.database
         if not self._is_present(plan.owner) or database in self._moves.unnamed_databases or self._files.has_splits:
@@ -263,14 +268,14 @@ class StoreOrdering:
 
 
 def _is_expiring(due: DueSpan, owner: Database) -> bool:
-    """True if expiry has reached a span. Its files are about to be dropped, one after the other."""
+    """True if a TTL has begun to delete a time range. Its files are about to be dropped, one after the other."""
     return span_of(due.files)[0] <= owner.expired
 
 
 def _lies_in(files: Sequence[DataFile], due: DueSpan) -> bool:
-    """Return True if a period's files lie within the due time range.
+    """Return True if these files, which overlap each other in time, all lie within the time range of `due`.
 
-    A period that reaches beyond it may have more files, and is split first.
+    A set of files that reaches beyond the range may have more members outside of it, and is split first.
     """
     first, last = span_of(files)
     return due.span[0] <= first and last <= due.span[1]

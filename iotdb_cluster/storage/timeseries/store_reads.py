@@ -36,7 +36,10 @@ from iotdb_cluster.types.schema import DataType
 from iotdb_cluster.types.widening import check_not_widened
 
 _LISTED_FILES_MAX = 256
-"""The approximate number of files whose indexes `devices_between` loads at most, since it only saves work."""
+"""The approximate limit on the files whose indexes `devices_between` loads.
+
+Its result only saves work, so it gives up on longer time ranges.
+"""
 
 _BACKGROUND_CACHE_BYTES = 32 << 20
 """The size limit of each private cache of background work. It does not grow with the node's caches."""
@@ -99,7 +102,7 @@ class StoreReads:
         return files.has_times(first, last) or any(least <= last and first <= greatest for least, greatest in ranges)
 
     def size_of(self, database: str) -> tuple[list[int], int]:
-        """The bytes of a database in files, by bucket, and the number of its points in memory."""
+        """Return a database's bytes in files by bucket (hash partition), and the number of its points in memory."""
         found = self._state.databases.get(database) or Database(database)
         return found.files.bytes_by_bucket, found.frozen.points + found.active.points
 
@@ -130,7 +133,8 @@ class StoreReads:
     def devices_between(self, database: str, first: int, last: int, too_many: int) -> set[str] | None:
         """Return a superset of a database's devices with points in a time range, from its indexes and its memory.
 
-        The result is None if they may be `too_many`, if the range is long, or if the database is not here.
+        The result is None if there may be `too_many` devices or more, if the range has very many files, or if the
+        database is not here.
         """
         with self._state.lock:
             found = self._state.databases.get(database)
@@ -149,7 +153,10 @@ class StoreReads:
             self._files.unpin([files])
 
     def has_summaries(self, device: str, first: int, last: int) -> bool:
-        """Return True if a device's database has a summary within this time range, and the range is worth using it."""
+        """Tell whether a read of a device in this time range would gain from summaries, and at least one exists there.
+
+        A summary is a file with the statistics of many data files, by series.
+        """
         with self._state.lock:
             known = self._state.schema.devices.get(device)
             if known is None:
@@ -188,7 +195,7 @@ class StoreReads:
         return reader
 
     def extent(self, path: str, first: int, last: int) -> Extent:
-        """How much must be read for a series between two times, both included."""
+        """Estimate how much data must be read for a series between two times, both included."""
         return self._look(path, lambda view: extent_of(view, self._access, first, last)) or Extent()
 
     def value_at(self, path: str, time: int) -> Value | None:
@@ -224,7 +231,10 @@ class StoreReads:
 
 
 def _union(sources: Iterable[Sequence[str]], too_many: int) -> set[str] | None:
-    """The devices of all sources, or None if they may be `too_many`."""
+    """Return the union of these lists of devices, or None as soon as it is seen to have `too_many` or more.
+
+    The last list is added without a further test, so a result may still reach `too_many`.
+    """
     devices: set[str] = set()
     previous: Sequence[str] = ()
     for own in sources:

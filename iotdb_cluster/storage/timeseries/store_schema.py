@@ -38,13 +38,13 @@ class StoreSchema:
         return path in self._state.databases
 
     def generation_of(self, database: str) -> Generation | None:
-        """Return the generation number of a database, or None if the database is not here."""
+        """Return the number that tells a database from earlier ones with its path. None if the database is not here."""
         found = self._state.databases.get(database)
         return None if found is None else found.generation
 
     @property
     def has_generations(self) -> bool:
-        """True if a database of format 5 is here, or was here since the start."""
+        """True if a database with a generation number (from format 5 on) is here, or was here since the start."""
         return self._state.has_generations
 
     def series(
@@ -106,7 +106,10 @@ class StoreSchema:
             return self._state.schema.change_count
 
     def version_of(self, database: str) -> int:
-        """Return a `version` at which a database had its present series. Other databases do not change it."""
+        """Return a value of `version` at which a database had its present series.
+
+        Changes to other databases do not change the result.
+        """
         with self._state.lock:
             return self._state.schema.unchanged_since(database)
 

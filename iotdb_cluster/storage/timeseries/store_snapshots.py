@@ -24,7 +24,7 @@ class StoreSnapshots:
         self._health = health
 
     def take(self, databases: Iterable[str] | None = None, *, with_series: bool = True) -> StoreSnapshot:
-        """Return a snapshot of all or some databases, as they are in the files. The files stay until `release`.
+        """Return a snapshot of all or some databases, without the points in memory. The files stay until `release`.
 
         Raise `FileDamaged` while the schema file is damaged.
         """
@@ -48,12 +48,13 @@ class StoreSnapshots:
         return snapshot_of(manifest, self._files.place.directory, self._files.access, pins)
 
     def offer_move(self, parts: Mapping[str, Buckets | None], *, is_final: bool = True) -> MoveOffer:
-        """Return the offer for a move of some databases or buckets, as they are in the files.
+        """Return what this store offers to the target of a move: the flushed state of some databases or buckets.
 
         The files stay until `release(offer.snapshot)`.
 
-        An offer before the fence has no series, and may be outdated when it arrives. But unchanged files keep their
-        digest, so they are not pulled again. A final one has the present series, which the fence keeps from changing.
+        The *fence* is the log entry that stops writes to the moving data. An offer before it has no series, and may be
+        outdated when it arrives. But unchanged files keep their digest, so they are not pulled again. A final offer has
+        the present series, which the fence keeps from changing.
         """
         snapshot = self.take(parts, with_series=False)
         try:
@@ -68,11 +69,11 @@ class StoreSnapshots:
     # -- received snapshots
 
     def stage_directory(self, name: str) -> str:
-        """The directory for the files of a received snapshot. They may arrive over several starts."""
+        """Return the directory for the files of a received snapshot. They may arrive over several restarts."""
         return f"{self._files.place.directory}/{STAGED_DIRECTORY}/{name}"
 
     def staged(self) -> list[str]:
-        """The names of all stage directories, including those from earlier starts."""
+        """Return the names of the directories with files of received snapshots, also from before the last restart."""
         return self._files.place.disk.list_directory(f"{self._files.place.directory}/{STAGED_DIRECTORY}")
 
     def discard_staged(self, name: str) -> None:

@@ -35,7 +35,10 @@ class StoreSpace:
 
     @property
     def flush_bytes(self) -> int:
-        """An upper bound on the bytes that a flush writes. For the points in memory, it usually writes a tenth."""
+        """An upper bound on the bytes that a flush writes.
+
+        For the points in memory, a flush usually writes only a tenth of this estimate.
+        """
         return 2 * (self._state.active_bytes + self._state.frozen_bytes) + self.schema_bytes
 
     @property
@@ -46,7 +49,7 @@ class StoreSpace:
 
     @property
     def has_new_deletions(self) -> bool:
-        """True if points were deleted or have expired, and no flush has counted them yet."""
+        """True if points were deleted or have expired since the last flush, which counts the deleted rows of files."""
         return self._state.deletes > 0 or self._state.next_deletion > self._catalog().root.next_deletion
 
     @property
@@ -57,19 +60,20 @@ class StoreSpace:
     def is_worth_flush(self, worth_bytes: int) -> bool:
         """Return True if a flush would free more than `worth_bytes`, or the files of a dropped database.
 
-        With 0, any delete is worth a flush, because the next compaction may free something.
+        If `worth_bytes` is 0, any delete is worth a flush, because the next compaction may free something.
         """
         if worth_bytes == 0 and self.has_new_deletions:
             return True
         return self._state.removable_bytes > worth_bytes or self._state.has_dropped_files
 
     def choose_reclaim(self, databases: Sequence[Usable], reclaim: Reclaim) -> Choice | IndexSurvey | None:
-        """Choose a file to rewrite without its deleted points, or a survey that must come first, or None.
+        """Choose a file to rewrite without its deleted points, or files whose indexes must be read first, or None.
 
         A file that a reader holds is not chosen: it would stay beside its new copy, and use up the last free space.
 
-        If no file is known to be worth it, a survey counts the deleted rows of more files. A low disk repeats this
-        choice in a turn every few seconds, so whole pages are ruled out before their files.
+        If no file is known to be worth it, the result is a survey that counts the deleted rows of more files. While the
+        disk is low, the node's event loop repeats this choice every few seconds. So whole pages of the catalog are
+        ruled out before their files are looked at.
         """
         with self._state.lock:
             pinned = self._state.pins.file_sets

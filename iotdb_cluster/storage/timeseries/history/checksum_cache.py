@@ -1,5 +1,7 @@
 """Keeps the checksums of a store's periods in a file, so that a start need not read the history again.
 
+A *period* is a set of data files whose time ranges overlap.
+
 Layout: records of 36 bytes, little-endian: the key of a period (`Period.key`), u64 points, u64 sum, and the CRC-32 of
 these 32 bytes. Another kind of checksum would come with other keys, so the file needs no version.
 
@@ -29,9 +31,9 @@ RECORD_BYTES = _BODY.size + _CRC.size
 
 
 class ChecksumCache:
-    """The saved checksums of one store, by key.
+    """The saved checksums of one store's periods (sets of overlapping data files), by `Period.key`.
 
-    Any thread but the runtime's may call it, because the first use reads the file.
+    Any thread but that of the node's event loop may call it, because the first use reads the file.
     """
 
     def __init__(self, disk: Disk, directory: str) -> None:
@@ -60,7 +62,7 @@ class ChecksumCache:
                 self._unsaved[key] = checksum
 
     def keep_only(self, keys: Collection[bytes]) -> None:
-        """Forget the other checksums. The next `save` writes the whole file."""
+        """Forget all checksums except those with these keys. The next `save` writes the whole file."""
         with self._lock:
             self._checksums = {key: checksum for key, checksum in self._loaded().items() if key in keys}
             self._unsaved = dict(self._checksums)

@@ -1,4 +1,8 @@
-"""Computes the checksum of the visible points of a period, and remembers it."""
+"""Computes the checksum of the visible points of a period, and remembers it.
+
+A *period* is a set of data files whose time ranges overlap. A point is *visible* if it is neither deleted nor
+overwritten.
+"""
 
 import hashlib
 import json
@@ -27,11 +31,16 @@ from iotdb_cluster.types.paths import WILDCARD, is_prefix
 from iotdb_cluster.types.periods import Checksum
 
 _SMALL_SHARE = 3
-"""If deletions affect less than one in so many series of a period, reading those twice is cheaper than reading all."""
+"""The factor by which a period must have more series than its deletions affect, for only these to be read.
+
+They are read twice, with and without the deletions, which is then cheaper than reading all series.
+"""
 
 
 class PeriodChecksums:
-    """The checksums of the periods of one database, whose files are in `place`. For any thread but the runtime's.
+    """Computes and caches the checksums of one database's periods, which are sets of overlapping files in `place`.
+
+    Any thread but that of the node's event loop may use it.
 
     A point counts in the type that a reader would get under the schema of `widened`. So the checksum does not depend on
     whether a compaction has converted it yet.
@@ -43,7 +52,7 @@ class PeriodChecksums:
         own = {device: keys for device, keys in widened.of_device.items() if is_prefix(database, device)}
         self._widened = WidenedSeries(own)
         self.conversions = _digest_of(own)
-        """It changes whenever a series of the database is widened."""
+        """A digest of the database's series whose data type was widened. It changes with each widening."""
 
     @property
     def damaged(self) -> Container[str]:
@@ -65,11 +74,14 @@ class PeriodChecksums:
         return {period.key(self.conversions), whole.key(self.conversions), period.key(b"")}
 
     def known(self, period: Period) -> Checksum | None:
-        """The checksum, if it was computed before. This reads no data file."""
+        """Return the checksum of a period's points if it was computed before, or None. This reads no data file."""
         return self._cache.get(period.key(self.conversions))
 
     def stored_in(self, tile: DataFile) -> Checksum | None:
-        """The checksum of all points of a tile, without deletions or conversions, if it was computed before."""
+        """Return the checksum of all points in a file that is sorted by series, if it was computed before.
+
+        It ignores deletions, and takes each value in its stored type.
+        """
         return self._cache.get(Period(tile.min_time, tile.max_time, (tile,), ()).key(b""))
 
     def remember(self, period: Period, checksum: Checksum) -> None:
@@ -77,9 +89,10 @@ class PeriodChecksums:
         self._cache.put(period.key(self.conversions), checksum)
 
     def remember_proved(self, written: FileChecksums, files: FileSet) -> None:
-        """Record a job's new files as tested, and take the checksums of tiles and whole periods among them.
+        """Record that a job has verified its new files, and cache the checksums that it has computed for them.
 
-        New files need no conversion.
+        A checksum is cached for each tile (file sorted by series), and for each period (set of overlapping files) that
+        consists only of new files. New files have no values of a type that was widened since.
         """
         TestedFiles(self._cache).add(written)
         for period in periods_of(written, ()):
@@ -171,7 +184,7 @@ def _keys_in(files: Sequence[Indexed]) -> set[ColumnKey]:
 
 
 def affected_in(period: Period, files: Sequence[Indexed]) -> Selection:
-    """A selection with all series that the deletions of a period may affect."""
+    """Return a selection that includes all series in `files` which the deletions of a period may affect."""
     devices: set[str] = set()
     names: set[str] = set()
     for _, index in files:

@@ -1,4 +1,7 @@
-"""The times at which a replica differs from another one (docs/internals/storage.md, "Replicas that differ").
+"""Records *disputes*, the time ranges in which a replica differs from another one.
+
+See docs/internals/storage.md, "Replicas that differ". A *verdict* holds what the comparisons have found in one
+database: the differences with each peer, and the ranges in which a majority contradicts this replica.
 
 Layout of the file: the CRC-32 of the rest as u32, little-endian, then JSON with `[first, last]` pairs by database.
 From format 10 on, its key `verdicts` may have the `Verdict` of each database. The file exists only during a dispute.
@@ -27,19 +30,20 @@ log = structlog.get_logger()
 _CRC_BYTES = 4
 
 _VERDICTS = "verdicts"
-"""No database has this name, because each one begins with `root`."""
+"""The JSON key of the verdicts, beside those of the databases. No database has this name: each begins with `root`."""
 
 T = TypeVar("T")
 Spans = tuple[MarkedSpan, ...]
 
 
 class Disputes:
-    """The disputed time ranges of one replica and its verdicts on them, saved in a file.
+    """The time ranges in which one replica differs from others, and what its comparisons have found, saved in a file.
 
-    A copy keeps the files of these ranges in `damaged` before it replaces them. The ranges outlast merges and restarts.
+    Before a copy from another replica replaces the files of these ranges, it keeps them in the directory `damaged`. The
+    ranges outlast merges and restarts.
 
-    Any thread may call it. A turn may read it, but not change it, because that writes the file. Each mapping is
-    replaced as a whole, so callers may keep it.
+    Any thread may call it. The node's event loop may read it, but not change it, because a change writes the file. Each
+    mapping is replaced as a whole, so callers may keep it.
     """
 
     def __init__(self, disk: Disk, directory: str) -> None:
@@ -48,7 +52,10 @@ class Disputes:
         self._lock = Lock()
         self._spans: Mapping[str, Spans] = {}
         self.verdicts: Mapping[str, Verdict] = {}
-        """Invariant: each of these databases has disputed times."""
+        """The result of the comparisons with other replicas, by database.
+
+        Each of these databases has disputed ranges.
+        """
         self._saved_verdicts: Mapping[str, Verdict] = {}
         self._is_closed = False
         self.comparison_requests = 0
@@ -83,7 +90,11 @@ class Disputes:
         return self._last_choice_request > self.served_requests
 
     def request_comparison(self, *, is_for_choice: bool = False) -> None:
-        """Ask for a comparison soon. One for `resolve --take` may flush, so that it can compare whole periods."""
+        """Ask for a comparison with the other replicas soon.
+
+        `is_for_choice` says that `resolve --take` waits for it. Such a comparison may flush first, so that it can
+        compare whole sets of overlapping files.
+        """
         with self._lock:
             self.comparison_requests += 1
             if is_for_choice:
@@ -96,7 +107,10 @@ class Disputes:
             self._save(after, self._saved_verdicts)
 
     def record(self, database: str, verdict: Verdict, *, is_durable: bool) -> None:
-        """Replace the verdict on a database. Its times must have been added. Before format 10, it stays in memory."""
+        """Replace the result of the comparisons for a database. Its disputed time ranges must have been added before.
+
+        Without `is_durable`, which needs format 10, the verdict stays in memory.
+        """
         with self._lock:
             verdicts = (
                 _without(self.verdicts, database) if verdict == Verdict() else {**self.verdicts, database: verdict}
@@ -106,7 +120,10 @@ class Disputes:
             self.verdicts = verdicts
 
     def end(self, database: str, seen: Spans) -> None:
-        """End the dispute that `by_database` gave before a comparison, unless `add` has renewed it since."""
+        """Forget a database's disputed ranges and its verdict, unless `add` was called for it in the meantime.
+
+        `seen` are the ranges that `by_database` gave before the comparison.
+        """
         with self._lock:
             if self._spans.get(database) is seen:
                 self._save(_without(self._spans, database), _without(self._saved_verdicts, database))

@@ -1,5 +1,7 @@
 """Joins periods of several replicas into the content of one store (docs/internals/storage.md, "Copies").
 
+A *period* is a set of data files whose time ranges overlap, with the deletions that affect them.
+
 Versions of files and numbers of deletions are valid in one store only. Versions need no translation, because they
 order only files with common times, and those always come from one replica. Each deletion is restricted to the times
 of the files that it came with, and gets a new number. `tests/models/partial_copy.py` searches these rules.
@@ -18,16 +20,20 @@ from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 
 @dataclass(frozen=True, slots=True)
 class ChosenPeriod:
-    """A period for the new content. The deletions of periods with the same `origin` are numbered in one sequence."""
+    """A period (set of overlapping files) that a copy takes into the store's new content.
+
+    `origin` identifies the replica that it comes from. The deletions of one origin are numbered in one sequence.
+    """
 
     period: Period
     origin: object
 
 
 def joined(chosen: Iterable[ChosenPeriod], first_number: int) -> tuple[list[DataFile], list[Deletion]]:
-    """The files and deletions of one database, in which each period has the same visible points as before.
+    """Combine periods (sets of overlapping files) from several replicas into the files and deletions of one database.
 
-    The periods have no common time. The deletions get the numbers from `first_number` on.
+    A query sees the same points in each period as before. The periods must have no common time. The deletions get the
+    numbers from `first_number` on.
     """
     ordered = sorted(chosen, key=lambda each: each.period.first)
     runs = [[each.period for each in run] for _, run in groupby(ordered, key=lambda each: each.origin)]
@@ -48,7 +54,10 @@ def joined(chosen: Iterable[ChosenPeriod], first_number: int) -> tuple[list[Data
 def _renumbered(
     run: Sequence[Period], first: int, last: int, first_number: int
 ) -> tuple[list[DataFile], list[Deletion]]:
-    """Translate adjacent periods of one replica. Their deletions affect no time before `first` or after `last`."""
+    """Renumber the deletions of one replica's adjacent periods from `first_number` on, and adapt their files to that.
+
+    The deletions are also clipped, so that they affect no time before `first` or after `last`.
+    """
     needed = dict.fromkeys(deletion for period in run for deletion in period.deletions)
     before = sorted(needed, key=lambda deletion: deletion.number)
     numbers = [deletion.number for deletion in before]

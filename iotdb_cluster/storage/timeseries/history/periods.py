@@ -1,4 +1,7 @@
-"""Divides the files of a database into periods, each with the deletions that may affect it (`types/periods.py`)."""
+"""Divides the files of a database into periods, each with the deletions that may affect it (`types/periods.py`).
+
+A *period* is a set of data files whose time ranges overlap. Replicas compare and copy their history by periods.
+"""
 
 import hashlib
 import json
@@ -30,16 +33,16 @@ class Period:
     last: int
     files: tuple[DataFile, ...]
     deletions: tuple[Deletion, ...]
-    """Those that may hide a point of one of the files, sorted by number."""
+    """The deletions that may hide a point of one of the files, sorted by number."""
 
     @property
     def size(self) -> int:
         return sum(file.size for file in self.files)
 
     def is_expiring(self, expiry_times: Container[int]) -> bool:
-        """Return True if an expiry has come only part of the way through the period.
+        """Return True if a TTL has deleted only the older part of the period so far.
 
-        Each later expiry then gives it another key.
+        Each later expiry then changes the period's `key`, so a checksum would soon be outdated.
         """
         return any(each.is_expiry(expiry_times) and each.until < self.last for each in self.deletions)
 
@@ -47,7 +50,9 @@ class Period:
         return PeriodSummary(self.first, self.last, self.size, checksum)
 
     def key(self, conversions: bytes) -> bytes:
-        """Return a digest of all that the visible points depend on. `conversions` stands for the widened series.
+        """Return a digest of everything that decides which points a query sees in the period.
+
+        `conversions` is a digest of the series whose data type was widened.
 
         A checksum is saved under this key, so no job has to invalidate it. Names and numbers are left out, because a
         copy changes them. A deletion counts only within the times of each file, because expiry keeps extending it.
@@ -60,14 +65,17 @@ class Period:
 
 
 def periods_of(files: Iterable[DataFile], deletions: Iterable[Deletion]) -> Iterator[Period]:
-    """The periods of one database, oldest first. `deletions` are those of `deletions_of`."""
+    """Group the files of one database into periods, which are sets with overlapping times, in order of time.
+
+    `deletions` must be a result of `deletions_of`.
+    """
     return _periods(sorted(files, key=_MIN_TIME), deletions)
 
 
 def periods_from(files: FileSet, deletions: Iterable[Deletion], time: int) -> Iterator[Period]:
-    """The periods that end at or after a time. It costs only as much as the caller takes.
+    """Yield the periods (sets of overlapping files) that end at or after `time`. Each is computed only when needed.
 
-    The first one may begin before that time, and then it may lack files.
+    The first period may begin before that time, and then it may lack some of its files.
     """
     pages = dropwhile(lambda page: page.max_time < time, files.pages)
     ascending = (file for page in pages for file in sorted(page.files, key=_MIN_TIME))

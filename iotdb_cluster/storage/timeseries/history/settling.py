@@ -1,4 +1,8 @@
-"""Finds the periods of a database that have settled, and whose checksums are still unknown."""
+"""Finds the periods of a database whose files have stopped changing, and whose checksums are still unknown.
+
+A *period* is a set of data files whose time ranges overlap. A *page* of the catalog lists the files of some consecutive
+partitions.
+"""
 
 from collections.abc import Container, Iterator, Sequence
 from itertools import takewhile, zip_longest
@@ -10,11 +14,14 @@ from iotdb_cluster.storage.timeseries.parquet.file_set import CatalogPage, FileS
 from iotdb_cluster.types.precision import GREATEST_TIME
 
 _PageState = tuple[CatalogPage | None, bytes, frozenset[tuple[Deletion, bool]]]
-"""What else the work on a page's periods depends on: the next page, the widened series, and `_deletions_in` it."""
+"""What the checksums of a catalog page's periods depend on besides the page itself.
+
+These are the next page, a digest of the widened series, and the result of `_deletions_in`.
+"""
 
 
 class SettledPeriods:
-    """Finds the settled periods of one database that still need a checksum, round by round.
+    """Finds the settled periods (sets of overlapping files) of one database that still need a checksum, in rounds.
 
     A period has *settled* if all of its files were there when the previous round began. That does not depend on its
     timestamps, so an import of old data settles like new data. Catalog pages whose periods all have checksums are
@@ -28,7 +35,10 @@ class SettledPeriods:
         self._latest: FileSet | None = None
         self._complete: dict[CatalogPage, _PageState] = {}
         self._visited: set[int] = set()
-        """The first times of the periods that this round has given. Else deletions could keep it from ending."""
+        """The first times of the periods that this round has yielded.
+
+        Each comes only once, because new deletions could otherwise keep the round from ending.
+        """
 
     def begin_round(self, files: FileSet) -> None:
         self._settled = self._latest
@@ -45,7 +55,11 @@ class SettledPeriods:
     def unknown(
         self, files: FileSet, deletions: Sequence[Deletion], expiry_times: Container[int], checksums: PeriodChecksums
     ) -> Iterator[Period]:
-        """The settled periods without a checksum, latest page first. The caller computes each before it goes on."""
+        """Yield the periods that lack a checksum and whose files have not changed since the previous round began.
+
+        The latest page of the catalog comes first. The caller computes each checksum before it takes the next
+        period.
+        """
         settled = self._settled
         if settled is None:
             return
@@ -69,9 +83,10 @@ class SettledPeriods:
 def _deletions_in(
     page: CatalogPage, following: CatalogPage | None, deletions: Sequence[Deletion], expiry_times: Container[int]
 ) -> frozenset[tuple[Deletion, bool]]:
-    """Return the deletions as far as they matter to a page, each with whether it is an expiry.
+    """Return the deletions, clipped to what matters for the files of a catalog page, each with whether it is an expiry.
 
-    The TTL of a device repeats its deletion over all older pages with a new number and end. That changes none of them.
+    The TTL of a device repeats its deletion over all older pages with a new number and end. The result for these pages
+    stays the same, so they need not be looked at again.
     """
     near = [each for each in deletions if each.hides_in(page.least_clean, page.min_time, page.max_time)]
     if not near:

@@ -1,4 +1,4 @@
-"""Records which data files this node has tested whole (docs/internals/storage.md, "Usable files")."""
+"""Records which data files this node has decoded and checked in full (docs/internals/storage.md, "Usable files")."""
 
 import hashlib
 import json
@@ -13,7 +13,7 @@ from iotdb_cluster.types.periods import Checksum
 
 
 class TestedFiles:
-    """The set of data files that have passed the whole test on this node.
+    """The set of data files whose rows and statistics this node has decoded and checked in full.
 
     The same decoder gets the same rows from the same bytes, so a later check of these files compares only their CRCs.
 
@@ -27,15 +27,18 @@ class TestedFiles:
         return self._cache.get(record_key(file)) is not None
 
     def add(self, files: Iterable[DataFile]) -> None:
-        """Record files that have passed the whole test on this node. The word of another node does not count."""
+        """Record files that this node has decoded and checked in full. A check by another node does not count."""
         for file in files:
             self._cache.put(record_key(file), Checksum())
 
 
 def record_key(file: DataFile) -> bytes:
-    """Return a digest of all that the test depends on: the decoder, the bytes, and what the catalog says about them.
+    """Return the cache key that records a file as checked in full.
 
-    No period has such a key, so a checksum from another replica cannot pass for a record.
+    It is a digest of all that the check depends on: the decoder, the bytes, and what the catalog says about them.
+
+    The same cache has the checksums of periods. None has such a key, so a checksum from another replica cannot pass for
+    a record.
 
     The key does not name the test itself. A release that makes the test stricter must add something to the key,
     because the files that have passed the earlier test would otherwise never meet the new one.

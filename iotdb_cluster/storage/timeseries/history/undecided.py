@@ -1,4 +1,6 @@
-"""Notes on disputes that may have lost a side without a person (docs/internals/storage.md, "Outvoted replicas").
+"""Keeps notes on replicas that differed, if one side's points may have been replaced before a person chose a side.
+
+See docs/internals/storage.md, "Outvoted replicas".
 
 The replicas may be equal afterwards, so no comparison tells of it any more. A note is a text file outside the store,
 because it must outlast its replica. Only people read its content. `status` warns while a node has any.
@@ -22,7 +24,10 @@ _NAME = re.compile(r"(?P<key>[0-9a-f]{8})_(?P<first>-?[0-9]+)_(?P<last>-?[0-9]+)
 
 
 class UndecidedNotes:
-    """Writes and removes the notes about the store in `directory`. For any thread but the runtime's."""
+    """Writes and removes the notes that the store in `directory` may have lost points in which replicas differed.
+
+    Any thread but that of the node's event loop may use it.
+    """
 
     def __init__(self, disk: Disk, directory: str) -> None:
         self._disk = disk
@@ -43,7 +48,7 @@ class UndecidedNotes:
                 self._disk.write_durably(f"{UNDECIDED_DIRECTORY}/{name}", text.encode())
 
     def remove(self, database: str, chosen: MarkedSpan) -> None:
-        """Remove the notes that overlap a time range for which a person has chosen a side."""
+        """Remove the notes that overlap a time range for which a person has chosen whose points are right."""
         with self._lock:
             for note in _notes_on(self._disk):
                 span = MarkedSpan(int(note["first"]), int(note["last"]))
@@ -57,7 +62,7 @@ class UndecidedNotes:
 
 
 def count_undecided(disk: Disk) -> int:
-    """The number of notes on a node."""
+    """Return the number of notes on a node that say that differing replicas were replaced without a person's choice."""
     return len(_notes_on(disk))
 
 

@@ -26,7 +26,7 @@ from iotdb_cluster.types.paths import ROOT
 from iotdb_cluster.types.spans import MarkedSpan, joined
 
 OnProgress = Callable[[int, int], None]
-"""Gets the bytes of the data files that were tested so far, and of all that are to be."""
+"""A callback that gets the bytes of the data files that were tested so far, and the total bytes to be tested."""
 
 
 def current_manifest(disk: Disk, directory: str, at_least: LogIndex = 0) -> Manifest:
@@ -40,7 +40,8 @@ def current_list(disk: Disk, directory: str, settings: StoreSettings, at_least: 
 
     Before the first flush, the result is an empty manifest.
 
-    Raise `Corruption` if the list is damaged, missing or outdated. A start would delete the files that it lacks.
+    Raise `Corruption` if the catalog is damaged, missing or outdated. With such a catalog, a start would delete the
+    data files that it does not list.
     """
     path = f"{directory}/{MANIFEST_FILE}"
     stored = load_stored(disk, directory, settings) or Manifest()
@@ -63,7 +64,7 @@ def data_files_in(disk: Disk, directory: str) -> list[str]:
 
 
 def file_number(path: str) -> int:
-    """The number in the name of a data file. 0 for the file of a move."""
+    """Return the number in the name of a data file, or 0 for a file that a move has brought."""
     digits = path.rpartition("/")[2].removesuffix(DATA_FILE_SUFFIX)
     return int(digits) if digits.isdecimal() else 0
 
@@ -120,8 +121,9 @@ def damaged_files(
 def set_aside(disk: Disk, directory: str, only: Container[str] | None = None) -> list[DataFile]:
     """Move the damaged files of a group to another directory, remove them from the manifest, and return them.
 
-    `only` has paths within the node's directory. It is needed in a group with other members, which may have the points
-    of any other file. A file whose rows can all be read stays, because a backup saves them.
+    `only` restricts this to the files with these paths within the node's directory. It is needed in a group with other
+    members, which may still have the points of any other damaged file. A damaged file stays if all its rows can be
+    read, because a backup can save them.
     """
     manifest = current_manifest(disk, directory)
     damaged = [file for file, damage in damaged_files(disk, directory, manifest, only) if costs_rows(damage)]

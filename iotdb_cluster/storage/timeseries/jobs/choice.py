@@ -1,8 +1,8 @@
 """Chooses the next compaction of a store (docs/internals/storage.md, "Compaction").
 
-There are four kinds of job. A *merge* joins flushes of a similar size. A *rewrite* drops the deleted rows of one flush.
-A *split* separates the buckets that a move sends to different groups. A *fold* writes much for a small gain, such as a
-few late points, so folds run only when nothing else is due (`folds.py`).
+There are four kinds of job. A *merge* joins flushes of a similar size, where a flush means all files of one version. A
+*rewrite* drops the deleted rows of one flush. A *split* separates the buckets that a move sends to different groups. A
+*fold* writes much for a small gain, such as a few late points, so folds run only when nothing else is due (`folds.py`).
 
 The choice runs in a turn of the node's runtime, so its work must stay bounded, however long the history is. It reads no
 file, and looks only at a batch of the partitions whose state says that they may need work. If it needs an index that is
@@ -29,10 +29,10 @@ from iotdb_cluster.types.buckets import BucketSplit
 from iotdb_cluster.types.formats import Feature, supports
 
 _DOUBLINGS_MAX = 10
-"""How often the wait of a rewrite that keeps being stopped is doubled."""
+"""The most times that the wait of a rewrite is doubled when full memory keeps stopping it."""
 
 _FILES_PER_STEP = 256
-"""Each of the two steps of a choice ends with the partition that brings it to so many files."""
+"""The approximate number of files that each of the two steps of a choice looks at, in whole partitions."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,9 +41,9 @@ class Usable:
 
     database: Database
     paused: frozenset[str]
-    """The paths of the files that are damaged, are being ordered, or wait after a failed job."""
+    """The paths of the files that are damaged, are being rewritten sorted by series, or wait after a failed job."""
     postponed: frozenset[str] = frozenset()
-    """The paths of the files that only a split may take; see `OptionalJobs`."""
+    """The paths of the files that compaction may take only to separate the buckets of a move; see `OptionalJobs`."""
     ordered_before: float = -inf
 
     @property
@@ -55,9 +55,10 @@ class Usable:
         return file.directory_path not in self.paused
 
     def least_version_in(self, partition: Partition) -> float:
-        """Return the least version that a merge in this partition may take.
+        """Return the least file version that a merge in this partition may take.
 
-        No merge may reach across a paused or postponed file, but the newer files of the partition are still merged.
+        A merge must take all versions between its oldest and its newest input, so it cannot reach across a paused or
+        postponed file. The newer files of the partition are still merged.
         """
         files = self.database.files.between(*partition.span) if self.paused or self.postponed else ()
         waiting = [file for file in files if not self.allows(file) or file.directory_path in self.postponed]
@@ -69,11 +70,12 @@ class _IndexMissing(Exception):
 
 
 class Chooser:
-    """Chooses the next job, and records in each partition's state when it must be looked at again.
+    """Chooses the next compaction, and records in each partition's state when it must be looked at again.
 
-    The first step looks for merges and rewrites in changed partitions. The second one is a *round* through all deferred
-    partitions, from the latest to the earliest. It runs only while folds may, and over as many choices as it needs.
-    After a job was stopped because it took too long, the chooser asks for less.
+    The first step looks in changed partitions for files to merge, or to rewrite without deleted rows. The second step
+    is a *round* through all deferred partitions, from the latest to the earliest. It also looks for *folds*, which
+    rewrite much data for a few late or deleted points. A round runs only while `may_fold` is true, and over as many
+    choices as it needs. After a job was stopped because it took too long, the chooser picks smaller jobs.
     """
 
     def __init__(self, settings: StoreSettings, cached_index: Callable[[DataFile], FileIndex | None]) -> None:
@@ -82,14 +84,17 @@ class Chooser:
         self._stopped_rewrites = 0
         self._flushes_until_rewrite = 0
         self._has_merged_last = False
-        """A split goes next then. An import always leaves something to merge, and would hold a move up."""
+        """True if the last choice was a merge, so that a split for a move has priority now.
+
+        An import always leaves something to merge, and would otherwise hold the move up.
+        """
         self._folds = FoldPolicy()
         self._is_sweep_new = False
         self._cached_index = cached_index
         self._surveyed: Mapping[str, FileIndex] = {}
-        """The indexes of the last survey. The cache may be too small for all that one partition needs."""
+        """The file indexes from the last survey. The cache may be too small for all that one partition needs."""
         self._round: dict[str, int] = {}
-        """For each database, where the last partition begins that this round has finished."""
+        """For each database, the first time of the last partition that the present search has finished."""
 
     def choose(
         self,
@@ -100,9 +105,10 @@ class Chooser:
         *,
         may_fold: bool,
     ) -> Choice | IndexSurvey | None:
-        """Return the next compaction, a survey that the choice needs first, or None if there is no work.
+        """Return the next compaction, or the files whose indexes must be loaded first, or None if there is no work.
 
-        The longest merge and a split alternate. Next comes the rewrite that has waited longest, and then any fold.
+        The merge of the most flushes alternates with a split for a move. Next comes the rewrite whose deleted rows have
+        waited longest, and then any fold for a few late or deleted points.
         """
         size = int(min(settings.compacted_max_bytes, most_bytes))
         settings = replace(settings, compacted_max_cells=self._merge_cells, compacted_max_bytes=size)
@@ -211,9 +217,10 @@ class Chooser:
         self._round = {}
 
     def note_flush(self, version: int, store_bytes: int) -> None:
-        """Record a flush, and begin a sweep if one is due.
+        """Record a flush, and begin a sweep (the weekly, more thorough pass of compaction) if one is due.
 
-        The round also begins again, so that today's late points need not wait for the work on years of history.
+        The search through deferred partitions also begins again at the latest one, so that today's late points need not
+        wait for the work on years of history.
         """
         if version % SWEEP_EVERY_FLUSHES == 0:
             self.begin_sweep(store_bytes)
@@ -235,7 +242,7 @@ class Chooser:
         self._allow_larger_merges()
 
     def note_stopped(self, choice: Choice, *, is_memory_full: bool) -> None:
-        """Record that a job was stopped early, so that the next one asks for less.
+        """Record that a job was stopped early, so that the next job is smaller or comes later.
 
         The next merge is half as large. If full memory has stopped a rewrite, the next rewrite waits for twice as many
         flushes as the last one did.
@@ -260,7 +267,7 @@ def _partitions_in(
 
 
 def _reopen_wasteful(database: Database, least_share: float) -> None:
-    """Mark the tidy partitions with many deleted rows for the sweep.
+    """Mark the finished (`TIDY`) partitions that have many deleted rows, so that the sweep looks at them again.
 
     They were left for a TTL to drop, but that TTL may have been removed since.
     """
@@ -289,9 +296,10 @@ def _survey_for(work: PartitionWork) -> IndexSurvey | None:
 
 
 def _defer(databases: Sequence[Usable], idle: Sequence[PartitionWork]) -> IndexSurvey | None:
-    """Mark partitions without urgent work as deferred, which leaves them to the round.
+    """Mark partitions without urgent work as deferred, which leaves them to the slower pass through all history.
 
-    If other changed partitions remain, return an empty survey, so that the choice continues in another turn.
+    If other changed partitions remain, return a survey without files. It makes the choice continue in a later iteration
+    of the event loop.
     """
     deferred: dict[str, dict[Partition, PartitionState]] = {}
     for work in idle:
@@ -306,7 +314,10 @@ def _defer(databases: Sequence[Usable], idle: Sequence[PartitionWork]) -> IndexS
 def next_split(
     databases: Sequence[Usable], splits: Mapping[str, BucketSplit], most_bytes: float
 ) -> Choice | IndexSurvey | None:
-    """Choose the latest file with buckets that go to different groups, or a survey of files that may have such."""
+    """Choose the latest file that must be split because its devices will move to different groups.
+
+    If the buckets of such a candidate are not known yet, return a survey that reads its index instead.
+    """
     for usable in databases:
         path = usable.database.path
         if path not in splits:
@@ -322,7 +333,7 @@ def next_split(
 
 
 def mixed_files(files: FileSet, split: BucketSplit) -> Iterator[DataFile]:
-    """The files that may have buckets which go to different groups. The latest one comes first."""
+    """Yield the files that may have devices which `split` sends to different groups. The latest file comes first."""
     known: dict[BucketShares | None, bool] = {None: True}
 
     def is_mixed(shares: BucketShares | None) -> bool:

@@ -40,7 +40,7 @@ from iotdb_cluster.types.paths import series_path
 from iotdb_cluster.types.spans import Span
 
 _FOOTERS_BYTES = 64 << 20
-"""The memory of the input files that stay open."""
+"""The memory limit for the footers of the input files that stay open."""
 
 
 @dataclass(slots=True)
@@ -49,10 +49,13 @@ class CompactionTask:
 
     base: Catalog
     files: FileSet
-    """All files of the database. They are those of `base`, but may have newer facts."""
+    """All data files of the database. They are those of `base`, but may have newer `FileFacts`."""
     choice: Choice
     widened: WidenedSeries
-    """Those of the schema of `base`. With later ones, a backup of the new files would not fit its schema."""
+    """The series whose data type was widened, according to the schema of `base`.
+
+    If the job converted series that were widened later, a backup of the new files would not fit its schema.
+    """
     written: list[DataFile] = field(default_factory=list)
     catalog: Catalog | None = None
 
@@ -64,9 +67,9 @@ class _Stopped(Exception):
 class CompactionJob(Job):
     """Rewrites the chosen files, and makes a catalog durable that names the new files instead.
 
-    It applies only the deletions of the catalog, so the files still hold the state at `covered`. It calls
-    `should_stop` before each write with its bytes, and after each read with 0. A job that stops early, finds a
-    damaged file, or fails its proof, changes nothing.
+    It applies only the deletions of the catalog, so the files still hold the state at `covered`. It calls `should_stop`
+    before each write with its bytes, and after each read with 0. The job changes nothing if it stops early, finds a
+    damaged file, or reads back other points than its inputs have.
     """
 
     def __init__(
@@ -151,7 +154,7 @@ class CompactionJob(Job):
         return layout_of_shares(self._of_present_series(shares), kind_cells)
 
     def _converted(self, share: Share, widened_devices: frozenset[str]) -> Iterator[Share]:
-        """Divide a share by the columns that its devices have once their values are in their present types."""
+        """Divide devices with common columns by the columns that they have once their widened series are converted."""
         members: dict[frozenset[ColumnKey], list[str]] = {}
         for device in sorted(share.devices):
             columns = share.columns
@@ -169,7 +172,8 @@ class CompactionJob(Job):
     def _of_present_series(self, shares: Sequence[tuple[DataFile, Share]]) -> list[Share]:
         """Leave out the columns of deleted series, which may exist again with another type.
 
-        Only the schema tells which these are. A deletion does not, because a copy cuts it to the times of some files.
+        Only the schema tells which series are deleted. The deletions do not, because a copy from another replica
+        restricts each of them to the time range of some files.
         """
         schema = self._schema()
         present: list[Share] = []
@@ -261,7 +265,7 @@ def save_compaction(
     checksums: FileChecksums,
     next_file: int,
 ) -> None:
-    """Save a catalog that lists the proved new files instead of the chosen ones, and store it in the task."""
+    """Save a catalog that lists the verified new files instead of the job's inputs, and store it in the task."""
     database = task.choice.database
     root = replace(task.base.root, next_file=next_file, format=place.settings.format)
     # The next job uses the names of a stopped one again, so their indexes must not enter the cache earlier.

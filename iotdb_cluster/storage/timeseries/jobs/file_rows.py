@@ -32,7 +32,10 @@ from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.types.spans import Span
 
 _MAPPED_BYTES = 2 << 20
-"""What was read of an open file counts as memory, so it is closed now and then. Each opening parses its footer."""
+"""The bytes that are read from an open file before it is closed and opened again.
+
+What was read of a mapped file counts as the process's memory, but each opening parses the footer.
+"""
 
 Select = Callable[[DeviceRows], DeviceRows]
 
@@ -46,7 +49,7 @@ def pieces_of(
     devices: frozenset[str] | None = None,
     columns: frozenset[ColumnKey] | None = None,
 ) -> Iterator[UnreadPiece]:
-    """The rows of a file within a span of time, without deleted ones, by row group.
+    """Yield an unread piece for each row group of a file, which returns its undeleted rows within `span`.
 
     With `devices`, row groups without any of them are skipped. With `columns`, others need not be decoded.
     """
@@ -111,7 +114,7 @@ def _row_groups_with(source: Indexed, span: Span, devices: frozenset[str] | None
 
 
 def are_wide(files: Sequence[Indexed], columns: int, settings: StoreSettings) -> bool:
-    """Tell whether files have so many columns that they need a `WideMerge`.
+    """Tell whether files have so many columns that they must be merged a few columns at a time, by a `WideMerge`.
 
     They do if a new row group is larger than the piece that a merge handles at a time, unless most rows are sparse and
     so take little memory.
@@ -126,9 +129,9 @@ def are_wide(files: Sequence[Indexed], columns: int, settings: StoreSettings) ->
 class WideMerge:
     """Merges files whose row groups are too large to have several of them in memory. The oldest file comes first.
 
-    The times alone decide which rows a new row group gets. Then it is filled with one band of columns after the other.
-    So memory holds the new row group, and one band of each old one that overlaps with it. A row group whose
-    strings turn out too long for that is halved.
+    The devices and times alone decide which rows a new row group gets. Then it is filled with one *band*, a group of
+    columns, after the other. So memory holds the new row group, and one band of each old row group that overlaps with
+    it. A row group whose strings turn out too long for that is halved.
     """
 
     opened: OpenedFiles
@@ -138,7 +141,7 @@ class WideMerge:
     select: Select
     devices: frozenset[str] | None
     with_former_keys: Callable[[Sequence[ColumnKey]], frozenset[ColumnKey]]
-    """The stored columns that `select` converts to some columns."""
+    """Maps columns of the result to the stored columns that they need, including those of types that were widened."""
     settings: StoreSettings
 
     def row_groups(self, keys: Sequence[ColumnKey], row_target: int) -> Iterator[DeviceRows]:
@@ -171,7 +174,10 @@ class WideMerge:
         return regrouped(merged(sources, row_target), row_target)
 
     def _row_group(self, first: Key, last: Key, bands: Sequence[Sequence[ColumnKey]]) -> DeviceRows | None:
-        """Merge the rows from a first to a last key. Return None if there are several, and their strings do not fit."""
+        """Merge the rows from the device and time `first` to `last`, one group of columns (`bands`) after the other.
+
+        Return None if there are several rows, and their strings do not fit into the memory limit.
+        """
         overlapping = [
             (_reader_of(self.opened, source), row_group)
             for source in self.files
@@ -201,7 +207,10 @@ class WideMerge:
 
 
 def _side_by_side(bands: Sequence[DeviceRows]) -> DeviceRows:
-    """Join sorted rows that have different columns. After a deletion, a band lacks its rows without a value."""
+    """Join sets of sorted rows that have different columns into one.
+
+    The sets may have different rows, because a deletion removes the rows that have no value left in a set.
+    """
     all_rows = joined([replace(band, columns={}) for band in bands])
     columns: dict[ColumnKey, Column] = {}
     for band in bands:

@@ -51,7 +51,10 @@ from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.spans import Span
 
 _COUNTED_FILES_MAX = 1_024
-"""A flush counts the deleted rows of so many files of a database, if their indexes are cached. Surveys do the rest."""
+"""The most files of a database whose deleted rows a flush counts, which it does only if their indexes are cached.
+
+Later jobs (`SurveyJob`) count the rest.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,7 +78,10 @@ class FlushTask:
     version: int
     widened: WidenedSeries
     repaired: tuple[Corruption, ...] = ()
-    """The damage of the catalog that this flush ends. `base` then has no schema, and the changes create all of it."""
+    """The damage of the catalog that this flush repairs by writing all of it again.
+
+    `base` then has no schema file, and `schema_changes` create the whole schema.
+    """
     catalog: Catalog | None = None
 
     def forget_memory(self) -> None:
@@ -88,8 +94,9 @@ class FlushTask:
 class FlushJob(Job):
     """Writes the frozen memory tables to files, then the catalog that covers everything up to an entry.
 
-    It also looks at the older files that new deletions affect. The catalog no longer names those without points.
-    If a new file fails its proof, the job raises `JobFailed`, and changes nothing.
+    It also counts the deleted rows of the older files that new deletions affect, and drops those without any points
+    left from the catalog. If the new files do not read back with the right points, the job raises `JobFailed`, and
+    changes nothing.
     """
 
     def __init__(
@@ -137,7 +144,7 @@ class FlushJob(Job):
         return {path: after_flush(base.epochs.get(path, ()), base.covered.index, changed[path]) for path in changed}
 
     def _flushed(self, database: DatabaseToFlush) -> FileSet:
-        """Write and prove the new files of a database, and return all its files after the flush."""
+        """Write a database's new files, verify them by reading them back, and return all its files afterwards."""
         files = self._after_deletions(database)
         if not database.memory:
             return files
@@ -204,7 +211,10 @@ def _by_partition(blocks: Sequence[DeviceRows], files: FileSet) -> Iterator[list
 
 
 def _by_span(blocks: Sequence[DeviceRows], span_at: Callable[[int], Span]) -> Iterator[tuple[Span, list[DeviceRows]]]:
-    """Divide rows among spans. Only the spans with rows are visited, although years may lie between them."""
+    """Divide rows among the time ranges that `span_at` returns for their timestamps, in order of time.
+
+    Only the ranges with rows are visited, although years may lie between them.
+    """
     found: dict[Span, list[DeviceRows]] = {}
     span: Span | None = None
     for rows in blocks:
@@ -236,7 +246,10 @@ def _times_of(rows: DeviceRows) -> Span:
 def save_changes(
     place: StoreDirectory, mark: SchemaMark | None, changes: Sequence[Change], next_file: int
 ) -> tuple[SchemaMark | None, int]:
-    """Append changes to the schema file, and rewrite it if it has grown much. Also return the next file number."""
+    """Append changes to the schema file, and rewrite the file if it has grown much.
+
+    Return the `SchemaMark` that the manifest records for the file, and the next unused file number.
+    """
     if not changes:
         return mark, next_file
     if mark is None:

@@ -22,41 +22,50 @@ from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.types.spans import Span
 
 SWEEP_EVERY_FLUSHES = 168
-"""With a flush each hour, that is a week. Flushes are counted in the manifest, so a restart delays no sweep."""
+"""The number of flushes between two sweeps, the thorough passes of compaction. With hourly flushes, that is a week.
+
+Flushes are counted in the manifest, so a restart delays no sweep.
+"""
 
 _LATE_SHARE = 1 / 2
 _SLOWED_SHARE = 1 / 4
 _DELETED_SHARE = 1 / 64
 
 SWEPT_SHARE = 1 / 16
-"""So much of a store may be written again in one sweep, only to drop a few deleted points of each file."""
+"""The share of a store that one weekly sweep may write again, only to drop a few deleted points of each file."""
 
 _EDGE = 64
-"""Collectors often repeat their last rows. So while a partition is filled, an overlap with its last 64th may wait."""
+"""The divisor of a partition's time range that gives the overlap which is ignored while the partition is filled.
+
+Collectors often send their last rows again, which is no reason to merge yet.
+"""
 
 IndexOf = Callable[[DataFile], FileIndex]
 
 Flushes = Sequence[Sequence[DataFile]]
-"""The files of one partition by version, oldest first."""
+"""The files of one partition, grouped by version, oldest first. One flush or merge has written each group."""
 
 
 class Overlap(NamedTuple):
     """How much the flushes of a partition overlap in time, as shares of all its rows."""
 
     late: float
-    """The rows of a device in the flushes that begin before the end of its older rows."""
+    """The share of rows that are late: in their file, their device begins before the end of its older rows."""
     slowed: float
-    """All rows of such devices. Statistics may not answer for them."""
+    """The share of rows whose device has any late rows. Queries may be unable to use the statistics of these rows."""
 
 
 class FoldPolicy:
-    """Decides which folds are worthwhile. It remembers the files that were folded since the store's last sweep."""
+    """Decides which folds are worthwhile. A fold is a compaction that writes much for a few late or deleted points.
+
+    It remembers the files that were folded since the store's last sweep, the weekly pass with lower thresholds.
+    """
 
     def __init__(self) -> None:
         self._folded: set[str] = set()
         self.is_sweeping = False
         self._sweep_bytes: float = 0
-        """What this sweep may still write for a few deleted points."""
+        """The bytes that the present sweep may still write only to drop a few deleted points."""
 
     def begin_sweep(self, most_bytes: float) -> None:
         self._folded.clear()
@@ -73,7 +82,11 @@ class FoldPolicy:
                 self._sweep_bytes -= file.size
 
     def wants_merge(self, flushes: Flushes, index_of: IndexOf, *, is_filling: bool, has_many: bool) -> bool:
-        """True if all flushes of a partition should be merged. With `has_many`, their number alone slows readers."""
+        """Tell whether all files of a partition should be merged, although that writes much for a small gain.
+
+        `is_filling` says that the partition still gets new points. `has_many` says that it has so many flushes that
+        their number alone slows readers.
+        """
         spans = [span_of(files) for files in flushes]
         edge = (max(last for _, last in spans) - min(spans)[0]) // _EDGE if is_filling else 0
         if not (has_many or _reach_back(spans, edge)):
@@ -108,7 +121,7 @@ def span_of(files: Sequence[DataFile]) -> Span:
 
 
 def _reach_back(spans: Sequence[Span], edge: int) -> bool:
-    """Tell whether a flush begins at least `edge` before the end of an older one.
+    """Tell whether any time range in `spans`, oldest flush first, begins at least `edge` before an older one ends.
 
     If none does, the times of the single devices need not be compared.
     """

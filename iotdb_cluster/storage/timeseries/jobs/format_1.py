@@ -86,7 +86,10 @@ def migrate(place: StoreDirectory, old: Manifest) -> Manifest:
 
 
 def converted_move(place: StoreDirectory, move: int, old: MoveContent) -> MoveContent:
-    """Convert the staged files of a move of format 1. The old ones stay until it ends: other members may pull them."""
+    """Convert the fetched files of a move that was begun in format 1, and return the content with the new files.
+
+    The old files stay until the move ends, because other members may still pull them.
+    """
     databases: list[DatabaseContent] = []
     for database in old.databases:
         converter = _Converter(place, database, old.deletions)
@@ -121,7 +124,7 @@ class _Converter:
         self._series = {(one.schema.path, one.schema.data_type) for one in database.series}
 
     def converted(self, file: DataFile, name_here: str, new_names: Iterator[str]) -> Iterator[DataFile]:
-        """Write and yield the new files for an old one. They have its version, and no device is in two of them."""
+        """Write and yield the new files for an old file. They have its version, and no device is in two of them."""
         place = self._place
         path = f"{place.directory}/{file.database}/{name_here}"
         verify_file(place.disk, path, file)
@@ -146,8 +149,8 @@ class _Converter:
     def _outputs(self, old: "_OldFile") -> dict[_Output, list[str]]:
         """Distribute the devices of a file over new files. Usually there is one.
 
-        Two columns may get the same stored name, if they belong to different devices or to a deleted series. Each
-        device keeps the one of its own series.
+        Two columns may get the same name in the new spelling, if they belong to different devices or to a deleted
+        series. Each device keeps only the column that its own series has.
         """
         uses = Counter(stored_node(name) for name, _ in old.columns)
         distinct = [key for key in old.columns if uses[stored_node(key[0])] == 1]
@@ -173,7 +176,10 @@ class _Converter:
 
 
 class _OldFile:
-    """A data file of format 1. Its footer has no fill patterns, and a device may have many parts in a row group."""
+    """A data file of format 1.
+
+    Its footer does not say which columns a device uses, and may have many entries for one device in a row group.
+    """
 
     def __init__(self, parquet: OpenedFile) -> None:
         self._parquet = parquet
@@ -198,7 +204,7 @@ class _OldFile:
 
 
 def _without_deleted(rows: DeviceRows, deletions: Sequence[Deletion]) -> DeviceRows:
-    """Apply deletions by the old names. With stored names, they could match another series."""
+    """Remove deleted points, matching paths as format 1 spelled them. The new spelling could match another series."""
     valid = {
         key: np.ones(len(rows), np.bool_) if column.valid is None else column.valid.copy()
         for key, column in rows.columns.items()

@@ -25,7 +25,7 @@ _FOOTER_ERRORS = (pa.ArrowException, OSError, MalformedInput, KeyError, ValueErr
 
 
 class FileOrigin(NamedTuple):
-    """Where a file was written: the group, the last log entry that it had flushed by then, and the file's version.
+    """Where a file was written: the group, the last log entry that the group had flushed, and the file's version.
 
     A file that was converted from format 1 names none of them.
     """
@@ -34,7 +34,7 @@ class FileOrigin(NamedTuple):
     covered: EntryId
     version: int
     is_tile: bool | None = None
-    """None for a file from before format 10."""
+    """True if the file is part of history that was sorted by series. None for a file from before format 10."""
 
 
 class FoundFile(NamedTuple):
@@ -108,10 +108,11 @@ def describe_file(disk: Disk, directory: str, path: str) -> FoundFile:
 
 
 def manifest_of(found: Iterable[FoundFile], covered: EntryId) -> Manifest:
-    """A manifest with these files, without deletions or a schema.
+    """Build a manifest that lists these files, without deletions or a schema.
 
-    A crash may have left the sources of a compaction beside its result. So each file gets a version of its own. It is
-    also the file's `clean`, so that a deletion can affect all files up to any one.
+    A crash may have left the inputs of a compaction beside its result. So each file gets a version of its own. That
+    number is also the file's `clean`, the last deletion that counts as applied to it, so that a deletion can be made to
+    affect all files up to any chosen one.
     """
     distinct = {each.file.digest: each.file for each in sorted(found, key=lambda each: each.order)}
     files: dict[str, list[DataFile]] = {}

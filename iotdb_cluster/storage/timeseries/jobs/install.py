@@ -21,7 +21,7 @@ from iotdb_cluster.storage.timeseries.schema.tree import SchemaTree
 
 @dataclass(slots=True)
 class InstallTask:
-    """Input and result of an install.
+    """The input and result of replacing a store's content by the snapshot `received`.
 
     `staged` maps the `directory_path` of each fetched file to its path here. The other files of `received` are among
     those of `base`, the store's present catalog.
@@ -31,21 +31,27 @@ class InstallTask:
     staged: Mapping[str, str]
     base: Catalog
     next_deletion: int
-    """The store has used all lower numbers. Caches name deletions by them, so none may get another meaning."""
+    """The first deletion number that the store has not used.
+
+    Caches identify deletions by their numbers, so the snapshot's deletions must not reuse a lower one.
+    """
     ended_moves: tuple[int, ...]
     schema: SchemaTree | None = None
     catalog: Catalog | None = None
 
 
 class InstallJob(Job):
-    """Moves staged files into the group's directory, and saves a catalog that lists them and the kept files.
+    """Installs a snapshot: moves the fetched (*staged*) files into place, and saves a catalog that lists them.
+
+    The catalog also lists the *kept* files, which both the store and the snapshot have.
 
     That one write switches files, schema, deletions and the covered entry together. A crash before it leaves the old
     content whole.
 
-    The staged files must be synced and compared with their checksums. Reading all of them again would take minutes, in
-    which the group lacks this member. If the end of one is missing or damaged, or if the store no longer has a kept
-    file, the job raises `MalformedInput` before it moves a file, and the store does not change.
+    The caller must have synced the staged files and compared them with their checksums. Reading all of them again would
+    take minutes, in which the group lacks this member. If a staged file is missing or has a damaged footer, or if the
+    store no longer has a kept file, the job raises `MalformedInput` before it moves a file, and the store does not
+    change.
     """
 
     def __init__(
@@ -102,9 +108,10 @@ class InstallJob(Job):
                 raise MalformedInput(f"a file of the snapshot is damaged: {error}") from error
 
     def _file_set(self, database: DatabaseContent, received: Manifest, own: Mapping[str, DataFile]) -> FileSet:
-        """Move the fetched files of a database into place, and return them together with the kept files.
+        """Move the fetched files of a database into place, and return them with the files that were already here.
 
-        Kept files stay in their partitions. Otherwise compaction would look at the whole history again.
+        The files that were here stay in their partitions. Otherwise compaction would look at the whole history
+        again.
         """
         known = DatabaseDeletions.of(received, database.path)
         kept: list[DataFile] = []
@@ -135,9 +142,10 @@ class InstallJob(Job):
 
 
 def _with_facts_of(own: DataFile, file: DataFile, deletions: Sequence[Deletion]) -> DataFile:
-    """Return `file` with the facts of the store's own copy, but without its count of deleted rows.
+    """Return the snapshot's entry `file` with the `FileFacts` of `own`, the store's entry for the same file.
 
-    Other deletions than before may affect a kept file, so a survey must count these rows again.
+    The count of deleted rows is not taken over, because the snapshot may have other deletions. If one of them affects
+    the file, a background job counts its rows again.
     """
     file = replace(file, facts=None if own.facts is None else replace(own.facts, deleted=NO_DELETED_ROWS))
     return uncounted(file) if hiding_in(file, deletions) else file

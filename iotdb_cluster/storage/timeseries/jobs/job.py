@@ -1,7 +1,8 @@
 """The common parts of all background jobs.
 
-The runtime's thread begins and finishes a job; any thread may run it. A job reads values that no longer change, and
-writes new files. It takes effect when its manifest is durable. If the node crashes before, a start removes the files.
+The thread of the node's event loop (the *runtime*) begins and finishes a job; any thread may run it. A job reads values
+that no longer change, and writes new files. It takes effect when its manifest is durable. If the node crashes before,
+the next start removes the files.
 """
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -28,12 +29,12 @@ class StoreDirectory:
     settings: StoreSettings
     health: FileHealth = field(default_factory=FileHealth)
     splits: Mapping[str, BucketSplit] = field(default_factory=dict)
-    """For the databases of which some buckets are about to move."""
+    """For each database that is about to move in part, the destinations of its buckets, which need separate files."""
     catalog: CatalogHealth = field(default_factory=CatalogHealth)
     empty_directories: EmptyDirectories = field(default_factory=EmptyDirectories)
 
     def plan(self, path: str, number: int, version: int, base: Manifest, signature: Signature) -> FilePlan:
-        """Return the plan for a new file of a database.
+        """Return the name, version and columns for a new file of the database `path`.
 
         It will be written without the points that `base` has deleted.
         """
@@ -60,10 +61,11 @@ class StoreDirectory:
 
 
 class Job:
-    """A background job of a store. Call `run` once, in any thread, then `finish` in the runtime's thread.
+    """A background job of a store. Call `run` once, in any thread, then `finish` in the thread of the event loop.
 
-    `on_end` allows the next job. It is not called after a fault: the node is about to stop, and the data of the job
-    must not count as written. After `JobFailed`, `on_failure` is called instead of `on_finish`.
+    `on_end` allows the next job. It is not called if `run` raised anything but a `RequestError`: the node is about to
+    stop, and the data of the job must not count as written. After `JobFailed`, `on_failure` is called instead of
+    `on_finish`.
     """
 
     def __init__(
@@ -78,7 +80,7 @@ class Job:
         self._error: BaseException | None = None
         self._done = False
         self.optional_inputs: Sequence[DataFile] = ()
-        """The files of a compaction that may wait; see `OptionalJobs`. Empty for all other jobs."""
+        """The inputs if this is a compaction that can be postponed; see `OptionalJobs`. Empty for other jobs."""
 
     def run(self) -> None:
         """Do the work and make it durable. Raise the error that stops it, usually `StorageFailure`."""

@@ -14,10 +14,10 @@ STAGED_DIRECTORY = "staged"
 """The directory for files of other members until they are installed. No database has this name."""
 
 CHECKSUMS_FILE = "checksums"
-"""See `history/checksum_cache.py`."""
+"""The name of the file that caches the checksums of a store's history; see `history/checksum_cache.py`."""
 
 DISPUTES_FILE = "disputes"
-"""See `history/disputes.py`."""
+"""The name of the file with the time ranges in which replicas differ; see `history/disputes.py`."""
 
 _FIXED_NAMES = (MANIFEST_FILE, CHECKSUMS_FILE, DISPUTES_FILE, STAGED_DIRECTORY, MOVES_DIRECTORY, SUMMARIES_DIRECTORY)
 
@@ -53,12 +53,13 @@ def remove_leftovers(disk: Disk, directory: str, manifest: Manifest, more: Itera
 class EmptyDirectories:
     """Removes the directories of dropped databases while the store is open.
 
-    Only jobs and moves put files there. So a flush does it, because no other job runs meanwhile.
+    Only jobs and moves put files into these directories. So a flush removes them, because no other job runs
+    meanwhile.
     """
 
     def __init__(self) -> None:
         self.lock = Lock()
-        """Other threads hold it while they remove a data file, or record a move."""
+        """The lock that is held while a data file or a directory is removed, or a move is recorded."""
         self._candidates: set[str] = set()
         self._is_closed = False
 
@@ -77,7 +78,10 @@ class EmptyDirectories:
                 self._candidates.add(database)
 
     def remove(self, disk: Disk, directory: str, manifest: Manifest) -> None:
-        """Remove the empty directories of databases that the manifest no longer lists, unless a move is recorded."""
+        """Remove the empty directories of databases that the manifest no longer lists.
+
+        Nothing is removed while a move into this store is recorded, because it may be about to fill a directory.
+        """
         with self.lock:
             dropped = self._candidates - {database.path for database in manifest.databases}
             if not dropped or recorded_moves(disk, directory):

@@ -27,17 +27,17 @@ from iotdb_cluster.types.paths import is_prefix, nodes_of
 
 @dataclass(frozen=True, slots=True)
 class MoveContent:
-    """Some databases of a source, as they were after the log entry `covered`.
+    """The databases that the source of a move sends, as they were after its log entry `covered`.
 
-    If `covered` has reached the fence, this is their final state. `deletions` affect only these databases and have
-    the source's numbers.
+    If `covered` has reached the *fence*, the entry that stops writes to them, this is their final state. `deletions`
+    affect only these databases and have the source's numbers.
     """
 
     covered: EntryId
     databases: tuple[DatabaseContent, ...] = ()
     deletions: tuple[Deletion, ...] = ()
     version: int = MANIFEST_VERSION
-    """1 only in a move that format 1 has begun."""
+    """The version of the manifest's encoding. It is 1 only in a move that was begun in format 1."""
 
     @property
     def paths(self) -> tuple[str, ...]:
@@ -61,7 +61,7 @@ class MoveContent:
         return replace(self, databases=tuple(replace(each, files=()) for each in self.databases), deletions=())
 
     def with_files_of(self, own: "MoveContent") -> "MoveContent | None":
-        """Return this content with the files and deletions of another replica.
+        """Return this content with the files and deletions of `own`, the same move as another replica has it.
 
         Return None if that replica lacks one of the databases.
         """
@@ -82,7 +82,10 @@ class MoveContent:
     @staticmethod
     @lru_cache(4)
     def decode(data: bytes) -> "MoveContent":
-        """Decode the result of `encode`. Raise `MalformedInput` if it is damaged. Several steps read each entry."""
+        """Decode the result of `encode`. Raise `MalformedInput` if it is damaged.
+
+        The result is cached, because several steps of a move decode the same log entry.
+        """
         found = Manifest.decode(data)
         content = MoveContent(found.covered, found.databases, found.deletions, found.version)
         check_digests(content)
@@ -98,7 +101,7 @@ def check_digests(content: MoveContent) -> None:
 
 
 def move_content_of(manifest: Manifest, databases: Iterable[str]) -> MoveContent:
-    """Select databases of a durable manifest, with the deletions that affect them."""
+    """Return the content of a move of these databases: their entries in a durable manifest, and their deletions."""
     wanted = set(databases)
     found = tuple(database for database in manifest.databases if database.path in wanted)
     deletions = tuple(
@@ -111,7 +114,7 @@ def move_content_of(manifest: Manifest, databases: Iterable[str]) -> MoveContent
 
 
 def of_buckets(content: MoveContent, buckets: Mapping[str, Buckets | None]) -> MoveContent:
-    """Keep only the series and deletions of some buckets of each database. Its files stay as they are."""
+    """Keep only the series and deletions of some buckets (hash partitions) of each database. The files all stay."""
     databases: list[DatabaseContent] = []
     deletions: list[Deletion] = []
     for database in content.databases:
@@ -128,13 +131,16 @@ def of_buckets(content: MoveContent, buckets: Mapping[str, Buckets | None]) -> M
 
 
 def narrowed(pattern: str, database: str) -> str:
-    """Restrict a pattern to a database."""
+    """Restrict a path pattern to a database, by replacing the pattern's first names with the database's path."""
     below = nodes_of(pattern)[len(nodes_of(database)) :]
     return ".".join((database, *below))
 
 
 def staged_name(move: int, file: DataFile) -> str:
-    """The name of a moved file at the target. It has the digest, because the source's members use different names."""
+    """Return the name that a moved file has at the target: the number of the move and the file's digest.
+
+    Its original name would not do, because the members of the source use different names.
+    """
     return f"{move_prefix(move)}{file.digest.hex()}.parquet"
 
 

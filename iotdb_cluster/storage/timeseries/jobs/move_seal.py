@@ -3,9 +3,9 @@
 Writers wait while the seal is written. So it has only the changes since the *record*, the earlier list of the files.
 
 The bytes are a manifest with the databases, the deletions and the files that the record lacks. If its `context` is
-empty, it needs no record. Otherwise `context` is the SHA-256 of the record, followed by runs of
-`u32 count | u8 is_kept | i64 clean`, big-endian. They cover the files of the record in their order. A run gives its
-files a new `clean`, because each plan numbers the deletions anew.
+empty, it needs no record. Otherwise `context` is the SHA-256 of the record, followed by runs of `u32 count | u8 is_kept
+| i64 clean`, big-endian. They cover the files of the record in their order. A run gives its files a new `clean`, the
+number of the last deletion applied to them, because each plan of a copy numbers the deletions anew.
 """
 
 import hashlib
@@ -24,7 +24,10 @@ _RUN = struct.Struct(">I?q")
 
 
 def encode_seal(content: MoveContent, record: bytes) -> bytes:
-    """Encode a content as its changes since the record. If the record is empty or damaged, list all files instead."""
+    """Encode the final content of a move as its changes since `record`, the encoded earlier content.
+
+    If the record is empty or damaged, list all files instead.
+    """
     try:
         recorded = MoveContent.decode(record).files
     except MalformedInput:
@@ -48,7 +51,7 @@ def encode_seal(content: MoveContent, record: bytes) -> bytes:
 
 @lru_cache(4)
 def decode_seal(seal: bytes, record: bytes) -> MoveContent:
-    """Return the content that a seal and its record describe together.
+    """Return the final content of a move, from the result of `encode_seal` and the earlier content `record`.
 
     Raise `MalformedInput` if the seal is damaged, or was made for another record. The result is cached, because several
     steps read each seal.

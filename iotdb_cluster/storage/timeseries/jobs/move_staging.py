@@ -1,10 +1,11 @@
 """Keeps the files that the target of a slot move has pulled so far, also across restarts.
 
 A file is stored in the directory of its database. Its name contains the number of the move and its digest. A start
-removes the files unless the record of the move, `moves/{number}`, exists.
+removes the files unless the *record* of the move, `moves/{number}`, exists. The record lists the files to be pulled.
 
-`moves/{number}.sealed` names a complete set of files from behind the fence. An install that names no files takes these.
-It has only the changes since the record (`move_seal.py`), so the record never changes while a seal depends on it.
+The *seal*, `moves/{number}.sealed`, names a complete set of files from after the *fence*, the log entry that stops
+writes at the source. An install entry that names no files takes these. The seal has only the changes since the record
+(`move_seal.py`), so the record never changes while a seal depends on it.
 """
 
 from dataclasses import dataclass, field
@@ -41,7 +42,8 @@ class MoveStaging:
     def begin(self, content: MoveContent, *, is_urgent: bool = False) -> None:
         """Record durably which files the move needs. Call it again if the source offers newer files.
 
-        Any record keeps all files of the move through a start. So an urgent copy does not write one again.
+        Any record of the move keeps all its files through a restart, whichever files it lists. So with `is_urgent`, an
+        existing record is not written again.
         """
         check_narrow(content)
         # After a start, a member may copy the bulk again until it has applied the meta log.
@@ -53,14 +55,16 @@ class MoveStaging:
                 self.disk.write_durably(self._record, record)
 
     def seal(self, content: MoveContent) -> None:
-        """Record durably that an install may take these files. They must be complete, and from behind the fence.
+        """Record durably the final files of the move, which its install entry may take.
+
+        All of them must be here, and they must be from after the source has stopped taking writes.
 
         Any such set is as good as any other, so a later one may replace it at any time.
         """
         self.disk.write_durably(self.sealed_path, encode_seal(content, self._read(self._record) or b""))
 
     def sealed(self) -> MoveContent | None:
-        """The content of the last `seal`. None if there is none, or if it or the record is damaged."""
+        """Return the content that `seal` has last recorded. None if there is none, or if its stored form is damaged."""
         data = self._read(self.sealed_path)
         try:
             return None if data is None else decode_seal(data, self._read(self._record) or b"")
@@ -68,7 +72,7 @@ class MoveStaging:
             return None
 
     def content(self) -> MoveContent | None:
-        """The content that `begin` has recorded, also in an earlier start. None if there is none, or after `remove`."""
+        """Return the content that `begin` has recorded, also before a restart. None if there is no record."""
         data = self._read(self._record)
         return None if data is None else MoveContent.decode(data)
 
@@ -108,5 +112,5 @@ class MoveStaging:
 
 
 def recorded_moves(disk: Disk, directory: str) -> list[int]:
-    """The moves with a record in a group's directory, ascending."""
+    """Return the numbers of the moves into a group's directory that `MoveStaging.begin` has recorded, ascending."""
     return sorted(int(name) for name in disk.list_directory(f"{directory}/{MOVES_DIRECTORY}") if name.isdigit())

@@ -41,7 +41,7 @@ def open_catalog(place: StoreDirectory, at_least: LogIndex) -> Catalog:
 
 
 def with_latest_indexes(catalog: Catalog, access: FileAccess, count: int) -> Catalog:
-    """Load the indexes of the latest files, which most queries and merges need, and complete their facts.
+    """Load the indexes of the `count` latest files, which most queries and merges need, and complete their `FileFacts`.
 
     Damage in one of their footers is noted. The other files are verified when they are first read.
     """
@@ -77,7 +77,7 @@ def _latest_files(catalog: Catalog, count: int) -> list[DataFile]:
 def surviving_catalog(place: StoreDirectory, at_least: LogIndex) -> Catalog | None:
     """Load the catalog of a damaged store. Return None if it is damaged, missing or known to be outdated.
 
-    Even so it may be outdated, so it must not decide which files are removed.
+    A catalog that is returned may still be outdated, so it must not decide which files are removed.
     """
     if not place.disk.exists(f"{place.directory}/{MANIFEST_FILE}"):
         return None
@@ -95,7 +95,8 @@ def catalog_from_footers(place: StoreDirectory, on_read: Callable[[int], None]) 
 
     It reads every file, and passes the size of each intact one to `on_read`.
 
-    It has no deletions, and may have the leftovers of jobs. So only checksums can tell which of its periods are right.
+    The catalog has no deletions, and may list files that interrupted jobs have left. So only a comparison of checksums
+    with another replica can tell which of its time ranges are right.
     """
     disk, directory = place.disk, place.directory
     # An install may still add the files of a recorded move, and no catalog may name a file twice.
@@ -118,8 +119,8 @@ def catalog_from_footers(place: StoreDirectory, on_read: Callable[[int], None]) 
 def _with_unused_names(place: StoreDirectory, catalog: Catalog) -> Catalog:
     """Return the catalog with a next file number above that of every file in the directory.
 
-    An install must overwrite no data file, page or schema file, because a rescue may need them until the install is
-    durable.
+    The install of a snapshot must overwrite no data file, catalog page or schema file, because a rescue may need them
+    until the install is durable.
     """
     disk, directory = place.disk, place.directory
     others = [name.removeprefix(PAGE_PREFIX).removeprefix(SCHEMA_PREFIX) for name in disk.list_directory(directory)]
@@ -138,9 +139,10 @@ def missing_files(place: StoreDirectory, catalog: Catalog) -> dict[str, Corrupti
 
 
 def keep_unnamed_files(place: StoreDirectory, catalog: Catalog) -> None:
-    """Move aside the files of databases that the catalog does not list. In a damaged store, they must not be deleted.
+    """Move the files that the catalog does not list from the databases' directories into the directory `damaged`.
 
-    A missing file may only have been renamed, and the inputs of a merge may have the rows of its damaged result.
+    In a damaged store, they must not be deleted. A missing file may only have been renamed, and the inputs of a merge
+    may have the rows of its damaged result.
     """
     disk, directory = place.disk, place.directory
     named = {file.directory_path for file in catalog.files}

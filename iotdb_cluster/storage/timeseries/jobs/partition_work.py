@@ -8,7 +8,8 @@ Therefore a merge takes all files of its partition from its least to its greates
 border of the partition. It may leave out only files that share no device with its own. Files that may be merged with
 each other form a *family*. A file that is split or written again alone keeps its version.
 
-A tile takes part in no merge here. `ordering/` puts late points into their tiles.
+A *tile*, a file of history that is sorted by series, takes part in no merge here. `ordering/` puts late points into
+their tiles.
 """
 
 from bisect import bisect_left, bisect_right
@@ -30,23 +31,28 @@ from iotdb_cluster.types.precision import LEAST_TIME
 from iotdb_cluster.types.spans import Span
 
 _OLDER_FLUSH_FACTOR = 1.5
-"""A flush joins a merge if it has at most this many times the cells of all newer ones in it."""
+"""The most cells that an older flush may have to join a merge, as a multiple of all newer flushes in that merge."""
 _REGION_BUCKETS = 8
 _REGION_SHARE = 1 / 16
-"""Files count as a region of their own if they have so many buckets, and this share of a full partition's cells."""
-_COUNTED_BORDERS = 2
-"""More borders change no choice, and a file may cross those of all history."""
-_EXPIRED_WEIGHT = 1 / 3
-"""Rows count less for an urgent rewrite if a TTL has removed them, or a deletion of a database's oldest points.
+"""The least buckets, and the least share of a full partition's cells, for files to be merged apart from others.
 
-The next such deletion will remove more of the same file. A fold frees their room, unless all of it expires soon.
+This concerns files that moves have brought from another group, and that share no bucket with the other files.
+"""
+_COUNTED_BORDERS = 2
+"""The most partition borders that are counted for a file. More change no choice, and a file may cross all of them."""
+_EXPIRED_WEIGHT = 1 / 3
+"""The weight of expired rows when deciding on an urgent rewrite, compared with other deleted rows.
+
+They are the rows that a TTL has removed, or a deletion of a database's oldest points. The next such deletion will
+remove more of the same file. A less urgent compaction frees their disk space, unless the whole file expires soon.
 """
 _DROPPED_SOON_DAYS = 32
-"""A file that a TTL will drop within this time is not worth a fold for its room."""
+"""The days within which a TTL must drop a whole file for it not to be worth rewriting to free disk space."""
 _IMPORT_ROWS_SHARE = 1 / 4
-"""Flushes that are about to be ordered are in order with so much of `many_device_rows`.
+"""The share of `many_device_rows` that suffices to leave flushes unmerged if they will soon be sorted by series.
 
-A merge would serve their readers for minutes. With fewer rows, it saves ordering from decoding them many times.
+A merge would serve their readers only for minutes. With fewer rows per device, a merge pays off, because the job that
+sorts by series would otherwise decode the files many times.
 """
 
 
@@ -57,7 +63,7 @@ class DatabaseTimes(NamedTuple):
     """All devices have expired up to this time."""
     expiry_times: frozenset[int] = frozenset()
     ordered_before: float = -inf
-    """Earlier times are old enough to be ordered."""
+    """The time before which data is old enough to be rewritten sorted by series."""
 
 
 _NO_TIMES = DatabaseTimes()
@@ -72,28 +78,31 @@ class Choice:
     flushes: int = 1
     """The number of versions among the files."""
     partitioned_by: FileSet | None = None
-    """The new files end at the borders of this set. With None, they keep the times of the old ones."""
+    """The files whose partitions the new files must not cross. With None, new files keep the time range of the old."""
     is_split: bool = False
-    """True if a move waits for it."""
+    """True if the job separates devices that will move to different groups, so that a move waits for it."""
     is_fold: bool = False
-    """True if it is for late or deleted points (`folds.py`)."""
+    """True for a fold, which writes much in order to take in a few late points or drop deleted ones (`folds.py`)."""
     makes_tiles: bool = False
-    """True if the files are ordered by series (`ordering/`)."""
+    """True if the new files are tiles, each with few series over the whole time range (`ordering/`)."""
 
     @property
     def spans(self) -> tuple[Span, ...]:
-        """The times of the new files. A file may cross all borders of the history, so no turn asks for them."""
+        """The time ranges into which the new files are cut.
+
+        A file may cross all partitions of the history, so this must not be computed in the node's event loop.
+        """
         span = span_of(self.files)
         return (span,) if self.partitioned_by is None else tuple(self.partitioned_by.spans_over(*span))
 
 
 @dataclass(slots=True)
 class _Flush:
-    """The files of one version that have times of one partition."""
+    """The files of one version, which one flush or merge has written, that overlap the time range of one partition."""
 
     files: list[DataFile] = field(default_factory=list)
     borders: int = 0
-    """The most borders that one of the files crosses, up to `_COUNTED_BORDERS`."""
+    """The most partition borders that one of the files crosses, up to `_COUNTED_BORDERS`."""
     size: int = 0
     cells: int = 0
     rows: int = 0
@@ -103,7 +112,7 @@ class _Flush:
     """The greatest number of deletions in one of the files."""
     has_released_rows: bool = False
     left_bytes: float = 0
-    """At most about so many bytes are left without the deleted rows."""
+    """An estimated upper bound on the size of the files after a rewrite without the deleted rows."""
 
     def add(self, file: DataFile, borders: int) -> None:
         assert file.facts is not None and file.facts.deleted is not None, "a survey comes before any choice"
@@ -121,9 +130,9 @@ class _Flush:
 
 
 class PartitionWork:
-    """Lists the possible compactions of one partition. All of its `files` must be surveyed before it is asked for any.
+    """Lists the possible compactions of one partition. All of its `files` must have complete `FileFacts` by then.
 
-    Most questions need only the facts of the files. `index_of` is called for the others, and may raise.
+    Most decisions need only these facts. `index_of` is called for the others, and may raise.
     """
 
     def __init__(
@@ -151,7 +160,7 @@ class PartitionWork:
             self._settings = replace(settings, many_device_rows=ceil(_IMPORT_ROWS_SHARE * settings.many_device_rows))
 
     def _awaits_ordering(self, files: Sequence[DataFile]) -> bool:
-        """True for the files of an import that will probably become tiles once it has ended."""
+        """True for the files of an import that will probably be rewritten sorted by series once it has ended."""
         first, last = span_of(files)
         is_short = last - first < ORDERING_DAYS_MAX * self._settings.precision.per_day
         is_due = self._times.expired < first and last < self._times.ordered_before
@@ -159,7 +168,10 @@ class PartitionWork:
 
     @cached_property
     def _families(self) -> list[list[_Flush]]:
-        """The flushes that may be merged with each other, newest first. Usually, that is all of the partition."""
+        """The partition's files in sets that may be merged with each other, each grouped by version, newest first.
+
+        Usually, one set has all files of the partition.
+        """
         families = [[file] for file in self.files if file.is_tile]
         for files in _between_tiles(self.files):
             is_large = sum([load_of(file).cells for file in files]) > self._settings.partition_cells
@@ -180,19 +192,19 @@ class PartitionWork:
         return len(list(islice(spans, 1 + _COUNTED_BORDERS))) - 1
 
     def _mergeable(self) -> Iterator[list[_Flush]]:
-        """Yield the runs of neighbouring flushes in which no file crosses a border of the partition."""
+        """Yield the runs of consecutive versions in which no file crosses a border of the partition."""
         for flushes in self._families:
             for borders, adjacent in groupby(flushes, lambda flush: flush.borders):
                 if not borders:
                     yield list(adjacent)
 
     def merges(self) -> Iterator[Choice]:
-        """Yield a merge for each run of flushes with a similar size that is worth merging."""
+        """Yield a merge for each run of consecutive flushes (files of one version) that is worth merging."""
         for flushes in self._mergeable():
             yield from map(self._choice, _runs(flushes, self._settings, self._index_of))
 
     def rewrites(self, most_bytes: float) -> Iterator[Choice]:
-        """Yield a rewrite for each flush with many deleted rows or deletions.
+        """Yield a rewrite for each flush (the files of one version) with many deleted rows or many deletions.
 
         At most `most_bytes` of the flush may be left afterwards. Any rows of buckets that have moved away are reason
         enough, because people add a node to free that disk space.
@@ -207,9 +219,10 @@ class PartitionWork:
                 yield self._choice([flush])
 
     def folds(self, policy: FoldPolicy, most_bytes: float) -> Iterator[Choice]:
-        """Yield the jobs that write much for a small change.
+        """Yield the less urgent compactions, which write much for a small change.
 
-        The change may be late or deleted points, a new border, or an earlier format.
+        The change may be to take in late points, to drop deleted ones, to cut a file at a new partition border, or to
+        convert a file of an earlier format.
         """
         for flushes in self._families:
             yield from self._folds_of(flushes, policy, most_bytes)
@@ -240,9 +253,9 @@ class PartitionWork:
     def _tolerated_borders(self, flush: _Flush) -> int:
         """Return how many partition borders the files of a flush may cross without being split.
 
-        Usually that is none, because such a file joins two partitions into one range of a copy. But neither an upgrade
-        nor a move may write a whole history again. So one border is tolerated for files from before format 10, and in a
-        partition with several families, which moves bring together.
+        Usually that is none, because replicas would have to compare and copy both partitions as one range. But neither
+        an upgrade nor a move may write a whole history again. So one border is tolerated for files from before format
+        10, and in a partition with several sets of files that are merged separately, which moves bring together.
         """
         is_earlier = any(file.series is None for file in flush.files)
         return 1 if is_earlier or len(self._families) > 1 else 0
@@ -257,7 +270,10 @@ class PartitionWork:
 
 
 def _between_tiles(files: Sequence[DataFile]) -> Iterator[list[DataFile]]:
-    """Divide the files that are no tiles, so that no merge reaches across the version of a tile."""
+    """Yield the files that are not tiles, in runs whose versions lie between those of the same tiles.
+
+    Tiles, the files that are sorted by series, take part in no merge, so no merge may reach across their versions.
+    """
     versions = [file.version for file in files if file.is_tile]
 
     def place_of(file: DataFile) -> tuple[int, int]:
@@ -268,7 +284,10 @@ def _between_tiles(files: Sequence[DataFile]) -> Iterator[list[DataFile]]:
 
 
 def _families_of(files: Sequence[DataFile], index_of: IndexOf) -> list[list[DataFile]]:
-    """Divide files so that those with a common device or of the same kind stay together, in their order."""
+    """Divide files into sets that can be merged separately, each in the given order.
+
+    Files stay together if they have a common device, or the same fingerprint of their columns (`FileFacts.kind`).
+    """
     kinds = {load_of(file).kind for file in files}
     if len(kinds) < 2:
         return [list(files)]
@@ -280,7 +299,9 @@ def _families_of(files: Sequence[DataFile], index_of: IndexOf) -> list[list[Data
 
 
 def _regions_of(files: list[DataFile], settings: StoreSettings) -> list[list[DataFile]]:
-    """Set apart the large sets of files that share no bucket with others, in their order.
+    """Set apart the large sets of files that share no bucket (hash partition of the devices) with the other files.
+
+    The last result has all remaining files. Each set keeps the order of its files.
 
     Moves have brought these from several groups. A merge would write all moved data again on every replica, and no
     device would have fewer files afterwards.
@@ -299,7 +320,7 @@ def _regions_of(files: list[DataFile], settings: StoreSettings) -> list[list[Dat
 
 
 def _runs(flushes: Sequence[_Flush], settings: StoreSettings, index_of: IndexOf) -> Iterator[list[_Flush]]:
-    """Neighbouring flushes that are worth merging."""
+    """Yield the runs of consecutive flushes (each the files of one version) that are worth merging."""
     small = sum(not _is_large(flush, settings) for flush in flushes)
     start = 0
     while start < len(flushes):

@@ -1,7 +1,8 @@
 """Proves that the new files of a job have exactly the points that they replace (docs/internals/storage.md, "Proofs").
 
-Replicas do not protect against a fault of this program, because each of them repeats it. So no catalog names a new
-file before it was read back, and compared with its inputs by other code than that which wrote it.
+Replicas do not protect against a bug in this program, because each of them repeats it. So no catalog names a new file
+before it was read back, and compared with its inputs by other code than that which wrote it. The comparison uses
+checksums of the *visible* points, which are neither deleted nor overwritten.
 
 Each function raises `JobFailed`, or returns the checksum of each new file.
 """
@@ -24,11 +25,14 @@ from iotdb_cluster.types.periods import Checksum
 FileChecksums = Mapping[DataFile, Checksum]
 
 OnProved = Callable[[str, FileChecksums, FileSet], None]
-"""Gets a database, the checksums of its new files, and all its files. It is called in the thread of the job."""
+"""A callback that gets a database, the checksums of its verified new files, and all its files.
+
+It is called in the thread of the job.
+"""
 
 
 def prove_flush(visible: VisibleFiles, memory: MemoryTable, written: Sequence[Indexed]) -> FileChecksums:
-    """Check that the new files of a database have exactly the visible points of its memory table."""
+    """Check that the new files of a database have exactly the points of its memory table that a query would see."""
     blocks = [(visible.widened.convert(rows), clean) for rows, clean in memory.parts()]
     return _read_back(visible, written, checksum_of_blocks(blocks, visible.deletions))
 
@@ -40,9 +44,9 @@ def prove_compaction(
     all_files: FileSet,
     index_of: Callable[[DataFile], FileIndex],
 ) -> FileChecksums:
-    """Check that the new files have exactly the visible points of the inputs.
+    """Check that the new files have exactly the points of the inputs that are neither deleted nor overwritten.
 
-    Also check that their version does not change which points of the remaining files count.
+    Also check that the version of the new files does not change which points of other files are overwritten.
     """
     checksums = _read_back(visible, written, visible.checksum(_by_version(inputs)))
     if passed := _passed_files(inputs, written, all_files, index_of):
@@ -59,14 +63,14 @@ def prove_compaction(
 def prove_selection(
     visible: VisibleFiles, inputs: Sequence[Indexed], selection: Selection, written: Sequence[Indexed]
 ) -> FileChecksums:
-    """Check that the new files have exactly the visible points of some series of the inputs."""
+    """Check that the new files have exactly the points that a query would see in the selected series of the inputs."""
     return _read_back(visible, written, visible.checksum(_by_version(inputs), selection))
 
 
 def _passed_files(
     inputs: Sequence[Indexed], written: Sequence[Indexed], all_files: FileSet, index_of: Callable[[DataFile], FileIndex]
 ) -> list[Indexed]:
-    """Find the other files whose points may be overtaken by a point of the job, because that gets another version.
+    """Find the other files that the job's points may newly overwrite, because these points get another version.
 
     A file that is older than all inputs and outputs loses against the same points as before, and a newer one wins
     against them. So these need not be read, however large they are.

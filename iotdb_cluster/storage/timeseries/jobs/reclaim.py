@@ -13,16 +13,16 @@ from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.types.disk import Wait, WaitingSpace
 
 _COMPARED_FILES_MAX = 1_024
-"""The choice runs in a turn, so it takes the best of so many files that fit."""
+"""The most files that are compared for one choice, because the choice runs in the node's event loop."""
 
 
 class Reclaim(NamedTuple):
     """The conditions under which a file may be written again without its deleted points."""
 
     least_share: float
-    """So much of a file must be deleted. Otherwise a TTL would have the oldest file rewritten each minute."""
+    """The least deleted share of a file. Without it, a TTL would have the oldest file rewritten each minute."""
     most_bytes: int
-    """The new file must fit into this, because the old one is removed only afterwards."""
+    """The free space into which the new file must fit, because the old file is removed only afterwards."""
 
 
 class Reclaimer:
@@ -33,7 +33,7 @@ class Reclaimer:
 
     def __init__(self) -> None:
         self._underestimated: dict[str, int] = {}
-        """For each file whose rewrite has stopped, the room that the next attempt waits for."""
+        """For each file whose rewrite ran out of disk space, the free bytes that the next attempt waits for."""
 
     def choose(self, files: Iterable[DataFile], reclaim: Reclaim) -> Choice | None:
         """Choose the file that frees the most space per written byte, among those whose rewrite fits on the disk."""

@@ -56,7 +56,7 @@ class StoreSnapshot:
     manifest: Manifest
     files: tuple[SnapshotFile, ...]
     pins: tuple[Pin, ...] = field(default=(), compare=False)
-    """They keep the files on the disk until the snapshot is released."""
+    """The holds that keep the snapshot's files on the disk until it is released."""
 
     @property
     def covered(self) -> EntryId:
@@ -91,7 +91,7 @@ def decode_snapshot(data: bytes) -> Manifest:
 
 
 def snapshot_of(manifest: Manifest, directory: str, access: FileAccess, pins: tuple[Pin, ...]) -> StoreSnapshot:
-    """Make a snapshot of a durable manifest, whose files are pinned."""
+    """Make a snapshot of a durable manifest. `pins` must already keep its files from being removed."""
     files: list[SnapshotFile] = []
     for file in manifest.files:
         files.append(

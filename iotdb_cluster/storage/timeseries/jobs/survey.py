@@ -1,7 +1,7 @@
-"""A survey reads the indexes of some files in the background, so that no turn has to.
+"""Runs *surveys*, which read the indexes of some files in the background, so that the event loop does not have to.
 
-It finds the facts of files from before format 9, counts the deleted rows of old files, and loads the indexes that
-the choice of a compaction needs.
+A survey computes the `FileFacts` of files from before format 9, counts the deleted rows of old files, and loads the
+indexes that the choice of a compaction needs.
 """
 
 from collections.abc import Callable
@@ -17,12 +17,15 @@ from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.storage.timeseries.read.deleted_rows import DatabaseDeletions, surveyed
 
 SURVEY_FILES = 64
-"""One survey finds the facts of so many files. A flush may have to wait for it."""
+"""The most files whose `FileFacts` one survey computes. A flush may have to wait for the survey."""
 
 
 @dataclass(frozen=True, slots=True)
 class IndexSurvey:
-    """The files of a database whose indexes are needed. Without files, the choice only needs another turn."""
+    """A request to load the indexes of some files of a database, which the choice of a compaction needs.
+
+    Without files, the choice only needs to continue in a later iteration of the event loop.
+    """
 
     database: str
     files: tuple[DataFile, ...] = ()
@@ -30,19 +33,22 @@ class IndexSurvey:
 
 @dataclass(slots=True)
 class SurveyTask:
-    """Input and result of a survey. `files` are those of the database, first before it and then after it."""
+    """The input and result of a job that reads file indexes.
+
+    `files` are all files of the database. The job replaces them by a set with completed `FileFacts`.
+    """
 
     base: Catalog
     survey: IndexSurvey
     files: FileSet
     may_save: bool
-    """Facts that are not saved now go into the catalog of the next job."""
+    """True if the job may save the catalog. Otherwise, the next job that writes it saves the new `FileFacts`."""
     indexes: dict[str, FileIndex] = field(default_factory=dict)
     catalog: Catalog | None = None
 
 
 class SurveyJob(Job):
-    """Loads the indexes of some files, and completes their facts.
+    """Loads the indexes of some files, and completes their `FileFacts`, such as the count of deleted rows.
 
     Like a compaction, it knows only the deletions of the catalog. If a file is damaged, it records that and continues.
     """

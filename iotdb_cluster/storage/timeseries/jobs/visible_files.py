@@ -1,7 +1,8 @@
 """Computes the checksum of the visible points of data files, in bounded memory.
 
-It checks the results of merges, so it shares only the reader of row groups and the conversion of widened series with
-them. `memory/visible_points.py` decides which points are visible.
+A point is *visible* if it is neither deleted nor overwritten. This module checks the results of merges, so it shares
+only the reader of row groups and the conversion of widened series with them. `memory/visible_points.py` decides which
+points are visible.
 """
 
 from bisect import bisect_left
@@ -30,7 +31,7 @@ from iotdb_cluster.types.periods import Checksum
 from iotdb_cluster.types.spans import overlapping_sets
 
 _FOOTERS_BYTES = 16 << 20
-"""The memory of the files that stay open."""
+"""The memory limit for the footers of the files that stay open."""
 
 _ROW_BYTES = 64
 """The memory for comparing a row with those of other files, without its values."""
@@ -40,7 +41,7 @@ _Key = tuple[str, int]
 
 
 class _Share(NamedTuple):
-    """A fraction of all rows: those whose hash of device and time leaves this remainder."""
+    """A fraction of all rows: those whose hash of device and time leaves `remainder` when divided by `divisor`."""
 
     remainder: int
     divisor: int
@@ -71,7 +72,7 @@ class Selection:
 
 @dataclass(frozen=True, slots=True)
 class VisibleFiles:
-    """Reads files as a query would see them under some deletions and widened series."""
+    """Computes checksums of data files as a query would see them, given the deletions and the widened data types."""
 
     place: StoreDirectory
     deletions: Sequence[Deletion]
@@ -79,7 +80,7 @@ class VisibleFiles:
     check_stop: Callable[[], None]
 
     def checksum(self, files: Sequence[Indexed], selection: Selection | None = None) -> Checksum:
-        """Compute the checksum of the visible points of some files.
+        """Compute the checksum of the points in some files that are neither deleted nor overwritten.
 
         Later files replace the points of earlier ones. Raise `FileDamaged`, or what `check_stop` raises.
         """
@@ -106,7 +107,7 @@ class VisibleFiles:
             yield frozenset(names[low : low + width])
 
     def _shares(self, files: Sequence[Indexed], names: frozenset[str]) -> list[_Share]:
-        """Divide the rows into as many shares as memory requires. The files are read once for each share.
+        """Divide the rows by their hash into as many shares as memory requires. The files are read once for each share.
 
         There is more than one share only if very many row groups overlap.
         """
@@ -115,10 +116,10 @@ class VisibleFiles:
         return [_Share(remainder, count) for remainder in range(count)]
 
     def _checksum_of_band(self, files: Sequence[Indexed], selection: Selection, share: _Share) -> Checksum:
-        """Compute the checksum of some measurements in one share of the rows.
+        """Compute the checksum of the selected series, in the rows whose hash puts them into `share`.
 
-        Each step takes the rows of all files up to the next end of a row group, so rows with the same key come in the
-        same step.
+        Each step takes the rows of all files up to the next end of a row group, so rows with the same device and time
+        come in the same step.
         """
         opened = OpenedFiles(self.place.disk, self.place.directory, _FOOTERS_BYTES, self.place.health)
         cursors = [_Cursor(opened, source, selection, share) for source in files]
@@ -144,7 +145,10 @@ def related_sets(files: Sequence[Indexed]) -> Iterator[list[Indexed]]:
 
 
 def _overlapping_bytes(files: Sequence[Indexed], names: frozenset[str]) -> int:
-    """Estimate the most memory for these measurements in the row groups whose ranges include one key. It is above 0."""
+    """Estimate the peak memory for reading these measurements from all files side by side. The result is above 0.
+
+    It is the greatest total size of the row groups whose ranges include the same device and time.
+    """
     changes: list[tuple[_Key, bool, int]] = []
     for file, index in files:
         # The index of a sparse file does not count its points. Each takes about a value of memory for a byte on disk.
@@ -159,7 +163,7 @@ def _overlapping_bytes(files: Sequence[Indexed], names: frozenset[str]) -> int:
 class _Cursor:
     """Reads the selected rows of one file step by step. A row group is decoded when its first row is due.
 
-    Strings are hashed at once, so that their length adds nothing to what the cursors of all files hold.
+    Strings are replaced by their hashes at once, so that long strings take no extra memory in any cursor.
     """
 
     def __init__(self, opened: OpenedFiles, source: Indexed, selection: Selection, share: _Share) -> None:
@@ -175,7 +179,7 @@ class _Cursor:
         self._row_groups = deque(row_groups if columns else ())
         self._read = row_group_reader(opened, source, columns)
         self._rest: DeviceRows | None = None
-        """What is left of the first of `_row_groups`. None until that is read."""
+        """The rows of the present row group that were not taken yet. None until that row group is read."""
 
     @property
     def has_ended(self) -> bool:
@@ -183,11 +187,11 @@ class _Cursor:
 
     @property
     def last_key(self) -> _Key:
-        """Where the present row group ends."""
+        """The device and time of the last row in the present row group."""
         return self._index.last_key_of(self._row_groups[0])
 
     def take(self, bound: _Key) -> list[DeviceRows]:
-        """Remove and return the rows up to a key, which must not be after `last_key`."""
+        """Remove and return the rows up to the device and time `bound`, which must not be after `last_key`."""
         if bound < self._index.first_key_of(self._row_groups[0]):
             return []
         rows = self._next_rows() if self._rest is None else self._rest

@@ -1,4 +1,7 @@
-"""The two jobs that order a span: a long one writes the tiles beside other jobs, and a short one switches to them."""
+"""The two jobs that rewrite a time range (a *span*) into *tiles*, the data files that are sorted by series.
+
+A long job writes the tiles beside other jobs, and a short one switches the catalog to them.
+"""
 
 from bisect import bisect_right
 from collections.abc import Callable, Iterator, Sequence
@@ -24,16 +27,19 @@ from iotdb_cluster.types.spans import Span
 
 @dataclass(slots=True)
 class OrderingTask(CompactionTask):
-    """The input and result of ordering one span. `proved` is None until all new files are durable and proved."""
+    """The input and result of rewriting one time range sorted by series.
+
+    `proved` is None until all new files are durable, and have been read back and compared with the inputs.
+    """
 
     attempt: int = 0
-    """It keeps the names apart from those of an earlier job, whose files may not be removed yet."""
+    """A number in the temporary file names. It avoids those of an earlier job, whose files may not be removed yet."""
     proved: Sequence[Indexed] | None = None
     checksums: FileChecksums = field(default_factory=dict)
 
 
 class OrderingJob(CompactionJob):
-    """Writes and proves the tiles of a span, or splits a file that crosses a border of the span.
+    """Writes and verifies the tiles (files sorted by series) of a time range, or splits a file that crosses its border.
 
     Unlike other compactions, it writes no catalog and uses up no file numbers, so flushes can run at the same time.
 
@@ -81,7 +87,7 @@ class OrderingJob(CompactionJob):
                 yield from tile_shapes(signature, [loads[device] for device in run], span_points, settings, group_count)
 
     def _groups_per_device(self) -> int:
-        """Return into how many row groups the rows of a slow device are cut.
+        """Return into how many row groups the rows of a device with few rows are cut; see `groups_per_device`.
 
         All files of the time range count, not only the inputs. So a tile that takes in late points keeps its short row
         groups.
@@ -91,9 +97,9 @@ class OrderingJob(CompactionJob):
         return groups_per_device(sum([load_of(file).cells for file in near]), last - first + 1, self._place.settings)
 
     def _first_devices_of_other_tiles(self) -> list[str]:
-        """Return the first device of each tile that stays, in ascending order.
+        """Return the first device of each tile (file sorted by series) in this time range that the job leaves alone.
 
-        No new tile may reach across one of them.
+        They are in ascending order. No new tile may reach across one of these devices.
 
         Late points may touch tiles that are far apart, and a new range of series should not include the tiles between
         them.
@@ -121,8 +127,8 @@ class OrderingJob(CompactionJob):
 class SwitchJob(Job):
     """Renames the files of an `OrderingJob`, and saves a catalog that lists them instead of its inputs.
 
-    `base` and `files` of the task are the present ones. The new files keep the `clean` of their own job, so the
-    deletions since then hide the same points as in the inputs.
+    `base` and `files` of the task are the store's present ones. The new files keep the `clean` (the number of the last
+    applied deletion) from when they were written, so later deletions hide the same points as in the inputs.
     """
 
     def __init__(

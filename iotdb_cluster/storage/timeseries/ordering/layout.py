@@ -1,7 +1,10 @@
-"""Divides the series of an ordered partition into tiles. The layout affects the cost of a query, never its result.
+"""Divides the series of a time range among *tiles*, the data files with few series over a long time.
 
-A tile has neighbouring devices of one kind, with all their measurements. There are two exceptions. A wide or sparse
-device is cut into *bands* of measurements, and a device or band that is too large for one tile is cut by time.
+The layout affects the cost of a query, never its result.
+
+A tile has neighbouring devices with similar columns, with all their measurements. There are two exceptions. A wide or
+sparse device is cut into *bands* of measurements, and a device or band that is too large for one tile is cut by
+time.
 """
 
 from collections.abc import Iterator, Sequence
@@ -14,26 +17,41 @@ from iotdb_cluster.storage.timeseries.parquet.format import Signature
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
 
 SPARSE_FILL = 1 / 4
-"""With no more of its cells filled, most rows that a reader of one series decodes belong to other series."""
+"""The share of filled cells up to which a device counts as sparse, and has its columns divided among files.
+
+Most rows that a reader of one of its series decodes would otherwise belong to other series.
+"""
 
 _BANDS_MAX = 512
-"""An ordered partition has at most so many bands, because each file costs memory, and time at a start."""
+"""The most bands (groups of a device's columns with their own files) in one rewritten time range.
+
+Each file costs memory, and time at a start.
+"""
 
 _PARTITIONS_PER_GROUP = 2
-"""The row groups that hold one time of all devices should have at most the cells of so many partitions."""
+"""The most cells, in full partitions, that a reader of all devices at one timestamp should have to decode."""
 
 _LEAST_GROUP_DAYS = 2
-"""For that, no row group is cut shorter than this. A year of one series would have too many."""
+"""The fewest days to which a row group is shortened for readers of all devices.
+
+With shorter ones, a year of one series would have too many row groups.
+"""
 
 _SHORTENED_FACTOR_MAX = 4
-"""Nor is one cut below this fraction of `tile_group_rows`. Its fixed cost would outweigh the rows that it saves."""
+"""The greatest factor by which a row group is shortened below `tile_group_rows`.
+
+The fixed cost of a shorter row group would outweigh the rows that it saves.
+"""
 
 _SMALLER_TILES_FACTOR = 3
-"""Tiles with shorter row groups are so many times smaller, because a reader of one series parses the footer of all."""
+"""The factor by which a file is made smaller if its row groups are shortened.
+
+A reader of one series parses the footer for all row groups of the file.
+"""
 
 
 class DeviceLoad(NamedTuple):
-    """The estimated amount of data that one device has in an ordered partition."""
+    """The estimated amount of data that one device has in a time range that is rewritten sorted by series."""
 
     device: str
     cells: float
@@ -42,20 +60,23 @@ class DeviceLoad(NamedTuple):
     fill: float = 1
     """The share of its cells that have a value."""
     measurements: frozenset[str] | None = None
-    """Those with values. None stands for all of its kind."""
+    """The measurements in which the device has values. None stands for all columns of its file."""
     band_columns: int | None = None
-    """The width of its bands, if it has some already. Their fill no longer shows that the device is sparse."""
+    """The columns per file, if the device's columns are already divided among several files.
+
+    The share of filled cells in these files no longer shows that the device is sparse.
+    """
 
 
 class TileShape(NamedTuple):
-    """The series and the row group length of one tile.
+    """The series and the row group length of one tile, a data file with few series over a long time.
 
     If `slices` is more than 1, these series are cut by time into that many tiles with about the same number of rows.
     """
 
     signature: Signature
     loads: Sequence[DeviceLoad]
-    """Its devices in ascending order. For a band, the numbers count only its own measurements."""
+    """The tile's devices in ascending order. If it has only some columns of a device, the sizes count only these."""
     group_rows: int
     slices: int
     is_band: bool = False
@@ -66,14 +87,18 @@ class TileShape(NamedTuple):
 
 
 def least_band_points(span_points: float, settings: StoreSettings) -> float:
-    """Return the fewest points that a band should have, in a span with this many points in all."""
+    """Return the fewest points that a band (a group of a device's columns with its own files) should have.
+
+    `span_points` is the number of all points in the time range that is rewritten.
+    """
     return max(settings.band_points, span_points / _BANDS_MAX)
 
 
 def groups_per_device(span_cells: float, span_length: int, settings: StoreSettings) -> int:
-    """Return into how many row groups the rows of a slow device are cut. The span's cells count all its devices.
+    """Return into how many row groups a device's rows should at least be cut, even if they would fit into one.
 
-    A reader of a short time of all devices decodes one row group of each. That could otherwise be the whole span.
+    A reader of a short time of all devices decodes one row group of each. That could otherwise be the whole time range.
+    `span_cells` counts the cells of all devices in that range.
     """
     wanted = ceil(span_cells / (_PARTITIONS_PER_GROUP * settings.partition_cells))
     allowed = round(span_length / (_LEAST_GROUP_DAYS * settings.precision.per_day))
@@ -83,9 +108,9 @@ def groups_per_device(span_cells: float, span_length: int, settings: StoreSettin
 def tile_shapes(
     signature: Signature, loads: Sequence[DeviceLoad], span_points: float, settings: StoreSettings, group_count: int = 1
 ) -> Iterator[TileShape]:
-    """Yield the shapes of the tiles for sorted devices that may share a file.
+    """Divide sorted devices that may share a file among tiles (files sorted by series), and yield each tile's shape.
 
-    `span_points` is the number of points in the whole span, including those of other devices.
+    `span_points` is the number of points in the whole time range, including those of other devices.
 
     `group_count` is the result of `groups_per_device`.
     """
@@ -118,7 +143,10 @@ def _shortened(shape: TileShape, group_count: int, settings: StoreSettings) -> T
 
 
 def even_runs(loads: Sequence[DeviceLoad], cells: int) -> Iterator[list[DeviceLoad]]:
-    """Divide devices into runs of about so many cells. A run that has grown a little stays one run."""
+    """Divide devices into runs of neighbours with about `cells` cells each, all of a similar size.
+
+    The number of runs is rounded, so devices that have grown a little beyond `cells` stay in one run.
+    """
     total = sum([load.cells for load in loads])
     run_cells = total / max(1, round(total / cells))
     numbered: list[tuple[float, DeviceLoad]] = []
@@ -131,7 +159,10 @@ def even_runs(loads: Sequence[DeviceLoad], cells: int) -> Iterator[list[DeviceLo
 
 
 def _bands_of(signature: Signature, load: DeviceLoad, least_points: float, settings: StoreSettings) -> list[TileShape]:
-    """Cut a wide or sparse device into bands of measurements. Return an empty list if the device stays whole."""
+    """Divide the measurements of a wide or sparse device into groups (*bands*) that each get their own files.
+
+    Return an empty list if the device stays whole.
+    """
     if load.points < 2 * least_points:
         return []
     keys = tuple([key for key in signature if load.measurements is None or key[0] in load.measurements])
@@ -149,7 +180,8 @@ def _bands_of(signature: Signature, load: DeviceLoad, least_points: float, setti
 def _group_rows(device_columns: int, settings: StoreSettings) -> int:
     """Return the number of rows in a row group of a device with this many columns.
 
-    A reader of whole rows needs one row group of each band at once, so the limit counts all columns of the device.
+    A reader of whole rows needs one row group from each file with columns of the device at once, so the limit counts
+    all columns of the device.
     """
     rows = max(settings.tile_group_cells // max(1, device_columns), settings.rows_per_row_group_with(device_columns))
     return min(rows, settings.tile_group_rows, settings.rows_per_row_group)

@@ -15,10 +15,10 @@ from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.types.spans import Span
 
 _CELLS_PER_SPARSE_POINT = 4
-"""A decoded point of a sparse file has its row, its column and its time beside its value."""
+"""The memory of a decoded point of a sparse file, in cells: it has its row, column and time beside its value."""
 
 CountPoints = Callable[[Indexed, int], int]
-"""Reads a row group, and returns the number of its points."""
+"""A function that reads a row group of a file, and returns the number of its points."""
 
 
 def device_loads(files: Sequence[Indexed], count_points: CountPoints, settings: StoreSettings) -> dict[str, DeviceLoad]:
@@ -42,7 +42,9 @@ def device_loads(files: Sequence[Indexed], count_points: CountPoints, settings: 
 
 
 def _loads_of_parts(source: Indexed, count_points: CountPoints) -> NDArray[np.float64]:
-    """Return three estimates for each part: its cells in memory, its points, and the cells of its non-empty columns.
+    """Estimate three numbers for each part (the rows of one device in one row group) of a file.
+
+    They are its cells in memory, its points, and the cells of its non-empty columns.
 
     The index does not count the points of columns with gaps. So the row group with the most cells in such columns is
     read, and its share of filled cells is assumed for all others.
@@ -73,13 +75,16 @@ def _measurements_of(device: str, files: Sequence[Indexed]) -> frozenset[str]:
 
 
 def _band_width(files: Sequence[Indexed]) -> int | None:
-    """Return the most columns in an existing band of a device, given its files. Return None if it has no bands yet."""
+    """Return the most columns in one of a device's files, if its columns are already divided among several files.
+
+    `files` are the files with rows of the device. Return None if its columns are not divided yet.
+    """
     signatures = {index.keys for file, index in files if file.is_tile and len(index.devices) == 1}
     return max(map(len, signatures)) if len(signatures) > 1 else None
 
 
 def time_slices(files: Sequence[Indexed], device: str, count: int) -> list[Span]:
-    """Divide the time range of some files into at most `count` spans with about equally many rows of a device."""
+    """Divide the time range of some files into at most `count` ranges with about equally many rows of a device."""
     first, last = span_of([file for file, _ in files])
     parts = sorted((part.min_time, part.rows) for _, index in files for part in index.parts_of(device))
     begins = {first}

@@ -1,6 +1,7 @@
-"""Decides whether a single partition of more than 32 days is worth ordering.
+"""Decides whether a single partition of more than 32 days is worth rewriting sorted by series.
 
-Such a partition is sorted by device already, so it gains only if one of its devices would be cut into bands.
+Such a partition is sorted by device already. So it gains only if one of its devices would be cut into *bands*, which
+are groups of columns with files of their own.
 """
 
 from iotdb_cluster.storage.timeseries.jobs.file_rows import row_group_reader
@@ -14,16 +15,16 @@ from iotdb_cluster.types.spans import Span
 
 
 class LongPartitions:
-    """Tests long partitions for devices that would be cut into bands.
+    """Tests long partitions for wide or sparse devices whose columns would be divided among several files.
 
-    It remembers the partitions that have none, so that later rounds need not read their files again.
+    It remembers the partitions that have no such device, so that later tests need not read their files again.
     """
 
     def __init__(self, access: FileAccess, settings: StoreSettings) -> None:
         self._access = access
         self._settings = settings
         self._without_bands: dict[tuple[str, Span], set[bytes]] = {}
-        """By database and span, the digests of the files for which that was found."""
+        """By database and time range, the digests of the files in which `gains_bands` has found no device to divide."""
 
     def is_ruled_out(self, due: DueSpan) -> bool:
         """Tell whether `gains_bands` has already returned False for the same files.
@@ -33,7 +34,10 @@ class LongPartitions:
         return due.needs_bands and self._without_bands.get(_place_of(due)) == _digests_of(due)
 
     def gains_bands(self, due: DueSpan) -> bool:
-        """True if a device of some pinned files would be cut into bands. Raise `FileDamaged`."""
+        """Tell whether the files of `due` have a wide or sparse device whose columns would get separate files.
+
+        The caller must keep the files from being removed. Raise `FileDamaged`.
+        """
         if self.is_ruled_out(due):
             return False
         files = [(file, self._access.index_of(file)) for file in due.files]

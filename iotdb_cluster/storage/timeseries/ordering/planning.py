@@ -1,4 +1,6 @@
-"""Chooses the span of history that is ordered next, and the files that its job takes.
+"""Chooses the *span*, a time range of history, that is ordered next, and the files that its job takes.
+
+*Ordering* rewrites the span's files into *tiles*, each of which has few series over the whole span.
 
 A span must be long enough to help the readers of one series, but small enough for the free disk space, the memory and
 the TTLs. The search starts with all time, and halves it until a piece fits these limits. Partitions come from the same
@@ -38,55 +40,67 @@ from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.spans import Span
 
 _LEAST_PARTITION_SHARE = 1 / 4
-"""A span with less of a full partition costs its readers little. Stray timestamps make such spans."""
+"""The least share of a full partition's cells that a time range needs to be rewritten sorted by series.
+
+A smaller range costs its readers little. Stray timestamps make such ranges.
+"""
 
 _LATE_SHARE = 1 / 4
-"""Files that came after the tiles of their partition wait for a sweep, unless they have so much of its size."""
+"""The share of a sorted partition's bytes from which its late files are merged in without waiting for a sweep."""
 
 _SWEPT_LATE_SHARE = 1 / 64
-"""Even a sweep leaves late files alone if they have less of the cells of the tiles that they may share points with."""
+"""The least cells that late files need for the weekly sweep to merge them into a partition's sorted files.
+
+It is a share of the cells of the sorted files that they may have points in common with.
+"""
 
 _SMALL_TILE_SHARE = 1 / 4
-"""A tile with less of `tile_cells` may be merged with later files, although it shares no point with them."""
+"""The share of `tile_cells` below which a sorted file may be merged with later files that share no point with it."""
 
 _OLDER_TILES_FACTOR = 2
-"""The small tiles of one version join a job if they have at most so many times the cells that it has already."""
+"""The most cells with which the small sorted files of one version join a job, as a multiple of the job's cells."""
 
 _INDEXES_MAX_BYTES = 128 * MIB
-"""A job holds the indexes of all its inputs. So very many devices shorten a span."""
+"""The memory limit for the indexes of a job's inputs. With very many devices, it shortens the job's time range."""
 
 
 class TtlLimit(NamedTuple):
-    """The limit that one TTL rule puts on spans: the files of a span must cover less time than `longest`."""
+    """The limit that one TTL puts on sorting by series: the files of one job must cover less time than `longest`."""
 
     longest: float
     expired: float = -inf
-    """The points of the rule are deleted up to this time. So it does not limit the spans that have ended by then."""
+    """The time up to which this TTL has deleted its points. It does not limit time ranges that have ended by then."""
 
 
 @dataclass(frozen=True, slots=True)
 class OrderingLimits:
-    """The limits for ordering one database at this moment. Times are in the unit of the cluster."""
+    """The present limits for rewriting one database's history sorted by series. Times are in the cluster's unit."""
 
     most_bytes: float = inf
     room_bytes: float = inf
-    """No job takes more. Only late points can make it take more than `most_bytes`."""
+    """The most bytes that the inputs of a job may have. Only late points can make a job exceed `most_bytes`."""
     ttls: Collection[TtlLimit] = ()
     ended_before: float = inf
-    """A span must have ended by this time. A stray timestamp in the future must not make it look complete."""
+    """The time before which a range must have ended. A stray timestamp in the future must not make it look complete."""
     settled_version: float = inf
-    """Files from this version on are so new that more points may follow, as during an import."""
+    """The file version from which files are so new that more points may follow, as during an import."""
     swept_version: float = -inf
-    """Files before this version were there at the last sweep."""
+    """The file version at the last sweep, the weekly pass of compaction. Files with a lower version existed by then."""
 
 
 class DueSpan(NamedTuple):
-    """A span of whole partitions that should be ordered, and all files that overlap it, oldest first."""
+    """A time range of whole partitions that should be rewritten sorted by series, with all files that overlap it.
+
+    The oldest file comes first.
+    """
 
     span: Span
     files: Sequence[DataFile]
     needs_bands: bool = False
-    """True for one long partition. It is sorted by device already, and a tile would keep it from being halved."""
+    """True for one long partition, which is rewritten only if a device's columns would be divided among files.
+
+    It is sorted by device already, and after the rewrite it could no longer be halved.
+    """
 
     @property
     def unordered(self) -> list[DataFile]:
@@ -99,14 +113,20 @@ class DueSpan(NamedTuple):
 
 
 def due_spans(files: FileSet, limits: OrderingLimits) -> Iterator[DueSpan]:
-    """The spans that should be ordered, or whose tiles should take in late points. The latest one comes first."""
+    """Yield the time ranges that should be sorted by series, or whose sorted files should take in late points.
+
+    The latest range comes first.
+    """
     return _SpanSearch(files, limits).within(all_time(files.settings))
 
 
 def choose_ordering(
     files: FileSet, limits: OrderingLimits, is_allowed: Callable[[DueSpan], bool], index_of: IndexOf
 ) -> Choice | None:
-    """Return the next job for the latest span that is due and allowed, or None. Raise `FileDamaged`."""
+    """Choose the inputs of the next job that sorts history by series, or return None. Raise `FileDamaged`.
+
+    The job is for the latest time range that is due, and that `is_allowed` accepts.
+    """
     for due in due_spans(files, limits):
         is_compacted = all(each.state is not PartitionState.CHANGED for each in files.partitions_between(*due.span))
         if not (is_compacted and all(file.facts is not None for file in due.files) and is_allowed(due)):
@@ -123,9 +143,9 @@ def choose_ordering(
 
 
 def _choice_in(due: DueSpan, inputs: Sequence[DataFile], files: FileSet, index_of: IndexOf) -> Choice:
-    """Return the next job for a span: the split of a file that crosses its border, or else the job that makes tiles.
+    """Return the next job for a time range: the split of a file that crosses its border, or else its sorting by series.
 
-    Such a file is split first, because its points outside the span must keep their version.
+    Such a file is split first, because its points outside the range must keep their version.
     """
     first, last = due.span
     database = due.files[0].database
@@ -137,10 +157,11 @@ def _choice_in(due: DueSpan, inputs: Sequence[DataFile], files: FileSet, index_o
 
 
 def _with_small_tiles(due: DueSpan, settings: StoreSettings) -> list[DataFile]:
-    """The unordered files, and then the small tiles that earlier late files have left.
+    """Return the files of a range that are not sorted by series yet, then small sorted files to be merged with them.
 
-    An import of new series shares no point with any tile, so each one would add files to the span for good. As in a
-    merge, tiles are written again only beside files of a similar size. The span's first tiles are never taken here.
+    The sorted files are called tiles. An import of new series shares no point with any tile, so each import would add
+    small tiles to the range for good. As in a merge, tiles are written again only beside files of a similar size. The
+    tiles from the range's first sorting are never taken here.
     """
     tiles = [file for file in due.files if file.is_tile]
     by_version: dict[int, list[DataFile]] = {}
@@ -161,7 +182,7 @@ def _first_files(files: Sequence[DataFile], most_bytes: float) -> Sequence[DataF
 
 
 def _with_related(inputs: Sequence[DataFile], files: Sequence[DataFile], index_of: IndexOf) -> list[DataFile]:
-    """Add each file that may have a point in common with an input, until none is left.
+    """Return the inputs together with all `files` that may have a point in common with them, directly or indirectly.
 
     The new files get the greatest version of the inputs. That changes nothing for files without a common point.
     """
@@ -191,9 +212,9 @@ def _related_to(source: Indexed, others: Sequence[Indexed]) -> list[DataFile]:
 
 
 class _SpanSearch:
-    """Finds the due spans by halving all time until a span fits the limits.
+    """Finds the time ranges to be rewritten sorted by series, by halving all time until a range fits the limits.
 
-    Partitions come from the same halving, so the spans of all replicas nest.
+    Partitions come from the same halving, so the ranges of different replicas either nest or do not overlap.
     """
 
     def __init__(self, files: FileSet, limits: OrderingLimits) -> None:
@@ -235,9 +256,9 @@ class _SpanSearch:
         )
 
     def _is_ready(self, span: Span, files: Sequence[DataFile], partition_count: int) -> bool:
-        """Tell whether a span has ended, gets no more points, and is long and large enough to be ordered.
+        """Tell whether a time range has ended, gets no more points, and is long and large enough to sort by series.
 
-        A span of a few short partitions is left as it is, because its series would hardly get longer runs.
+        A range of a few short partitions is left as it is, because a series would hardly get more consecutive rows.
         """
         settings = self._settings
         first, last = span
@@ -249,7 +270,7 @@ class _SpanSearch:
         return is_long and is_large and has_ended and self._have_settled(files)
 
     def _has_late_work(self, files: Sequence[DataFile]) -> bool:
-        """Tell whether an ordered partition has enough late files to write its tiles again."""
+        """Tell whether a partition that is sorted by series has enough late data to write its files again."""
         late = [file for file in files if not file.is_tile]
         if any(file.version < self._limits.swept_version for file in late):
             touched = [tile for tile in files if tile.is_tile and any(may_share_points(tile, file) for file in late)]

@@ -5,8 +5,8 @@ catalog still has the time range and the range of series of the damaged file. Th
 visible on the other replica within these bounds. So they have the lost points, and they agree with every other file of
 the store that has a visible point there.
 
-A *twin* is a tile of the other replica that should have the same points as a damaged tile. With a twin, only the twin's
-series are written.
+A *tile* is a data file of history that is sorted by series. A *twin* is a tile of the other replica that should have
+the same points as a damaged tile. With a twin, only the twin's series are written.
 """
 
 from collections.abc import Callable, Sequence
@@ -36,7 +36,7 @@ from iotdb_cluster.types.spans import spans_without
 
 
 class TwinDiffers(FileDamaged):
-    """A tile of another replica has the bounds of the damaged tile, but other points.
+    """Another replica's tile (file sorted by series) has the times and series range of a damaged one, but other points.
 
     This can happen because replicas merge late points into their tiles at different moments.
     """
@@ -44,14 +44,14 @@ class TwinDiffers(FileDamaged):
 
 @dataclass(frozen=True, slots=True)
 class Twin:
-    """A tile of another replica that should store the same points as the damaged one.
+    """Another replica's tile (file sorted by series) that should store the same points as a damaged tile.
 
-    It tells which series they are.
+    Its index tells which series the damaged tile had.
     """
 
     digest: bytes
     checksum: Checksum | None
-    """That of the damaged tile. Equal digests need none."""
+    """The checksum of the damaged tile's points, which the twin must match. Not needed if their digests are equal."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,7 +60,8 @@ class Rebuild:
 
     `inputs` are all files of that replica that may share a point with `damaged`, and `deletions` are that replica's.
 
-    With a `twin` among them, only its series are written. Other tiles may be missing, because tiles share no point.
+    `twin` names an input that should have the same points as `damaged`. Only its series are written then. Other tiles
+    (files sorted by series) may be missing from `inputs`, because tiles share no point.
     """
 
     damaged: DataFile
@@ -90,7 +91,7 @@ def rebuilt(
 ) -> tuple[Manifest, list[DataFile]]:
     """Write the files that replace a damaged one, and return the changed manifest and the new files.
 
-    `manifest` must include its series.
+    `manifest` must list the series of its databases itself, instead of naming a schema file.
 
     The verified inputs are in `place`, and so are the new files.
     Raise `JobFailed`, `TwinDiffers`, or what `check_stop` raises.
@@ -106,9 +107,10 @@ def rebuilt(
 
 
 class _RebuildJob(CompactionJob):
-    """A compaction of some series and times of its inputs. No store runs it, so it has no callbacks.
+    """Writes the replacement for a damaged file, as a compaction of some series and times of another replica's files.
 
-    The new files may repeat points of others. So they get a version of their own, and are no tiles, like late points.
+    No store runs this job, so it has no callbacks. The new files may repeat points of other files. So, like late
+    points, they get a version of their own, and do not count as tiles (files sorted by series).
     """
 
     def __init__(

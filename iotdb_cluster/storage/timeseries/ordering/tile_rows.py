@@ -1,4 +1,7 @@
-"""Reads the rows of one tile after the other from the files of a span, in bounded memory."""
+"""Reads the rows for one *tile* after the other from the files of a time range, in bounded memory.
+
+A tile is a new data file with few series over the whole range.
+"""
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import replace
@@ -24,7 +27,10 @@ from iotdb_cluster.types.spans import Span
 
 
 class TileRows:
-    """Reads the visible rows of each tile from the inputs, sorted by device and time. The inputs come oldest first."""
+    """Reads the rows for each tile (new file sorted by series) from the input files, which come oldest first.
+
+    The rows are sorted by device and time, and have no deleted or overwritten points.
+    """
 
     def __init__(
         self,
@@ -46,10 +52,10 @@ class TileRows:
         self._held_rows: list[DeviceRows] | None = None
 
     def prepare(self, shapes: Sequence[TileShape]) -> None:
-        """Prepare to read the first of `shapes`. The others are the tiles that will follow it.
+        """Prepare to read the rows for the first of `shapes`. The other shapes are the files that will follow it.
 
-        A sparse file decodes all its columns at once. So the rows of several bands of one device are read in one pass,
-        and kept in memory if they fit.
+        A sparse file decodes all its columns at once. So if the columns of one device are divided among several new
+        files, the rows for these files are read in one pass, and kept in memory if they fit.
         """
         first = shapes[0]
         if first in self._held_shapes:
@@ -66,7 +72,7 @@ class TileRows:
             self._held_rows = self._if_fitting(gathered(pieces))
 
     def row_groups(self, shape: TileShape, span: Span) -> Iterator[DeviceRows]:
-        """Return the rows of the shape that was prepared last, by row group."""
+        """Return the rows for the file whose `shape` was prepared last, within the time range `span`, by row group."""
         return regrouped(self._rows_of(shape, span), shape.group_rows, self._settings)
 
     def _rows_of(self, shape: TileShape, span: Span) -> Iterator[DeviceRows]:

@@ -1,4 +1,7 @@
-"""Tells at which times the summaries of a database describe its present files."""
+"""Tells at which times the summaries of a database describe its present files.
+
+A *summary* is a file with the statistics of many data files in one time range, by series.
+"""
 
 from bisect import bisect_left, bisect_right
 from collections import Counter
@@ -13,10 +16,11 @@ from iotdb_cluster.types.spans import Span, spans_without
 
 
 class Coverage:
-    """Records where a database's summaries still match its data files. It never changes.
+    """Records where a database's summaries (files of statistics) still match its data files. It never changes.
 
-    A summary is *outdated* at the times of each file that it names but the set lacks, and of each file that the set has
-    in its span but it does not name. At all other times of its span, it describes exactly the points of the files.
+    A summary is *outdated* at the times of each data file that it names but the database no longer has, and of each
+    data file in its time range that it does not name. At all other times of its range, it describes exactly the points
+    of the files.
     """
 
     def __init__(self, summaries: Sequence[Summary], outdated: Mapping[Summary, Sequence[Span]]) -> None:
@@ -30,11 +34,17 @@ class Coverage:
         return _between(self.summaries, first, last)
 
     def first_possible(self, wanted: WantedPoints, first: int, last: int) -> int:
-        """The first time of a range at which a file may have a wanted point; after `last` if there is none."""
+        """Return the first time in a range at which, judging by the summaries, a data file may have a wanted point.
+
+        The result is after `last` if there is no such time.
+        """
         return self._forward.first_possible(wanted, first, last)
 
     def last_possible(self, wanted: WantedPoints, first: int, last: int) -> int:
-        """The last time of a range at which a file may have a wanted point; before `first` if there is none."""
+        """Return the last time in a range at which, judging by the summaries, a data file may have a wanted point.
+
+        The result is before `first` if there is no such time.
+        """
         return ~self._backward.first_possible(wanted, ~last, ~first)
 
     @cached_property

@@ -1,4 +1,4 @@
-"""Keeps the summaries of a store in `summaries/DATABASE/`."""
+"""Keeps the summaries of a store in `summaries/DATABASE/`. Each has the statistics of many data files, by series."""
 
 from collections.abc import Callable
 from dataclasses import dataclass, field
@@ -33,7 +33,9 @@ class _DatabaseSummaries:
 
 
 class SummaryDirectory:
-    """The summaries of all databases of a store. Any thread may ask for a coverage, and one thread changes the files.
+    """The summaries (files of statistics by series) of all databases of a store.
+
+    Any thread may call `coverage`, and one thread changes the files.
 
     No catalog names a summary, and no other node gets it. Each one names its data files by their content instead, so it
     can be outdated or missing, but never wrong. The name of a summary is the digest of its bytes, so a reader never
@@ -50,7 +52,10 @@ class SummaryDirectory:
         """The lock that is held while a file is written or removed. Readers never wait for it."""
         self.is_closed = False
         self.refused_bytes = 0
-        """The size of the last summary if it did not fit on the disk. No other is computed until that space is free."""
+        """The size of the last summary if it did not fit on the disk.
+
+        No other summary is computed until that much space is free.
+        """
 
     def close(self) -> None:
         """Stop writing and removing files, because the directory of the store will be removed."""
@@ -58,7 +63,7 @@ class SummaryDirectory:
             self.is_closed = True
 
     def coverage(self, database: str, files: FileSet) -> Coverage:
-        """Return where the summaries of a database describe these files.
+        """Return at which times the summaries of a database still describe these data files correctly.
 
         The first call for a database reads the index of each of its summaries.
         """
@@ -105,7 +110,7 @@ class SummaryDirectory:
             self._remove(self._disk.remove, path)
 
     def keep_only(self, databases: list[str]) -> None:
-        """Remove the summaries of databases that were dropped, or that have moved away."""
+        """Remove the summaries of all databases except these, because the others were dropped or have moved away."""
         with self._lock:
             self._databases = {name: self._databases[name] for name in databases if name in self._databases}
         for database in sorted(set(self._disk.list_directory(self._directory)).difference(databases)):

@@ -1,8 +1,9 @@
 """The layout of a summary file: the statistics of each series in a span of time, as a whole and for each hour.
 
-A file has a head, its index, the list of its series, and blocks. A block has the runs of consecutive series, so a
-reader of one series needs a few kilobytes. Each of these pieces has a checksum of its own.
-docs/internals/formats.md, "Summaries", lists the fields.
+A file has a head, its index, the list of its series, and blocks. A *run* is one record of statistics: that of one
+series for the whole time range, or for one hour. A block has the runs of consecutive series, so a reader of one series
+needs a few kilobytes. Each of these pieces has a checksum of its own. docs/internals/formats.md, "Summaries", lists the
+fields.
 """
 
 import struct
@@ -27,10 +28,13 @@ from iotdb_cluster.storage.timeseries.summaries.stored_series import StoredSerie
 SUMMARY_FORMAT = b"iotdb-cluster summary 1\n"
 
 BLOCK_RUNS = 2_048
-"""The approximate number of runs of statistics in a block. Unpacking them takes as long as a block's fixed cost."""
+"""The approximate number of runs (records of statistics for one series) in a block.
+
+Unpacking that many takes as long as a block's fixed cost.
+"""
 RUNS_MAX = 1 << 26
 HOURS_MAX = 1 << 20
-"""The maximum number of hours in a summary. `RUNS_MAX` is the same for runs.
+"""The maximum number of hours in a summary. `RUNS_MAX` limits its series, and the records in one block.
 
 No writer exceeds these limits. They bound the memory that a file with false counts can claim.
 """
@@ -50,14 +54,14 @@ _BLOCK_FIELDS = 3
 _FIXED_ARRAYS = 4
 """The number of arrays in a block before the partial aggregates.
 
-They hold the series, the count, the first timestamp and the duration of each run.
+They hold the series, the count, the first timestamp and the duration of each record of statistics.
 """
 
 
 class SourceFile(NamedTuple):
     """Identifies a data file in a summary by its digest and time range.
 
-    Its name would not do, because a copy from another node gets a new one.
+    The file's name would not do, because a copy from another node gets a new name.
     """
 
     digest: bytes
@@ -92,7 +96,7 @@ class SummaryContent:
 
 
 class Blocks(NamedTuple):
-    """The directory of a summary's blocks: each one's first series, number of runs, and range of bytes."""
+    """The directory of a summary's blocks: each one's first series, number of records, and range of bytes."""
 
     first_series: Positions
     run_counts: Positions
@@ -108,7 +112,7 @@ class SummaryIndex:
     last: int
     min_time: int
     max_time: int
-    """The latest timestamp that a point may have. All points lie between `min_time` and this."""
+    """The latest timestamp that a point in the summary may have. All points lie between `min_time` and this."""
     hour_length: int
     counts_rows: bool
     series_count: int
@@ -124,7 +128,7 @@ class SummaryIndex:
 
         Most summaries of a database have the same series, and share one list of them in memory.
 
-        The digest alone does not identify a list, because packed codes do not include their number.
+        The digest alone does not identify a list, because the encoded list does not store the number of its series.
         """
         return self.series_digest, self.series_count
 
@@ -174,7 +178,10 @@ def encode_summary(content: SummaryContent) -> bytes:
 
 
 def _packed_blocks(runs: RunStatistics) -> Iterator[tuple[int, int, bytes]]:
-    """The first series, the number of runs and the bytes of each block. No series is divided."""
+    """Pack records of statistics into blocks, and yield each block's first series, number of records, and bytes.
+
+    All records of a series are in the same block.
+    """
     begins = sorted(set(runs.runs.searchsorted(runs.runs[::BLOCK_RUNS]).tolist()))
     arrays = [
         runs.runs,
@@ -234,7 +241,7 @@ def read_summary_index(head: bytes, index: bytes, file_bytes: int) -> SummaryInd
 
 
 def read_runs(block: bytes, count: int, is_wanted: Mask, names: Collection[str]) -> RunStatistics:
-    """Decode the statistics of the wanted series from a block with `count` runs.
+    """Decode the statistics of the wanted series from a block with `count` records.
 
     `is_wanted` has a flag for each series of the summary.
 

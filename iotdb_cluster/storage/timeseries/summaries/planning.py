@@ -1,4 +1,7 @@
-"""Chooses the time range of the next summary (docs/internals/storage.md, "Summaries")."""
+"""Chooses the time range of the next summary (docs/internals/storage.md, "Summaries").
+
+A *summary* is a file with the statistics of many data files in one time range, by series.
+"""
 
 from collections.abc import Container, Iterator, Sequence
 from itertools import islice
@@ -15,9 +18,9 @@ from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.spans import Span, spans_without
 
 _LEAST_SHARE = 8
-"""The most by which a summary is shortened so that it can have hourly statistics, as a divisor of its files.
+"""The greatest factor by which a summary's number of data files is reduced so that it can have hourly statistics.
 
-With fewer files, their own hourly statistics are nearly as fast.
+With fewer data files, reading their own hourly statistics is nearly as fast.
 """
 
 _UNSETTLED = (PartitionState.CHANGED, PartitionState.JOINED)
@@ -42,14 +45,14 @@ def next_span(files: FileSet, coverage: Coverage, damaged: Container[str]) -> Sp
 
 
 def unsummarized_count(files: FileSet, coverage: Coverage) -> int:
-    """About how many files wait for a summary."""
+    """Return about how many data files no up-to-date summary describes."""
     current = [summary.index for summary in coverage.summaries if summary not in coverage.outdated]
     unsummarized = sum([len(page.files) for page in files.pages]) - sum([index.source_count for index in current])
     return max(0, unsummarized)
 
 
 def unfolded_count(files: FileSet) -> int:
-    """How many files wait for compaction to finish with their partition."""
+    """Return the number of data files in partitions that compaction has not finished with."""
     unfinished = files.partitions_in((*_UNSETTLED, PartitionState.DEFERRED), before=inf)
     return sum([len(partition.files) for partition in unfinished])
 
@@ -57,8 +60,8 @@ def unfolded_count(files: FileSet) -> int:
 def _divided(files: FileSet, first: int, last: int) -> Iterator[Span]:
     """Divide a time range without summaries into ranges of about `summary_files` files each.
 
-    The newest files of a database wait until they are enough. The range before another summary may have twice as many,
-    so that a late file leaves no remnant.
+    The newest files of a database get no range until there are enough of them. The range before another summary may
+    have twice as many files, so that a late file does not leave a tiny range over.
     """
     count = files.settings.summary_files
     most = count if last == GREATEST_TIME else 2 * count
@@ -89,7 +92,7 @@ def _ordered_part(files: FileSet, first: int) -> Iterator[Span]:
 
 
 def _begun_between(files: FileSet, first: int, last: int) -> Iterator[DataFile]:
-    """The files that begin within a range, by their first times."""
+    """Yield the files that begin from `first` to `last`, sorted by their first times."""
     for partition in files.partitions_between(first, last):
         own = [file for file in partition.files if first <= file.min_time <= last]
         yield from sorted(own, key=attrgetter("min_time"))
@@ -100,7 +103,7 @@ def _end_before(begun: Sequence[DataFile], count: int, files: FileSet) -> int:
 
     It is the end of an hour, so that no hour lies in two summaries.
 
-    The tiles of a partition all last about as long as it does, so they stay together.
+    The files of a partition that is sorted by series all last about as long as the partition, so they stay together.
     """
     hour = hour_length(files.settings)
     border = begun[count].min_time
@@ -115,7 +118,7 @@ def _ordered_span_at(files: FileSet, time: int) -> Span | None:
 
 
 def with_hours(files: FileSet, span: Span, series_count: int) -> Span | None:
-    """Return the leading part of `span` whose hourly statistics fit into `summary_runs`.
+    """Return the leading part of `span` for which hours times series stay within the setting `summary_runs`.
 
     The result is None if that part would have too few files.
     """
@@ -141,6 +144,6 @@ def with_hours(files: FileSet, span: Span, series_count: int) -> Span | None:
 
 
 def times_in(files: FileSet, span: Span) -> Span:
-    """The part of a span from the first to the last time of its files."""
+    """Clip a time range to the first and the last time of the data files that overlap it."""
     own = files.between(*span)
     return max(span[0], min([file.min_time for file in own])), min(span[1], max([file.max_time for file in own]))

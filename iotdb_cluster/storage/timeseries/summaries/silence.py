@@ -1,4 +1,8 @@
-"""Skips the times at which summaries show that no file has a wanted point of some series."""
+"""Skips the times at which summaries show that no file has a wanted point of some series.
+
+A *summary* is a file with the statistics of many data files in one time range, by series. A series is *silent* while it
+has no points.
+"""
 
 from bisect import bisect_right
 from collections.abc import Callable, Sequence
@@ -33,21 +37,24 @@ class WantedPoints(NamedTuple):
     """The points that a reader looks for."""
 
     series: Callable[[], SeriesTable]
-    """Returns the series that the reader still needs.
+    """A function that returns the series which the reader still needs.
 
-    It is a function because most readers finish before it is needed.
+    They are computed on demand, because most readers finish before the search needs them.
     """
     values: Filter | None = None
-    """A checked filter, for a reader of one series that needs only the points which may match it."""
+    """An optional filter on values, already checked against the type, for a reader of one series.
+
+    The reader needs only the points that may match it.
+    """
 
 
 class SilenceSearch:
     """Finds the next time at which some series may have points, by skipping the summaries that lack them.
 
-    It searches ascending spans forward in time. A search backward is the same search on mirrored times, `~time`.
+    It searches ascending time ranges forward in time. A search backward is the same search on mirrored times, `~time`.
 
-    A series that has been silent for years is absent from hundreds of summaries. So the end of such a sequence is
-    remembered, and a dashboard that repeats its query pays for it once.
+    A series that has had no points for years is absent from hundreds of summaries. So the end of such a sequence of
+    summaries is remembered, and a dashboard that repeats its query searches it only once.
     """
 
     def __init__(self, spans: Sequence[SummarizedSpan], *, is_mirrored: bool) -> None:
@@ -75,7 +82,10 @@ class SilenceSearch:
     def _first_in(
         self, span: SummarizedSpan, series: SeriesTable, numbers: Positions, values: Filter | None
     ) -> int | None:
-        """The first time of a span at which the stored series with these numbers may have a wanted point."""
+        """Return the first time in `span` at which a series may have a point that matches `values`, or None.
+
+        `numbers` are the positions of the wanted series in the summary's list of series.
+        """
         summary = span.summary
         if values is None or not _can_test_values(summary, numbers, series.keys[0]):
             return self._first_of(span, summary.runs(numbers))
@@ -95,7 +105,7 @@ class SilenceSearch:
         return at if at >= 0 and time <= self._spans[at].last else None
 
     def _last_without(self, series: SeriesTable, begin: int) -> int:
-        """Return the position of the last span in the gapless run from `begin` on that has none of these series."""
+        """Return the position of the last of the gapless time ranges from `begin` on that lack all these series."""
         key = begin, _digest_of_table(series)
         end = self._ends.get(key)
         if end is not None:

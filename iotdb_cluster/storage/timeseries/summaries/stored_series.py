@@ -27,16 +27,16 @@ _NAME_BYTES = 150
 
 @dataclass(frozen=True, eq=False)
 class StoredSeries:
-    """Series sorted by device and column. The position in this order is the *number* of a series.
+    """The series of a summary, sorted by device and column. The position in this order is the *number* of a series.
 
-    The rows of each device count as one of its series, with the key `ROW`.
+    The statistics of each device's rows count as one more series of that device, with the column key `ROW`.
     """
 
     devices: Sequence[str]
     keys: Sequence[ColumnKey]
     """The measurements with their types. Like `devices`, they are sorted."""
     codes: Positions
-    """For each series: the position of its device times the number of keys, plus the position of its key."""
+    """For each series: its device's position in `devices` times the length of `keys`, plus its position in `keys`."""
 
     def __len__(self) -> int:
         return len(self.codes)
@@ -70,7 +70,7 @@ class StoredSeries:
 
     @cached_property
     def _keys_by_name(self) -> Mapping[str, tuple[int, int]]:
-        """Where the keys of each measurement begin and end."""
+        """For each measurement, where its entries in `keys` begin and end. It has one entry for each of its types."""
         bounds: dict[str, tuple[int, int]] = {}
         for at, (name, _) in enumerate(self.keys):
             begin, _ = bounds.get(name, (at, at))
@@ -78,7 +78,7 @@ class StoredSeries:
         return bounds
 
     def encode(self) -> bytes:
-        """Encode the list: the names as compressed JSON, then the codes as a packed array."""
+        """Encode the list: the devices and columns as compressed JSON, then `codes` as a packed array."""
         keys = [[name, int(data_type)] for name, data_type in self.keys]
         text = json.dumps({"devices": list(self.devices), "keys": keys})
         return zlib.compress(text.encode("ascii")) + pack([self.codes])

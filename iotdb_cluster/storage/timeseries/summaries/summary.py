@@ -1,4 +1,4 @@
-"""Reads one summary file, a few blocks at a time."""
+"""Reads one summary file, a few blocks at a time. A summary has the statistics of many data files, by series."""
 
 from collections.abc import Callable, Collection, Iterator
 from contextlib import contextmanager
@@ -36,9 +36,12 @@ def load_summary_index(disk: Disk, path: str) -> SummaryIndex:
 
 
 class Summary:
-    """A summary on the disk. Any thread may read it. Every read compares the bytes with their checksum.
+    """A summary on the disk: the statistics of many data files, by series. Any thread may read it.
 
-    No reader pins a summary. Each method raises `SummaryUnusable` after it has told `on_failure` the cause.
+    Every read compares the bytes with their checksum.
+
+    A summary may be removed while it is read. If it is missing or damaged, each method tells `on_failure` the cause,
+    and raises `SummaryUnusable`.
     """
 
     def __init__(
@@ -70,7 +73,8 @@ class Summary:
     def runs(self, numbers: Positions, names: Collection[str] = (), *, by_hour: bool = False) -> RunStatistics:
         """Read the statistics of the series with these numbers, as totals or by hour.
 
-        `names` are the partial aggregates to include. See `SummaryContent` for their form.
+        `numbers` are positions in `series()`. `names` are the aggregates to include; `SummaryContent` gives their
+        form.
         """
         blocks = self.index.hours if by_hour else self.index.totals
         assert blocks is not None, "the caller has seen that there are hours"
