@@ -1,1 +1,3 @@
-"""Backups, restores, and the copy for analysts. They run in the process of a command, not in a node."""
+"""Backups, restores, and the Parquet copy that `publish` makes for analysts.
+
+They run in the process of a command, not in a node."""

@@ -44,10 +44,10 @@ _OTHER_GENERATIONS = "the other generations do not depend on it: --list shows th
 
 @dataclass(frozen=True, slots=True)
 class BackupGeneration:
-    """One generation of a backup: the cluster's metadata and the lists of files that one run has saved.
+    """One generation of a backup: the cluster's metadata and the lists of files that one run of `backup` has saved.
 
-    `state` may name databases that the run did not find.
-    """
+    The metadata in `state` may name databases whose data the run did not find, and which `databases` therefore
+    lacks."""
 
     name: str
     state: MetaState
@@ -154,10 +154,9 @@ def _with_recent_deletions(part: BackupPart, text: str) -> BackupPart:
 
 
 def _check(state: MetaState, databases: Mapping[str, Sequence[BackupPart]]) -> None:
-    """Raise `RequestError` unless the saved parts are consistent with the saved metadata.
+    """Raise `RequestError` unless the saved data of each database is consistent with the saved cluster metadata.
 
-    A correct checksum does not prove that.
-    """
+    A correct checksum of the generation's file does not prove this consistency."""
     if state.table is None or not state.is_bootstrapped:
         raise MalformedInput("it has no cluster")
     for path, parts in databases.items():
@@ -194,7 +193,9 @@ def number_of(name: str) -> int:
 
 
 def archived(content: MoveContent) -> MoveContent:
-    """Return the content with each file named after its digest, as in a backup. Equal files get equal names."""
+    """Return a list of data files (`content`) with each file renamed after its digest, as in a backup.
+
+    Equal files get equal names."""
     groups = [
         replace(group, files=tuple(replace(file, name=f"{file.digest.hex()}.parquet") for file in group.files))
         for group in content.databases
@@ -244,12 +245,14 @@ class Archive:
                 on_damage(damage)
 
     def markers(self) -> dict[str, str]:
-        """Return the generations that restores have marked as in use, each with the path of one marker file."""
+        """Return the backup generations that restores have marked as in use, each with the path of one marker file."""
         found = filter(None, map(_MARKER.fullmatch, self.place.sizes(GENERATIONS)))
         return {marker[1]: f"{GENERATIONS}/{marker[0]}" for marker in found}
 
     def add_marker(self, name: str, token: str) -> bool:
-        """Mark a generation as needed by a restore. Returns False if it had this marker already."""
+        """Create the marker file that keeps a backup generation from being pruned during a restore.
+
+        `token` identifies the restore. Returns False if the generation had this marker already."""
         if _marker(name, token) in self.place.sizes(GENERATIONS):
             return False
         self.place.add_marker(f"{GENERATIONS}/{_marker(name, token)}")

@@ -73,8 +73,8 @@ def _lacking(archive: Archive, database: str, files: Iterable[DataFile]) -> list
 class _DatabaseCopy:
     """Copies the files of one database into the backup.
 
-    If a replica fails, `copy` is called again with another replica's part.
-    """
+    `copy` is called for each part, which is one data group's share of the database. If a replica fails, `copy` is
+    called again with the files of another replica."""
 
     def __init__(
         self,
@@ -86,7 +86,7 @@ class _DatabaseCopy:
         progress: Progress,
     ) -> None:
         self.saved: dict[OfferedPart, BackupPart] = {}
-        """For each offered part that was copied, the part that the new generation records."""
+        """For each set of files that a replica offered and that was copied, what the new generation records."""
         self._archive = archive
         self._tested = tested
         self._database = database
@@ -160,7 +160,9 @@ def damage_in(archive: Archive, progress: Progress) -> Iterator[tuple[Corruption
 
 
 def check_sizes(archive: Archive, generation: BackupGeneration) -> None:
-    """Raise `CommandRefused` if restoring the generation would exceed the memory limit. Call `damage_in` first."""
+    """Raise `CommandRefused` if restoring the generation would exceed the memory limit.
+
+    Call `damage_in` first, because it measures the decoded size of the files."""
     for part in chain.from_iterable(generation.databases.values()):
         for files in files_by_period(part.content.files):
             archive.files.check_size(files)
@@ -171,8 +173,8 @@ def without_unreadable(
 ) -> tuple[BackupGeneration, list[DataFile]]:
     """Return the generation without the unreadable files of the given databases, and a list of these files.
 
-    The result records their loss, so that continuous queries and pipes keep what they have for those time ranges.
-    """
+    The returned generation records these files as lost. So after a restore, continuous queries keep their results for
+    the time ranges of the files, and pipes keep the points that they have already replicated."""
     files = [file for path in databases for part in generation.databases[path] for file in part.content.files]
     progress.begin("verifying", sum(file.size for file in files))
     lost: list[DataFile] = []

@@ -44,7 +44,7 @@ OUTSIDE_CALENDAR = (BEFORE_CALENDAR, AFTER_CALENDAR)
 CELLS_IN_MEMORY = 1 << 21
 ROW_GROUP_ROWS = 1 << 17
 TEXT_BYTES_IN_MEMORY = 16 * MIB
-"""The size of strings at which a table in memory is ended, and with it a Parquet row group."""
+"""The total size of strings at which an Arrow table in memory is full. The Parquet row group ends there, too."""
 
 _TOO_WIDE_REMEDY = "run publish on a machine with more memory, or name only the other databases with --database"
 _FIXED = ("device", "time")
@@ -65,14 +65,19 @@ def day_of(directory: str) -> int | None:
 
 
 class DayFormat:
-    """Converts between the rows of one database and the Parquet tables of its published days.
+    """Converts between the rows of one database and the Arrow tables that `publish` writes, in one file per day.
 
-    The columns are `device`, `time`, those of the measurements, and one for each tag.
+    The columns are `device`, `time`, those of the measurements, and one for each tag. Numeric series of the same name
+    usually share a column. The optional arguments adjust the columns:
 
-    `earlier` is the schema of published rows that stay, even if their series are gone. Its `widened` columns are left
-    out, and their values go into the columns of the wider types. `published` is the schema whose column names are kept.
-    The INT64 series of the measurements in `exact` get a column of their own, because a shared one would round a value.
-    """
+    `earlier` is the schema of published files whose expired rows are kept (`--keep-expired`). Its columns stay, even if
+    the cluster no longer has their series. The exception are the columns in `widened`, whose series have got a wider
+    type: their values go into the columns of the wider types.
+
+    `published` is the schema of the last run. Columns keep the names that they had there.
+
+    `exact` names measurements whose INT64 series get a column of their own, because a shared DOUBLE column would round
+    one of their values."""
 
     def __init__(
         self,
@@ -141,10 +146,9 @@ class DayFormat:
     # -- writing -------------------------------------------------------------------------------------------------------
 
     def tables_of(self, rows: DeviceRows) -> Iterator[Any]:
-        """Convert rows to tables with all columns of the database.
+        """Convert rows to Arrow tables that have all columns of the database.
 
-        The rows are divided first, because they may grow much wider.
-        """
+        The rows are divided into batches first, because the added empty columns may need much memory."""
         for low in range(0, len(rows), self.rows_in_memory):
             yield self._table_of(rows.slice(low, min(low + self.rows_in_memory, len(rows))))
 
@@ -159,10 +163,10 @@ class DayFormat:
     def _array_of(self, rows: DeviceRows, key: ColumnKey) -> Any:
         """Return the values of one published column as an Arrow array.
 
-        Raises `IntegerRounded` if an integer does not fit exactly.
+        Raises `IntegerRounded` if the column's type cannot hold an integer exactly.
 
-        A row that was published before may have a value in two types. The column's own type has the newer one.
-        """
+        A row that was published before may have two values for the measurement, in different types. The value in the
+        column's own type is the newer one, and wins."""
         name, common = key
         kind = self._types[key]
         parts = [
@@ -175,10 +179,9 @@ class DayFormat:
         return parts[0] if len(parts) == 1 else pc.coalesce(*parts)
 
     def write(self, day: int, tables: Iterable[Any], file: BinaryIO) -> int:
-        """Write the tables of a day as a Parquet file, and return the number of rows.
+        """Write the Arrow tables of a day as one Parquet file, and return the number of rows.
 
-        Equal rows give equal bytes, however they are divided into tables.
-        """
+        Equal rows give equal bytes, however they are divided into tables."""
         schema, size, rows = self.schema, min(ROW_GROUP_ROWS, self.rows_in_memory), 0
         if day in OUTSIDE_CALENDAR:
             # Readers fail on timestamps that they cannot convert.
@@ -200,10 +203,9 @@ class DayFormat:
     # -- reading -------------------------------------------------------------------------------------------------------
 
     def rows_of(self, table: Any) -> DeviceRows:
-        """Convert a non-empty published table back to rows, and remember their tags.
+        """Convert a non-empty Arrow table in the published format back to rows, and remember the tags of its devices.
 
-        The table may have an earlier schema.
-        """
+        The table may have the schema of an earlier run of `publish`."""
         encoded = table["device"].combine_chunks().dictionary_encode()
         devices, ends = encoded.dictionary.to_pylist(), np.bincount(encoded.indices.to_numpy()).cumsum()
         for key, name in _tags_in(table.schema).items():
@@ -221,7 +223,10 @@ class DayFormat:
         return rows
 
     def outdated_columns(self, earlier: Any) -> dict[ColumnKey, str]:
-        """Return the names of a published file's columns whose type no series has any more after a widening."""
+        """Return the names of the columns in the published schema `earlier` that a change of type has made obsolete.
+
+        A column is obsolete if no series has its measurement and type any more, and such a series now has a wider
+        type."""
         return {
             key: name
             for key, name in self._measurements_in(earlier).items()
@@ -229,7 +234,7 @@ class DayFormat:
         }
 
     def integers_among_doubles(self, earlier: Any) -> dict[ColumnKey, str]:
-        """The names of the INT64 columns of a published file whose values would go into a column of doubles now."""
+        """Return the INT64 columns in the published schema `earlier` whose values would now go into a DOUBLE column."""
         return {
             key: name
             for key, name in self._measurements_in(earlier).items()
@@ -265,10 +270,10 @@ def _array(column: Column, data_type: DataType, kind: Any) -> Any:
 
 
 def by_day(rows: Iterable[DeviceRows], form: DayFormat, spill: Path) -> Iterator[tuple[int, Iterator[Any]]]:
-    """Yield each day with the tables of its rows, which keep their order.
+    """Group rows by UTC day, and yield each day's number with its rows as Arrow tables.
 
-    The rows are buffered in the temporary file `spill`, so that the input is read only once.
-    """
+    The days ascend, and the rows of a day keep their order. The rows are buffered in the temporary file `spill`, so
+    that the input is read only once."""
     batches: dict[int, list[int]] = {}
     numbers = count()
     with pa.ipc.new_file(spill, form.schema, options=pa.ipc.IpcWriteOptions(compression="lz4")) as writer:

@@ -27,19 +27,18 @@ class DayFooters:
             self._add_type(*split_series(one.path), one.logical_type or one.data_type)
 
     def remember(self, earlier: SeriesFooter) -> None:
-        """Add the tag keys and types from the footer of a file whose expired rows are kept.
+        """Add the tag keys and series types from the footer of a published file whose expired rows are kept.
 
-        The cluster may no longer have their series.
-        """
+        The cluster may no longer have the series of these rows."""
         self._tag_keys = self._tag_keys.after_claims(sorted(earlier.tag_keys))
         for (device, measurement), kind in earlier.types.items():
             self._add_type(device, measurement, kind)
 
     def footer_of(self, table: Any, columns: Mapping[str, tuple[str, SeriesType]]) -> SeriesFooter:
-        """Return the footer for the rows of a table.
+        """Return the footer for an Arrow table: its devices' tag keys, and the series whose type the column hides.
 
-        `columns` maps each column name to its measurement and its apparent type.
-        """
+        `columns` maps each column name to its measurement, and to the type that a reader would infer from the
+        column."""
         footer = SeriesFooter(self._tag_keys.entries_for(table["device"].unique().to_pylist()))
         for name, (measurement, apparent) in columns.items():
             if self._distinct_types.get(measurement, set()) <= {apparent}:

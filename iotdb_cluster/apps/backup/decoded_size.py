@@ -20,10 +20,9 @@ USUAL_BYTES = DECODED_USUAL_MB * MIB
 
 _VALUE_BYTES = 8
 _STRING_ENCODINGS = frozenset({"PLAIN", "PLAIN_DICTIONARY", "RLE", "RLE_DICTIONARY", "BIT_PACKED"})
-"""The Parquet encodings of strings that are accepted, which are all that nodes write.
+"""The Parquet encodings that are accepted for strings. Nodes write no others.
 
-With shared prefixes, the size of the strings would not be known before they are decoded.
-"""
+With an encoding that shares prefixes between strings, their size would not be known before they are decoded."""
 
 
 def decoded_bytes(path: Path, limit_bytes: int) -> int:

@@ -11,9 +11,8 @@ from iotdb_cluster.types.schema import TAG
 class DeviceTags:
     """Provides the tags that the published rows of each device get.
 
-    A row has all measurements of a device. So it gets the tags in the device's path, and those that all of the device's
-    series share.
-    """
+    A row has all measurements of a device. So it gets the tags whose values are levels of the device's path, and the
+    tags that all series of the device share."""
 
     def __init__(self, runs: Iterable[SeriesRun], tag_keys: TagKeys) -> None:
         self.tag_keys = tag_keys

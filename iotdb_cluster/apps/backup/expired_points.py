@@ -30,10 +30,9 @@ def published_schema(place: Place, path: str) -> Any:
 
 
 def readable_schema(place: Place, paths: Iterable[str]) -> Any:
-    """Return the schema of the first readable file among `paths`, or None.
+    """Return the schema of the first readable Parquet file among `paths`, or None.
 
-    A run of `publish` replaces the damaged files.
-    """
+    Damaged files are skipped without an error, because `publish` replaces them."""
     for path in paths:
         place.fetch(path)
         try:
@@ -46,11 +45,10 @@ def readable_schema(place: Place, paths: Iterable[str]) -> Any:
 
 
 def rounded_measurements(place: Place, paths: Sequence[str], form: DayFormat) -> set[str]:
-    """Return the measurements for which the published files have an integer that `form` would round.
+    """Return the measurements for which the published files have an integer that the new columns (`form`) would round.
 
-    The cluster has not checked the integers that had expired. All files are checked before any is replaced, because
-    the oldest one tells the next run which columns exist.
-    """
+    The integers of expired rows exist only in these files, so the cluster has not checked them. All files are checked
+    before any is replaced, because the oldest file tells the next run which columns exist."""
     unchecked = {node for node, _ in form.integers_among_doubles(published_schema(place, paths[0]))}
     rounded: set[str] = set()
     for path in paths:
@@ -71,10 +69,10 @@ def _has_rounded(file: Any, name: str) -> bool:
 def with_expired_rows(
     tables: Iterable[Any], place: Place, path: str, expired: Mapping[str, int], form: DayFormat
 ) -> Iterator[Any]:
-    """Merge the expired rows of a published file into the new tables of its day.
+    """Merge the expired rows of the published file at `path` into the cluster's current rows of that day (`tables`).
 
-    Where both have a value, the new one wins.
-    """
+    `expired` has the last expired timestamp, by device or pattern. Where both have a value, the cluster's value
+    wins."""
     new_rows = (form.rows_of(table) for table in tables if len(table))
     for rows in interleaved([_expired_rows(place, path, expired, form), new_rows], form.rows_in_memory):
         yield from form.tables_of(rows)

@@ -1,4 +1,4 @@
-"""Finds the generations of a backup that have rows which the cluster has lost with a damaged file."""
+"""Finds the generations of a backup that may still have rows which the cluster has lost with a damaged data file."""
 
 import shlex
 from collections.abc import Iterable, Iterator
@@ -13,8 +13,7 @@ from iotdb_cluster.types.lost_files import FileLoss
 class LastCopy(NamedTuple):
     """The newest backup generation from before a database lost a data file.
 
-    It may have the last copy of those points.
-    """
+    The generation may have the last copy of the points in that file."""
 
     name: str
     database: str

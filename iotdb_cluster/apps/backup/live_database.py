@@ -52,14 +52,15 @@ class LiveDatabase:
         self._writes = RowCalls(calls.logins, repeatable=True)
 
     def check_access(self) -> None:
-        """Raise `RequestError` unless this user may merge.
+        """Raise `RequestError` unless the logged-in user may merge a backup into this database.
 
-        For any other user, unreadable points would seem to be missing.
-        """
+        A user without these rights may be unable to read some points, and the merge would take them for missing."""
         self._calls.call("mergeSchema", self.path, [], None, True)
 
     def create(self, group_limit: int | None, tag_keys: Sequence[PathKeys]) -> None:
-        """Create the database if it is missing, and add the tag keys that it lacks."""
+        """Create the database if it is missing, and add the tag keys that it lacks.
+
+        `group_limit` is the most data groups over which a new database may be sharded. None lets the cluster decide."""
         self._calls.call("mergeSchema", self.path, [], group_limit, False)
         if claims := [structs.PathKeys(path=path, keys=keys) for path, keys in tag_keys]:
             check(self._calls.call("claimTagKeys", self.path, claims, 0, False).status)
@@ -70,17 +71,18 @@ class LiveDatabase:
                     check(self._calls.call("tagKeys", path, keys).status)
 
     def create_series(self, series: Iterable[tuple[str, Measurement]]) -> list[str]:
-        """Create the series whose paths are free.
+        """Create the given series, as pairs of a device and a measurement, unless their paths are already taken.
 
-        Return those that got no alias because another series has that alias.
-        """
+        Return the paths of the new series that got no alias because another series has that alias."""
         without_alias: list[str] = []
         for plans in series_calls(self.path, series, state_of(self._calls).format):
             without_alias += self._calls.call("mergeSchema", self.path, plans, None, False)
         return without_alias
 
     def record_expiry(self, times: Mapping[str, int]) -> None:
-        """Tell continuous queries and pipes that points up to these times may be missing. That deletes nothing."""
+        """Tell continuous queries and pipes that points up to these timestamps, by device or pattern, may be missing.
+
+        No point is deleted."""
         step = RulesAdded(expired=tuple(times.items()), is_restore=True)
         self._calls.call("backupStep", step.encode(), None)
 
@@ -146,7 +148,7 @@ def _stored_type(kind: DataType | LogicalType) -> DataType:
 
 
 def _times_in(block: DeviceBlock, partials: Sequence[Partial]) -> Iterator[tuple[str, int]]:
-    """Yield the series path and the timestamp for each non-null partial aggregate in a block."""
+    """Yield the series path and its first timestamp for each non-null MIN_TIME aggregate in a scan's result block."""
     places = np.arange(len(block.devices)).repeat(block.counts)
     for partial in partials:
         if partial.series is not None and (column := block.columns.get(partial.column)) is not None:
@@ -156,14 +158,10 @@ def _times_in(block: DeviceBlock, partials: Sequence[Partial]) -> Iterator[tuple
 
 
 def _scanned_together(device_count: int) -> list[tuple[int, int]]:
-    """Return the index ranges of the first device, of those in the middle, and of the last one.
+    """Divide the devices of a batch of rows into up to three scans: the first device, the middle ones, and the last.
 
-    Each range excludes its end.
-
-    Each range is scanned separately.
-
-    The first and the last device may continue in other rows, so their times here are often a much shorter range.
-    """
+    Each scan is a range of indexes that excludes its end. The rows of the first and the last device may continue in the
+    neighbouring batches, so these two often need a scan of a much shorter time range."""
     borders = sorted({0, 1, device_count - 1, device_count})
     return list(pairwise(borders))
 

@@ -39,7 +39,7 @@ _NOT_CHOSEN, _NO_PLACE = -1, -2
 
 
 SavedSeries = Mapping[str, Sequence[tuple[Measurement, ...]]]
-"""The measurements of each device, in a few tuples that similar devices share."""
+"""The measurements of each device in the backup, as a few tuples. Similar devices share the same tuple objects."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,7 +53,7 @@ class MergeOptions:
 
 @dataclass(slots=True)
 class MergeCounts:
-    """Counts what a merge has done with the chosen points. Each point is counted once."""
+    """Counts what `restore --merge` has done with the points that the user has chosen. Each point is counted once."""
 
     written: int = 0
     overwritten: int = 0
@@ -83,7 +83,9 @@ def chosen_series(generation: BackupGeneration, path: str, patterns: Sequence[Pa
 
 
 def check_tag_keys(generation: BackupGeneration, path: str, devices: Iterable[str], live: LiveDatabase) -> None:
-    """Raise `CommandRefused` if any of these devices of the saved database `path` would get other tags."""
+    """Raise `CommandRefused` if the backup and the live cluster have different tag keys for any of these devices.
+
+    `path` names the database in the backup. A merge would give the points of such a device the wrong tags."""
     renamed = partial(renamed_path, path, live.path)
     tag_keys = generation.state.tag_keys
     saved = [(renamed(measurement), keys) for measurement, keys in tag_keys.below(path)]
@@ -127,17 +129,14 @@ class Merger:
         self._progress = progress
         self._saved_devices = chosen.keys()
         self._chosen = {self._renamed(device): own for device, own in chosen.items()}
-        """The chosen measurements of each device.
-
-        From here on, devices are named by their paths in the live database.
-        """
+        """The chosen measurements of each device, by the device's path in the live database, not in the backup."""
         self._live_types: dict[str, SeriesTypes] = {}
         self._counts = MergeCounts()
         self._has_refusals = False
         """True if the cluster has refused points as expired during the merge.
 
-        Nobody knows which, so no lost file counts as refilled.
-        """
+        It is unknown which points were refused. So the merge must not report that it has restored the points of any
+        lost data file."""
 
     def run(self) -> MergeCounts:
         self._create_missing_series()
@@ -190,7 +189,9 @@ class Merger:
         return (each for some in self._chosen[device] for each in some)
 
     def _stored_types(self, device: str) -> dict[str, int]:
-        """For each chosen measurement of a device, the type in which the database stores it, or `_NO_PLACE`."""
+        """Return the live database's storage type for each chosen measurement of a device.
+
+        The type is `_NO_PLACE` if the live series is missing, or its type cannot take the saved values."""
         live, found = self._live_types.get(device, {}), dict[str, int]()
         for each in self._measurements_of(device):
             saved = each.sql_type
@@ -205,10 +206,9 @@ class Merger:
     # -- points --------------------------------------------------------------------------------------------------------
 
     def _with_live_types(self, rows: DeviceRows) -> DeviceRows:
-        """Return the chosen, unexpired points, converted to the types of their live series.
+        """Return the chosen, unexpired points, converted to the types of their series in the live database.
 
-        Expired and unfit points are counted.
-        """
+        The points that have expired, or that their live series cannot take, are counted in `_counts`."""
         types = self._types_by_device(rows.devices)
         expiry = np.array([expired_for(device, self._expiry) for device in rows.devices]).repeat(rows.counts)
         is_expired = (rows.times <= expiry) & (expiry != LEAST_TIME)

@@ -29,19 +29,19 @@ from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.ttl_rules import covering_rules, expired_for, rule_for
 
 PATTERNS_MAX = 256
-"""The most series for which incomplete ranges are recorded one by one, because the meta state keeps them for good.
+"""The most series for which incomplete time ranges are recorded one by one.
 
-More series are named by their devices, or by the paths above these.
-"""
+There is a limit because the cluster's metadata keeps the records forever. If there are more series, the records name
+their devices, or the paths above the devices."""
 
 
 class MissingPoints:
-    """Records in the cluster which time ranges stay incomplete after the merge of one database, and which are refilled.
+    """Records in the cluster which time ranges still lack points after a merge, and which are complete again.
 
-    The backup of the database `path` has these `parts` and the meta state `saved`. `chosen` has the names of the merged
-    series, by their devices in the live database. `skipped` has the times up to which the merge leaves points out, by
-    TTL rule. The cluster may not have deleted its own points of that age yet.
-    """
+        `parts` is the backup of the database `path`, one part for each data group, and `saved` is the backup's metadata.
+    `chosen` has the names of the merged series, by their devices in the live database. `skipped` has the timestamps up
+    to which the merge leaves points out, by TTL rule. The cluster may not have deleted its own points of that age
+    yet."""
 
     def __init__(
         self,
@@ -72,11 +72,11 @@ class MissingPoints:
             self._record_expiry()
 
     def record_refill(self, span: tuple[int, int], saved_at: int) -> None:
-        """Record that the merge has refilled `span`, once all its chosen points are written.
+        """Record in the cluster that the merge has restored the points in the time range `span`.
 
-        Only the time range that the backup covers counts, and it ends at `saved_at`, when the backup was made. A later
-        point comes from a wrong clock, and proves nothing about other points.
-        """
+        Call it once all chosen points are written. Only the time range that the backup covers counts. That range ends
+        at `saved_at`, when the backup was made, because a later point comes from a wrong clock and proves nothing about
+        other points."""
         files = [file for part in self._parts for file in files_within(part, span)]
         if not (files and self._has_ranges):
             return
@@ -92,8 +92,8 @@ class MissingPoints:
         """Record in the cluster up to which time the backup's points had expired.
 
         If the live database has no older points at all, it takes over the expiry of the backup, as in a restore.
-        Otherwise, the merged series get incomplete ranges, if the cluster's format has them.
-        """
+        Otherwise, the merged series are recorded as incomplete up to that time, if the cluster's format supports such
+        records."""
         live_types = self._live.types_below(self._live.path)
         recorded = dict(self._state.continuous_queries.expired)
         devices_by_rule: dict[str, list[str]] = {}
@@ -113,11 +113,10 @@ class MissingPoints:
             self._live.record_expiry(times)
 
     def _record_ranges(self, types: Mapping[str, SeriesTypes], expired: int) -> None:
-        """Record each merged series as incomplete up to `expired`, the expiry time of the backup.
+        """Record that each merged series may lack points up to `expired`, the time up to which the backup had expired.
 
-        A series whose live points run across that time is incomplete only before its first point. Points run across a
-        time if there is one within a day before it, and one within a day after it.
-        """
+        If a live series has a point within a day before that time and another within a day after it, its history counts
+        as unbroken. Such a series is recorded as incomplete only before its first point."""
         live = self._live
         before = live.first_times(types, max(LEAST_TIME, expired - self._day), expired)
         after = live.first_times(types, min(GREATEST_TIME, expired + 1), min(GREATEST_TIME, expired + self._day))
@@ -133,10 +132,10 @@ class MissingPoints:
             live.change_ranges(RangesChanged(live.path, added=(record,)))
 
     def _chosen_patterns(self, live_types: Mapping[str, SeriesTypes]) -> list[str]:
-        """Return the widest patterns that match only chosen series.
+        """Return the widest path patterns that match only series which the merge has covered.
 
-        If there are too many patterns, some series are left out.
-        """
+        At most `MENDED_MAX` patterns are returned, those with the fewest levels first. So some series may be left
+        out."""
         # These paths have a series below them that the merge has not covered.
         mixed: set[str] = set()
         for device, types in live_types.items():
@@ -156,10 +155,10 @@ def _paths_down_to(device: str, database: str) -> list[str]:
 
 
 def _bounded(lasts: Mapping[str, int], *, is_cut: bool) -> list[SeriesTimes]:
-    """Return time ranges that cover each series from the beginning to its time in `lasts`.
+    """Return time ranges that cover each series from the earliest possible time to its timestamp in `lasts`.
 
-    Many series share wider patterns.
-    """
+    With more than `PATTERNS_MAX` series, the ranges name path patterns instead, each with the latest timestamp of its
+    series."""
     if len(lasts) <= PATTERNS_MAX:
         return [SeriesTimes(path, LEAST_TIME, last, is_cut) for path, last in sorted(lasts.items())]
     by_rule = dict.fromkeys(covering_rules({split_series(path)[0] for path in lasts}, PATTERNS_MAX), LEAST_TIME)

@@ -1,7 +1,8 @@
 """Defines the parts of a database's backup, each of which comes from one replica of one data group.
 
-The parts stay apart, because the numbers of deletions and the versions of files are valid in one store only.
-"""
+A database is divided into 120 *buckets* (hash partitions of its devices), and a *part* has the buckets that one data
+group holds. The parts are not combined, because the numbers of deletions and the versions of files are valid in one
+store only. A *period* is a time range of data files that has a checksum of its own."""
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -36,24 +37,23 @@ ALL_BUCKETS = frozenset(range(BUCKETS))
 
 @dataclass(frozen=True, slots=True, eq=False)
 class BackupPart:
-    """The part of a database's backup that comes from one data group: the files, series and deletions of some buckets.
+    """One data group's share of a database's backup: the files, series and deletions of some buckets (hash partitions).
 
     It shows these buckets as they were after one entry of the group's log. Its files may have rows of other buckets,
-    too.
-
-    `node` is the replica that has most of these files. A database that is not spread has one part with all buckets.
-    """
+    too. `node` is the replica that has most of these files. A database that is not sharded has one part with all
+    buckets."""
 
     node: int
     content: MoveContent
     buckets: Buckets
     checksums: Mapping[int, Checksum] = field(default_factory=dict)
-    """The checksums that the replica knew, by the first time of each period. They also cover rows of other buckets."""
+    """The checksums that the replica knew for time ranges of its files, by the first timestamp of each range.
+
+    They cover all rows of the files, including those outside `buckets`."""
     recent_deletions: tuple[Deletion, ...] = ()
     """The recent deletions in the replica's manifest.
 
-    They hide no point here, but tell the next backup which deletions are new.
-    """
+    They are not applied to the saved files. They only tell the next backup which deletions are new."""
 
     def periods(self) -> list[PeriodSummary]:
         return [period.summary(self.checksums.get(period.first)) for period in periods_of(self.content.files, ())]
@@ -69,15 +69,17 @@ class OfferedPart(BackupPart):
     history: RemoteHistory | None = None
     """The files that a running node offers for copying, or None if the part comes from a stopped node."""
     range_sources: RangeSources | None = None
-    """The replicas that serve the time ranges of `history`."""
+    """The replicas from which each time range of `history` can be read, for example if this node's file is damaged."""
 
     def renew(self) -> None:
-        """Keep the node's offer alive with a small request, so that the node keeps the files. Raises `RequestError`."""
+        """Send a small request to the node, so that it keeps the files that it has offered for copying.
+
+        Raises `RequestError`."""
         if self.history is not None and self.content.files:
             drive(self.history.periods(self.content.files[0].database, LEAST_TIME, LEAST_TIME), MonotonicClock())
 
     def pull(self, file: DataFile, disk: Disk, path: str, on_bytes: Callable[[int], None] = lambda count: None) -> None:
-        """Copy one of the part's files to `path` on `disk`, and verify the copy."""
+        """Copy one of the offered data files to `path` on `disk`, and verify the copy."""
 
         async def read(offset: int) -> bytes:
             chunk = self.read(file, offset)
@@ -88,10 +90,9 @@ class OfferedPart(BackupPart):
 
 
 def content_in(manifest: Manifest, state: MetaState, database: str, buckets: Buckets) -> MoveContent:
-    """Return what a store has of some buckets of a database.
+    """Return a store's files, series and deletions for some buckets (hash partitions) of a database.
 
-    The result is empty if the store has another generation (incarnation) of the database than `state`.
-    """
+            The result is empty if the store has another generation (incarnation) of the database than `state`."""
     if not has_database(manifest, state, database):
         return MoveContent(manifest.covered)
     return content_of_buckets(manifest, database, buckets)
@@ -128,8 +129,8 @@ def incomplete_records(
 ) -> tuple[IncompleteRecord, ...]:
     """Return the records of the time ranges that a saved database was known to lack, renamed for its copy at `target`.
 
-    The losses in `parts` are included, because the meta group may not have heard of every loss.
-    """
+    The lost data files that the replicas have recorded in `parts` are included, because the meta group may not have
+    heard of every loss."""
     records = {loss.id: IncompleteRecord.of_loss(path, loss) for loss in sorted(losses_in(parts))}
     records |= {record.id: record for record in state.continuous_queries.incomplete if record.database == path}
     return tuple(record.moved_to(target) for record in records.values())

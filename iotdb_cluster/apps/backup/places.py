@@ -1,4 +1,4 @@
-"""A directory or a bucket that holds a backup or a published copy."""
+"""The storage location of a backup or a published copy: a directory or an S3 bucket."""
 
 import re
 import shutil
@@ -33,11 +33,10 @@ _KEYS = re.compile(r"(?<=://)([^/]*:.*|[^/]*)@", re.DOTALL)
 
 
 class Place:
-    """A directory that holds a backup or a published copy, and the base class of `Bucket`.
+    """A directory that holds a backup or a published copy, and the base class of the S3 variant `Bucket`.
 
     Files are read and written through `disk`. Call `fetch` before reading and `store` after writing, because the `disk`
-    of a bucket is only temporary.
-    """
+    of an S3 bucket is only temporary."""
 
     checks_itself = False
     """True if the storage notices and repairs corruption by itself, so that a backup need not reread its old files."""
@@ -60,7 +59,7 @@ class Place:
         return {path.relative_to(root).as_posix() for path in (root / directory).rglob("*") if path.is_file()}
 
     def is_open_to_others(self, directory: str) -> bool:
-        """True if the permissions let other users into a subdirectory. The `disk` of a bucket lets nobody in."""
+        """Tell whether the permissions let other users into a subdirectory. For an S3 bucket, this is always False."""
         levels = (self.disk.root, self.disk.root / directory)
         return all(level.stat().st_mode & 0o011 for level in levels)
 
@@ -140,12 +139,10 @@ class Bucket(Place):
                 shutil.copyfileobj(source, copy, _COPY_BYTES)
 
     def store(self, path: str) -> None:
-        """Upload a file under a name that readers ignore, and then rename it.
+        """Upload a file under a temporary name that readers ignore, and then rename it.
 
-        A file that is too large for that is uploaded directly.
-
-        Arrow cannot abort an upload. It completes an abandoned one with the bytes that it has got.
-        """
+        The detour is needed because Arrow cannot abort an upload: it completes an abandoned one with the bytes that it
+        has got. A file that is too large for S3 to rename is uploaded directly."""
         target, upload = f"{self._root}/{path}", f"{self._root}/{_UPLOAD_PREFIX}{uuid4().hex}"
         with self._errors():
             if self.disk.size(path) > _RENAME_MAX_BYTES:
@@ -238,13 +235,13 @@ def scratch_disk() -> Iterator[RealDisk]:
 def open_place(
     name: str, what: str, marks: Collection[str], *, to_write: bool, is_private: bool = False
 ) -> Iterator[Place]:
-    """Open a directory or an `s3://` address, which must be empty or contain one of the names in `marks`.
+    """Open a directory or an `s3://` address as the location of a backup or a published copy.
 
-    Raises `CommandRefused` otherwise.
+    The location must be empty, or contain one of the names in `marks`, by which it is recognised as `what` (such as "a
+    backup"). Raises `CommandRefused` otherwise.
 
     A directory to write to is created and locked. If it `is_private`, only the owner may enter the subdirectories
-    `marks`. The directory itself keeps its permissions unless it is new, because it may be a mount point.
-    """
+    `marks`. The directory itself keeps its permissions unless it is new, because it may be a mount point."""
     if name.startswith("s3://"):
         with scratch_disk() as disk:
             bucket = Bucket(name, disk)

@@ -61,13 +61,13 @@ def held(archive: Archive, name: str, task: Sequence[str], say: Callable[[str], 
 
 
 def prune(archive: Archive, keep: int, state: MetaState, on_damage: Callable[[Corruption], None]) -> list[str]:
-    """Remove all generations but the newest `keep` readable ones and those still needed.
+    """Remove all generations but the newest `keep` readable ones and those that are still needed.
 
-    Return a line about each older one.
+    Return a line for the user about each older generation, which says that it was removed, or why it is kept.
 
-    `state` is that of the cluster. It knows its unfinished restores, even if they could not write a marker.
-    A damaged generation may name any data file, which may be an only copy. So no file is removed while one is left.
-    """
+    `state` is the cluster's metadata, which lists unfinished restores even if they could not write a marker file. A
+    damaged generation may name any data file, and that file may be the only copy of some points. So no data file is
+    removed while a damaged generation is left."""
     oldest = min((number_of(each.name) for each in islice(archive.readable(on_damage), keep)), default=0)
     old = [name for name in archive.names() if number_of(name) < oldest]
     reasons = _reasons_of_damage(archive, old) | _reasons_of_losses(archive) | _reasons_of_restores(archive, state)
@@ -116,7 +116,9 @@ def _reasons_of_losses(archive: Archive) -> dict[str, str]:
 
 
 def _damaged_before_a_loss(archive: Archive) -> Iterator[str]:
-    """Find the damaged generations that may be the last ones from before the loss of a data file."""
+    """Yield the names of the unreadable generations that are older than a generation which records a lost data file.
+
+    They may be the last ones that have the points of that file."""
     has_later_loss = False
     for name in reversed(archive.names()):
         try:

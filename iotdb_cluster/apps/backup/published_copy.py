@@ -44,7 +44,9 @@ No database path ends like this, because its levels are never empty.
 
 @dataclass(frozen=True, slots=True)
 class Record:
-    """The record of what a database's published days were made from, by which the next run finds changed days."""
+    """The record of the data files from which a database's published day files were made.
+
+    The next run of `publish` compares it with the cluster to find the days that have changed."""
 
     cluster: str = ""
     nodes: list[tuple[int, int]] = field(default_factory=list)
@@ -55,9 +57,9 @@ class Record:
     stale: list[Span] = field(default_factory=lambda: [ALL_DAYS])
     """The ranges of days that may be out of date, because a run has begun to change them."""
     columns: str = ""
-    """A digest of the schema. Before 0.8, it also covers the tags and widened series of all devices."""
+    """A digest of the columns. In a record from before release 0.8, it also covers all tags and widened series."""
     expired: dict[str, int] = field(default_factory=dict)
-    """The last time whose points the copy keeps, by device or pattern."""
+    """The timestamp up to which the copy keeps expired points, by device or pattern."""
     devices: dict[str, PublishedDevice] | None = None
     """The tag digest and the days of each published device. None in a record from before release 0.8."""
     periods: PublishedPeriods = field(default_factory=dict)
@@ -79,10 +81,9 @@ class PublishedCopy:
                 self.records[database] = _decoded_record(place.read(f"{RECORDS}/{name}"))
 
     def set_keeps_expired(self, *, keeps: bool) -> None:
-        """Store in the copy whether it keeps expired points.
+        """Store in the published copy whether it keeps expired points (`--keep-expired`).
 
-        Otherwise, one run without the option would delete points that no cluster has any more.
-        """
+        If the choice were not stored, one run without the option would delete points that no cluster has any more."""
         if keeps and not self.keeps_expired:
             self.place.write(f"{RECORDS}/{_KEEP_EXPIRED}", b"")
         if self.keeps_expired and not keeps:
@@ -130,10 +131,10 @@ class PublishedCopy:
         return _marker_of(loss) in self.place.sizes(RECORDS)
 
     def save_before_loss(self, database: str, days: Iterable[int], loss: FileLoss) -> str:
-        """Copy days to a directory that no later run changes, and return its path.
+        """Copy the published files of these days to a directory that no later run changes, and return its path.
 
-        No day may change until this has finished.
-        """
+        The cluster has lost a data file (`loss`), so these files may be the last copy of its points. No published day
+        may change until this call has finished."""
         directory = f"{_BEFORE_LOSS}/{loss.id.hex()}"
         for day in days:
             path = self.path_of(database, day)
@@ -181,10 +182,9 @@ def _folded(name: str) -> str:
 
 
 def _decoded_record(data: bytes) -> Record:
-    """Decode the record of a published database.
+    """Decode the record of what a published database was made from.
 
-    A damaged one gives an empty record, so that all days are written again.
-    """
+    Damaged data gives an empty record, so that all days are written again."""
     try:
         found = dict(json.loads(data))
         found.pop("node", None)  # Earlier releases named one replica.

@@ -14,7 +14,10 @@ from iotdb_cluster.types.spans import Span
 
 
 class PublishedDevice(NamedTuple):
-    """A digest of a device's tags and widened series, and a span of days that has all its published rows."""
+    """What `publish` remembers of a device, to find the days that must be written again when the device changes.
+
+    It has a digest of the device's tags and of its series with a widened type, and a range of days that has all its
+    published rows."""
 
     digest: str
     first_day: int
@@ -58,11 +61,10 @@ class PublishedDevices:
             yield table
 
     def to_record(self, *, keeps_deleted: bool) -> dict[str, PublishedDevice]:
-        """Return the entries of the devices for the saved record.
+        """Return the digest and the range of days of each device, to be saved for the next run of `publish`.
 
-        With `keeps_deleted`, deleted devices stay in it. A copy that keeps expired rows needs them, because such a
-        device can return with other tags.
-        """
+        With `keeps_deleted`, deleted devices are included. A copy that keeps expired rows needs them, because such a
+        device can return with other tags."""
         found = {}
         for device, days in self._days.items():
             if device in self._digests or keeps_deleted:

@@ -59,10 +59,9 @@ SAVE_FACTOR = 20
 A record may have megabytes.
 """
 RENEW_S = 30
-"""The interval in seconds at which the nodes' offers of files are renewed.
+"""The interval in seconds at which `publish` asks the nodes to keep the data files that they offer for download.
 
-An offer ends if nobody uses it, and writing the days of one window may take longer than that.
-"""
+An offer ends if nobody uses it for some time, and writing the days of the downloaded files may take longer."""
 _Input = tuple[OfferedPart, DataFile]
 _Window = tuple[list[Span], list[_Input]]
 """Ascending ranges of days that are written together, and all data files that overlap them."""
@@ -81,13 +80,13 @@ class _Update:
     It is empty unless the copy keeps expired points.
     """
     days: set[int]
-    """The days that have a file."""
+    """The days that have a file in the published copy, as day numbers since 1970."""
     devices: PublishedDevices
     changed: set[int] = field(default_factory=set)
     exact: set[str] = field(default_factory=set)
     """The measurements that were found to have an integer that a column of doubles would round."""
     unmade: set[int] = field(default_factory=set)
-    """The stale days that have a file, and were not made yet."""
+    """The days that have a published file which may be out of date, and that this run has not written again yet."""
     save_at_s: float = 0
     renew_at_s: float = field(default_factory=lambda: time.monotonic() + RENEW_S)
 
@@ -134,11 +133,10 @@ class Publisher:
         return self.source.state.cluster_id.hex()
 
     def _update(self, changed: set[int], path: str, parts: Sequence[OfferedPart]) -> None:
-        """Write the outdated days of a database, and add those that have changed to `changed`.
+        """Write the outdated day files of a database, and add the days whose content has changed to `changed`.
 
-        Integers are checked while they are written. If one would be rounded, the database begins again with a separate
-        column for such integers.
-        """
+        Integers are checked while they are written. If a shared DOUBLE column would round one, writing starts again
+        with a separate column for the INT64 series of that measurement."""
         update, new_form = self._prepare(path, parts, self.copy.records.get(path, Record()))
         update.changed = changed
         while True:
@@ -204,10 +202,10 @@ class Publisher:
             self._save(update, record, unread)
 
     def _save(self, update: _Update, record: Record, unread: list[Span]) -> None:
-        """Save the record with the progress so far.
+        """Save the database's record with the progress so far, so that an interrupted run can be continued.
 
-        `unread` has the stale days after the last one that was written. An earlier day stays stale if it had no rows.
-        """
+        `unread` has the outdated days after the last day that was written. An earlier day also stays outdated if it has
+        a file but the cluster had no rows for it, because such days are handled last."""
         begun_at_s = time.monotonic()
         stale = union([*unread, *((day, day) for day in update.unmade)])
         devices = update.devices.to_record(keeps_deleted=self.copy.keeps_expired)
@@ -217,7 +215,9 @@ class Publisher:
     def _days_with_rows(
         self, update: _Update, parts: Sequence[OfferedPart], windows: Sequence[_Window]
     ) -> Iterator[tuple[int, Iterator[Any]]]:
-        """Yield the days of the windows on which the cluster has rows, in ascending order, each with its tables."""
+        """Yield the days on which the cluster has rows, in ascending order, each with its rows as Arrow tables.
+
+        Only the days of `windows` are read. A window is a group of days whose data files are downloaded together."""
         path, form = update.path, update.form
         self.progress.begin(path, sum(file.rows for _, files in windows for _, file in files))
         self.scratch.remove_directory("files")  # another replica has other files under the same names
@@ -234,8 +234,7 @@ class Publisher:
     ) -> tuple[_Update, Callable[..., DayFormat]]:
         """Return the initial state for publishing a database, and a function that rebuilds its column format.
 
-        The function takes another set of `exact` measurements.
-        """
+        The function takes `exact`: the measurements whose INT64 series need a column of their own."""
         copy, state = self.copy, self.source.state
         series = [one.schema for part in parts for database in part.content.databases for one in database.series]
         tags = DeviceTags(runs_in(parts), state.tag_keys)
@@ -292,10 +291,9 @@ class Publisher:
     def _rows(
         self, part: OfferedPart, root: str, path: str, inputs: list[_Input], times: list[Span]
     ) -> Iterator[DeviceRows]:
-        """Download the files that a part has among `inputs`, and return their rows within `times`.
+        """Download the data files in `inputs` of one replica (`part`), and return their rows within `times`.
 
-        Its other downloads are removed.
-        """
+                Earlier downloads from this replica are removed if they are not among these files."""
         directory, files = f"{root}/{path}", [file for owner, file in inputs if owner is part]
         for name in set(self.scratch.list_directory(directory)) - {file.name for file in files}:
             self.scratch.remove(f"{directory}/{name}")
@@ -329,8 +327,7 @@ class Publisher:
 def _only_within(pieces: Iterable[DeviceRows], times: list[Span]) -> Iterator[DeviceRows]:
     """Yield only the rows within the time ranges `times`.
 
-    The days between the ranges of a window must not be written, because the window may lack some of their files.
-    """
+    The days between these ranges must not be written, because some of their data files may not have been downloaded."""
     for rows in pieces:
         is_wanted = times_within(rows.times, times)
         if is_wanted is None:
@@ -340,7 +337,7 @@ def _only_within(pieces: Iterable[DeviceRows], times: list[Span]) -> Iterator[De
 
 
 def _renewing(items: Iterable[T], update: _Update, parts: Sequence[OfferedPart]) -> Iterator[T]:
-    """Yield the items unchanged, and regularly renew the nodes' offers of files meanwhile."""
+    """Yield the items unchanged, and regularly ask the nodes to keep the files that they offer for download."""
     for item in items:
         if time.monotonic() >= update.renew_at_s:
             for part in parts:
@@ -361,10 +358,11 @@ def _digest(*values: object) -> str:
 
 
 def _input_digest(part: BackupPart, file: DataFile) -> str:
-    """Return a digest of a data file, its version, the part's buckets, and the deletions that affect the file.
+    """Return a digest of everything that decides which points a data file contributes to the published copy.
 
-    The version counts because a later file may repeat an earlier one, and so overwrite others.
-    """
+    It covers the file's content and version, the buckets (hash partitions) that are read from it, and the deletions
+    that affect it. The version counts because a newer file may have the same bytes as an older one, and yet overwrite
+    the points of the files between them."""
     hiding = [
         (each.path, each.since, each.until, sorted(each.buckets or ()), *sorted(each.exceptions))
         for each in part.content.deletions
@@ -374,10 +372,10 @@ def _input_digest(part: BackupPart, file: DataFile) -> str:
 
 
 def _windows(stale: Sequence[Span], days_of: dict[_Input, Span]) -> list[_Window]:
-    """Divide the stale days into windows whose data files have about `WINDOW_BYTES`.
+    """Divide the outdated days into windows: groups of days whose data files total about `WINDOW_BYTES`.
 
-    A gap between stale days does not end a window, because one file (a tile) may span many days.
-    """
+    Each window comes with the files that it needs. A gap between outdated days does not end a window, because one data
+    file may span many days."""
     files = sorted((file for file, days in days_of.items() if meets(days, stale)), key=days_of.__getitem__)
     starts = [BEFORE_CALENDAR]
     size = 0

@@ -1,12 +1,13 @@
 """Lets a new backup generation keep files of the previous one, even if the replica has the same points in other files.
 
-Each replica flushes and merges at its own moments. So without this, a backup would copy everything again whenever its
-usual replica is off, or has written its history again as tiles.
+Each replica flushes and compacts at its own moments. So without this module, a backup would copy everything again
+whenever its usual replica is off, or has rewritten its history as *tiles* (files that are sorted by series).
 
-The plan is that of all copies (`cluster/transfer/copy_plan.py`): it keeps a period only if its checksum equals the
-replica's. A generation saves the checksums that its replica knew. It reads its own files only where tiles have
-replaced them, or where a deletion or a widening has changed their points.
-"""
+The files are chosen as for any copy of a replica (`cluster/transfer/copy_plan.py`). The saved files of a *period*, a
+time range with a checksum of its own, are kept only if the checksum equals the replica's. A generation saves the
+checksums that its replica knew. A backup reads its own files only where tiles have replaced them, or where a deletion
+or the widening of a type has changed their points. An *offer* is the list of files that a replica provides for
+copying."""
 
 from collections.abc import Container, Iterable
 from dataclasses import replace
@@ -27,19 +28,19 @@ from iotdb_cluster.types.spans import Pair, pair_up
 _LARGER_MAX = 2
 """The factor by which saved files may be larger than the replica's and still be kept.
 
-Beyond it, most of their points are deleted.
-"""
+If they are larger still, most of their points have been deleted in the cluster."""
 
 
 def part_to_save(
     database: str, offered: OfferedPart, earlier: Iterable[BackupPart], unusable: Container[str], reader: SavedChecksums
 ) -> BackupPart:
-    """Return the part to save for an offer, reusing files of the last generation where they have the same points.
+    """Choose the files to save for one data group's share (part) of a database, given a replica's offer.
 
-    Its files have the names that they get in the backup.
+        Files of the last generation are reused where they have the same points. The files in the result have the names that
+    they get in the backup.
 
-    `earlier` are the parts of the last generation. `unusable` has the `directory_path` of files that must not be kept.
-    """
+        `earlier` are the parts of the last generation. `unusable` has the `directory_path` of files that must not be
+    kept."""
     as_offered = BackupPart(offered.node, archived(offered.content), offered.buckets, offered.checksums)
     if offered.history is None:
         return as_offered
@@ -72,20 +73,22 @@ def part_to_save(
 
 
 def _is_comparable(part: BackupPart, offered: BackupPart) -> bool:
-    """Return True if two parts cover the same buckets of the same database.
+    """Tell whether a saved and an offered share of a database have the same buckets and the same incarnation of it.
 
-    The deletions of a part apply only to its buckets.
-    """
+    Otherwise their files cannot be mixed, because the deletions of each share apply only to its own buckets (hash
+    partitions)."""
     generations = [each.generation for each in part.content.databases]
     return part.buckets == offered.buckets and generations == [each.generation for each in offered.content.databases]
 
 
 class _CandidatePeriods:
-    """The saved time ranges whose files are worth keeping instead of the offered ones, if their points are equal."""
+    """The time ranges of the last backup whose files are worth keeping instead of copying the replica's files.
+
+    They are only candidates: their files are kept if a checksum shows that they have the same points."""
 
     def __init__(self, database: str, before: BackupPart, offered: BackupPart, reader: SavedChecksums) -> None:
         self.periods: dict[int, Period] = {}
-        """The candidate periods, by their first timestamp."""
+        """The saved time ranges whose files may be kept, by their first timestamp."""
         self._worth_reading: set[int] = set()
         self._known = before.checksums
         self._types = TypeChanges(before.widened_series(), offered.widened_series())
@@ -113,10 +116,11 @@ class _CandidatePeriods:
                     self._worth_reading.update(period.first for period in pair.own)
 
     def checksum_of(self, wanted: Period) -> Checksum | None:
-        """Return a saved period's checksum in the offer's types, or None if it is unknown or not worth computing.
+        """Return the checksum of a saved time range, with its values converted to the types that the series have now.
 
-        This implements `Holding.checksum_of`. The copy plan may have added deletions to `wanted`.
-        """
+        Returns None if the checksum is unknown and not worth computing, or cannot be computed.
+
+                This implements `Holding.checksum_of`. The copy plan may have added deletions to `wanted`."""
         saved = self.periods.get(wanted.first)
         if saved is None:
             return None
@@ -133,11 +137,10 @@ def _expiry_ends(part: BackupPart) -> set[int]:
 
 
 def _may_have_become_tiles(pair: Pair[Period, PeriodSummary], tile_starts: Container[int]) -> bool:
-    """Return True if the replica may have rewritten the saved points as tiles (series-sorted files).
+    """Tell whether the replica may have rewritten the saved points of a time range as tiles (series-sorted files).
 
-    The result is False if the replica has points before or after the saved ones, because reading those could only show
-    a difference.
-    """
+    `pair` has the saved files as `own`, and the replica's files as `other`. The result is False if the replica's files
+    reach beyond the saved time range, because reading the saved files could then only show a difference."""
     is_covered = (pair.own[0].first, pair.own[-1].last) == (pair.first, pair.last)
     had_tiles = any(file.is_tile for period in pair.own for file in period.files)
     return is_covered and not had_tiles and any(each.first in tile_starts for each in pair.other)

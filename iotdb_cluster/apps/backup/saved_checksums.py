@@ -20,10 +20,9 @@ from iotdb_cluster.types.periods import Checksum
 
 
 class TypeChanges:
-    """Compares which series are widened in a saved generation and in a node's current offer.
+    """The series whose type was widened, both in a saved backup generation and in the node's current files.
 
-    A series that was deleted since the backup is no longer among those of the offer.
-    """
+    A series that was deleted since the backup is only in `saved`, not in `present`."""
 
     def __init__(self, saved: WidenedSeries, present: WidenedSeries) -> None:
         self.saved = saved
@@ -32,14 +31,14 @@ class TypeChanges:
         differing = _typed_series(saved) ^ _typed_series(present)
         devices = frozenset(device for device, _ in differing)
         self.selection = Selection(devices, frozenset(name for _, (name, _) in differing))
-        """A selection that includes all series whose type differs between the backup and the offer."""
+        """A selection that includes all series whose type differs between the backup and the node."""
 
 
 class SavedChecksums:
     """Computes the checksums of the saved time ranges of one database.
 
-    It caches the results, because a node's offer may end meanwhile, and the comparison then begins again.
-    """
+    It caches the results, because the comparison with a replica begins again if its node stops offering its files
+    meanwhile."""
 
     def __init__(self, archive: Archive, database: str, progress: Progress) -> None:
         self._archive = archive
@@ -55,10 +54,10 @@ class SavedChecksums:
         self._visited = set()
 
     def computed(self, saved: Period, known: Checksum | None, wanted: Period, types: TypeChanges) -> Checksum | None:
-        """Return the checksum of `wanted` in the present types, or None if its files cannot be read.
+        """Return the checksum of a saved time range as it would be now, or None if its files cannot be read.
 
-        `wanted` is `saved`, perhaps with further deletions. `known` is the checksum that its generation has.
-        """
+        `wanted` is the range `saved`, perhaps with additional deletions, and values count in their present types.
+        `known` is the checksum that the backup has recorded for `saved`."""
         key = wanted.key(b""), known, types.key
         if key in self._results:
             return self._results[key]
@@ -76,10 +75,9 @@ class SavedChecksums:
         return self._results[key]
 
     def _read(self, saved: Period, known: Checksum | None, wanted: Period, types: TypeChanges) -> Checksum:
-        """Compute the checksum of `wanted`.
+        """Compute the checksum of the time range `wanted`, which is `saved` with the deletions made since the backup.
 
-        If the earlier checksum is `known`, only the series that may have changed are decoded.
-        """
+                If the earlier checksum is `known`, only the series that may have changed are decoded."""
         place = StoreDirectory(self._archive.place.disk, FILES, StoreSettings())
         before = VisibleFiles(place, saved.deletions, types.saved, lambda: None)
         after = VisibleFiles(place, wanted.deletions, types.present, lambda: None)
@@ -93,10 +91,10 @@ class SavedChecksums:
 
 
 def _newly_deleted(saved: Period, wanted: Period, files: list[Indexed]) -> Selection:
-    """Select the series that deletions since the backup may affect.
+    """Select the series in a saved time range that deletions since the backup may affect.
 
-    An expiry that had already passed the period adds none.
-    """
+    `wanted` is the range `saved` with these deletions. A new TTL deletion selects nothing if an earlier one had already
+    passed the whole range."""
     key = saved.key(b"")
     further = [each for each in wanted.deletions if each not in saved.deletions]
     effective = [each for each in further if replace(saved, deletions=(*saved.deletions, each)).key(b"") != key]

@@ -71,10 +71,10 @@ class SavedFiles:
         return is_usable and self._decoded_bytes[path] <= self._decoded_max_mb * MIB
 
     def check_copy(self, file: DataFile, *, tests_rows: bool = True) -> None:
-        """Test the content of a local file whose checksums were just verified, and remember the result.
+        """Test the content of a local data file whose checksums were just verified, and remember the result.
 
-        Without `tests_rows`, it only measures the rows and tests the footer. The file does not count as tested then.
-        """
+        Without `tests_rows`, it only estimates the decoded size of the rows and tests the footer. The file does not
+        count as tested then. The rows are not decoded either if they would exceed the memory limit."""
         path = path_of(file)
         disk = self._place.disk
         limit_bytes = self._decoded_max_mb * MIB
@@ -92,9 +92,8 @@ class SavedFiles:
     def check_size(self, files: Sequence[DataFile]) -> None:
         """Raise `CommandRefused` if reading these tested, overlapping files together would exceed the memory limit.
 
-        A merge holds one row group of each open file. It goes by device and time, so it has finished most tiles of a
-        period before it begins the next one.
-        """
+        The reader holds one row group of each open file. It proceeds by device and time, so files that have different
+        ranges of devices (tiles) are usually not open at the same time."""
         large = [file for file in files if self._decoded_bytes.get(path_of(file), 0) > USUAL_BYTES]
         begun: list[tuple[Key | None, int]] = []
         for file in sorted(large, key=lambda file: self._keys_of(file)[0]):
@@ -121,9 +120,8 @@ class SavedFiles:
     def reading(self, files: Sequence[DataFile], *, tests_rows: bool = True) -> Iterator[None]:
         """Keep overlapping files available on the local disk while the block decodes them. Raises `Corruption`.
 
-        The body may try a miswritten file, because a merge of some series or times needs only a part of it.
-        `tests_rows` is as in `check_copy`.
-        """
+        The block may try a file that has invalid content despite correct checksums, because `restore --merge` of some
+        series or time ranges needs only a part of it. `tests_rows` is as in `check_copy`."""
         for file in files:
             self._fetch(file, tests_rows=tests_rows)
         for damage in self.known_damage([file for file in files if path_of(file) not in self._decoded_bytes]):
@@ -153,7 +151,7 @@ class SavedFiles:
 
     @contextmanager
     def _decoding(self, files: Sequence[DataFile]) -> Iterator[None]:
-        """Convert errors from decoding files with correct checksums to `Miswritten`, with the advice for a backup."""
+        """Convert errors from decoding files with correct checksums to `Miswritten`, with advice for a restore."""
         where = self._where(files[0]) + (" or a file that overlaps it" if len(files) > 1 else "")
         try:
             yield

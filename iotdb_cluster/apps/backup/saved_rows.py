@@ -28,10 +28,10 @@ def renamed_path(database: str, target: str, path: str) -> str:
 
 
 def runs_in(parts: Sequence[BackupPart]) -> Iterator[SeriesRun]:
-    """Yield the series of each part in the order of their creation, as runs.
+    """Yield the saved series of a database, for each data group in the order of their creation.
 
-    A short run can stand for millions of series.
-    """
+    They come as runs: a run is the same measurements for several devices. So one small run can stand for millions of
+    series."""
     for part in parts:
         runs = [run for database in part.content.databases for run in database.runs]
         yield from sorted(runs, key=lambda run: run.created)

@@ -45,9 +45,13 @@ WITHDRAW_TIMEOUT_MS = 2_000
 CHECKSUM_RETRIES = 10
 """How often a request for checksums is repeated while its node is still reading."""
 ATTEMPTS = 8
-"""The most attempts to copy a part of a database, which starts again if a node fails or the slot moves."""
+"""The most attempts to copy one data group's share of a database.
+
+The copy starts again if a node fails, or if the data moves to another group."""
 REPAIR_WAIT_S = 15
-"""The pause if no replica serves a whole range. The replicas may be rebuilding its files from each other."""
+"""The pause in seconds before a retry, if no replica has undamaged files for a time range.
+
+The replicas may be rebuilding these files from each other."""
 
 
 class Source(Protocol):
@@ -55,13 +59,14 @@ class Source(Protocol):
     """The cluster's metadata: the databases, their TTLs and tag keys, and the accounts."""
 
     def use(self, path: str, work: Work) -> list[OfferedPart]:
-        """Call `work` with each part of a database, or with another if its replica fails meanwhile.
+        """Call `work` with each part of a database, which is the share that one data group holds.
 
-        Returns the parts for which it succeeded. They have no bucket in common, and lack those that the source lacks.
-        """
+        If a replica fails meanwhile, `work` is called again with the files of another replica. Returns the parts for
+        which `work` succeeded. They have no bucket (hash partition) in common, and may not cover the whole database if
+        the source lacks some buckets."""
 
     def lost_to_drops(self) -> set[str]:
-        """Return the databases of `state` that were dropped, perhaps before `use` had all their parts."""
+        """Return the databases of `state` that were dropped during the backup, so that their copy may be incomplete."""
 
 
 class Calls(Protocol):
@@ -137,16 +142,15 @@ class RunningCluster:
         self._silent: set[int] = set()
         """The nodes that were asked to supply files in place of another replica, but made no offer.
 
-        They are asked last, because another offer may end during the wait.
-        """
+        They are asked last, because the offers of other nodes may expire while the backup waits for a silent node."""
         self._withdrawals: list[tuple[int, PeriodsRequest]] = []
         """The node of each offer so far, and the request that ends it."""
 
     def close(self) -> None:
         """Withdraw all offers of files.
 
-        While a node has an offer open, it keeps replaced files, and does not cluster its history.
-        """
+        While a node has an offer open, it keeps the files that compactions have replaced, and does not rewrite old data
+        sorted by series."""
         self._offers = []
         while self._withdrawals:
             node, request = self._withdrawals.pop()
@@ -165,7 +169,7 @@ class RunningCluster:
         return parts
 
     def use_together(self, path: str, work: Callable[[list[OfferedPart]], None]) -> None:
-        """Call `work` with all parts of a database at once, and call it again if a replica fails meanwhile."""
+        """Call `work` once with the files of all data groups of a database, and again if a replica fails meanwhile."""
 
         def attempt() -> None:
             parts: list[OfferedPart] = []
@@ -204,7 +208,9 @@ class RunningCluster:
         return action()
 
     def _part(self, path: str, left: Buckets) -> OfferedPart:
-        """Return a part of the database that has some of the buckets in `left`, asking for a new offer if needed."""
+        """Return one data group's share of a database that has some of the buckets (hash partitions) in `left`.
+
+        A replica is asked for a new offer of its files if no current offer has any of these buckets."""
         self._in_use = None
         offer = next((each for each in self._offers if self._served(each, path) & left), None)
         offer = offer or self._new_offer(path, min(left))
@@ -225,10 +231,9 @@ class RunningCluster:
         )
 
     def _served(self, offer: _Offer, path: str) -> Buckets:
-        """Return the buckets of a database that an offer serves.
+        """Return the buckets (hash partitions) of a database for which a replica's offer of files has the current data.
 
-        The offer decides, because the database may have been sharded or moved since `state` was read.
-        """
+        The offer decides, because the database may have been sharded or moved since `state` was read."""
         slots = offer.slots.served(path)
         if (buckets := offer.slots.slot_map.buckets_in(path, slots)) is not None:
             return buckets
@@ -258,10 +263,9 @@ class RunningCluster:
         return history
 
     def _history_of(self, node: int, snapshot: bytes) -> RemoteHistory:
-        """Decode an offer, and remember it for `close`.
+        """Decode a node's offer of files, and remember the request with which `close` withdraws it.
 
-        An offer from before format 9 has no number, so it can only expire.
-        """
+        An offer from before format 9 has no number by which to withdraw it, so it can only expire."""
         history = RemoteHistory.of(snapshot, self._ask)
         if history.number and history.manifest.databases:
             self._withdrawals.append((node, history.withdrawal(history.manifest.databases[0].path)))

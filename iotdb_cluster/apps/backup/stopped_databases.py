@@ -44,7 +44,9 @@ def with_databases_of_groups(
 
 
 def with_all_databases(state: MetaState, held: Iterable[DatabaseContent]) -> MetaState:
-    """Add every database that a store has to a meta state that has lost entries. Such a state proves no DROP."""
+    """Add the databases in `held`, from the data groups' stores, to a meta state whose log has lost entries.
+
+    If such a state lacks a database, that does not prove that the database was dropped."""
     for generation, path in sorted({(each.generation, each.path) for each in held}):
         if path not in state.databases or generation > (state.generation_of(path) or OLD_GENERATION):
             state = _with_newer(state, Dropped(path, generation))
@@ -52,10 +54,10 @@ def with_all_databases(state: MetaState, held: Iterable[DatabaseContent]) -> Met
 
 
 def _purges_in(log: RaftLog) -> Iterator[Dropped]:
-    """Yield the dropped databases whose purge is in a data group's log.
+    """Yield the dropped databases whose purge, the deletion of their data, is in a data group's log.
 
-    A leader appends a purge only after the DROP is committed, so even an entry that was never applied proves the DROP.
-    """
+    A leader appends a purge only after the DROP is committed, so even an entry that was never applied proves the
+    DROP."""
     for entry in log.entries(log.snapshot.index + 1, log.last_index):
         names_generations = supports(PLAN_FORMATS.get(entry.kind, 0), Feature.DATABASE_GENERATIONS)
         change = decode_entry(entry) if names_generations else None
@@ -65,15 +67,16 @@ def _purges_in(log: RaftLog) -> Iterator[Dropped]:
 
 
 def _has_seen_creation(state: MetaState, database: Dropped) -> bool:
-    """Return True if the meta state is from after the creation of this database.
+    """Tell whether the meta state is from after the creation of this database.
 
-    If it lacks the database, it has seen its DROP.
-    """
+    If such a state lacks the database, the database has been dropped."""
     return supports(state.format, Feature.DATABASE_GENERATIONS) and database.generation <= state.applied
 
 
 def _with_newer(state: MetaState, database: Dropped) -> MetaState:
-    """Add a database that is newer than the meta state, and remove the conflicting ones, which were dropped."""
+    """Add a database that was created after the meta state was saved.
+
+    The databases at, above or below its path are removed, because they must have been dropped before."""
     path, generation = database
     for older in filter(None, (state.claimed_database_of(path), *state.databases_below(path))):
         state = state.without_database(older)

@@ -37,7 +37,9 @@ from iotdb_cluster.types.generations import OLD_GENERATION
 from iotdb_cluster.types.identity import BEFORE_FIRST, META_GROUP, GroupId, NodeId
 
 _UNCERTAIN = -2
-"""The first element of the rank of a replica whose slots are uncertain. Any other holder of a bucket ranks higher."""
+"""The first element of the rank of a damaged replica whose hash slots are uncertain.
+
+If several data groups hold the same data, the highest rank is saved. Any replica with known slots ranks higher."""
 
 
 class StoppedNodes:
@@ -99,10 +101,10 @@ class StoppedNodes:
             )
 
     def use(self, path: str, work: Work) -> list[OfferedPart]:
-        """Call `work` with each part of a database that the directories have, and return these parts.
+        """Call `work` with each data group's share (part) of a database in the directories, and return these parts.
 
-        During a move, two groups hold a bucket. The one in which the move has come further has the newest points.
-        """
+                While a bucket (hash partition) moves, two groups hold it. The group in which the move has come further has the
+        newest points, and supplies the bucket."""
         holders = self._holders(path, self._newest.items())
         if len(holders) < BUCKETS:
             # The directories may be copies from different moments: one after a release, and one before its install.
@@ -141,7 +143,9 @@ class StoppedNodes:
         )
 
     def _use_region(self, path: str, group: GroupId, region: frozenset[int], work: Work) -> list[OfferedPart]:
-        """Save the buckets in `region` from the newest replica that has their points, helped by the others."""
+        """Save the buckets (hash partitions) in `region` from the newest replica of a data group that has their points.
+
+        The other replicas supply what is damaged in that replica."""
         newest = self._newest[group]
         if len(self._replicas.get(group, ())) > 1 and newest is not self._rescued.get(group):
             holders = [each for each in self._readable(group) if self._holds_all(group, each, path, region)]
@@ -155,10 +159,10 @@ class StoppedNodes:
     def _use_ranges(
         self, path: str, group: GroupId, region: frozenset[int], replicas: Sequence[ReplayedGroup], work: Work
     ) -> OfferedPart:
-        """Save a database from the undamaged time ranges of several replicas, and return its part.
+        """Save one data group's share of a database from the undamaged time ranges of several replicas, and return it.
 
-        Each replica is tried as the basis. If every combination lacks rows, that of the newest replica is saved.
-        """
+        Each replica is tried in turn as the basis that the others repair. If rows are lost with every basis, the newest
+        replica is taken."""
         rescue = RangeRescue(path, NodeId(group), replicas, self._scratch, self.findings)
         taken = next((each for each in replicas if not rescue.combined(each).lost), replicas[0])
         combined = rescue.combined(taken)
@@ -173,7 +177,10 @@ class StoppedNodes:
         return part
 
     def _use_replicas(self, path: str, group: GroupId, region: frozenset[int], work: Work) -> list[OfferedPart]:
-        """Save each bucket from the newest single replica with undamaged files, without combining replicas."""
+        """Save each bucket (hash partition) in `region` from the newest replica with undamaged files.
+
+                The files of different replicas are not combined. If no undamaged replica has a bucket, a damaged one is
+        rescued."""
         parts: list[OfferedPart] = []
         has_met_damage = group in self._rescued
 
@@ -205,8 +212,8 @@ class StoppedNodes:
     def _manifest_of(self, replica: ReplayedGroup) -> Manifest:
         """Return the manifest of a replica.
 
-        If damage has hidden the generations of its databases, they count as the current ones.
-        """
+        A damaged replica may have lost the generations (incarnation numbers) of its databases. They count as at least
+        those of the meta state."""
         if replica.slots is not None:
             return replica.manifest
         databases = [
@@ -216,14 +223,19 @@ class StoppedNodes:
         return replace(replica.manifest, databases=tuple(databases))
 
     def _holders(self, path: str, replicas: Iterable[tuple[GroupId, ReplayedGroup]]) -> dict[int, GroupId]:
-        """For each bucket that one of these replicas holds, the group in which its moves have come furthest."""
+        """Return the data group from which to save each bucket (hash partition) of a database that these replicas hold.
+
+        If several groups hold a bucket, the one in which its move has come furthest is chosen."""
         held = [
             (rank, group, bucket) for group, each in replicas for bucket, rank in self._ranks(group, each, path).items()
         ]
         return {bucket: group for _, group, bucket in sorted(held)}
 
     def _ranks(self, group: GroupId, replica: ReplayedGroup, path: str) -> dict[int, Rank]:
-        """Return the buckets of a database that a replica holds, each ranked by how far its moves have come."""
+        """Return the buckets (hash partitions) of a database that a replica holds, each with a rank.
+
+        The rank says how far the bucket's moves between groups have come. The holder with the highest rank has the
+        newest points."""
         slots = replica.slots
         if slots is None:
             return self._uncertain_ranks(group, replica, path)
@@ -237,7 +249,10 @@ class StoppedNodes:
         return dict.fromkeys(range(BUCKETS), (-1, states[0].move) if is_spread else states[0].rank)
 
     def _uncertain_ranks(self, group: GroupId, replica: ReplayedGroup, path: str) -> dict[int, Rank]:
-        """Rank the buckets of a replica with unknown slots: those with its series, and those that its group owns."""
+        """Return the buckets (hash partitions) of a database that a damaged replica may hold, each with a low rank.
+
+        The replica's hash slots are unknown. So the result has the buckets in which the replica has series, and the
+        buckets that the meta state assigns to its group. Having series ranks higher."""
         runs = [run for each in replica.manifest.databases if each.path == path for run in each.runs]
         filled = {bucket_of(device) for run in runs for device in run.devices}
         owned = {bucket for bucket in range(BUCKETS) if self.state.group_of_bucket(path, bucket) == group}
@@ -263,8 +278,8 @@ class StoppedNodes:
     def _replay(self, header: NodeId, replica: StoppedReplica, place: str) -> ReplayedGroup | None:
         """Apply a replica's log to a copy of its store.
 
-        Return None if the replica is damaged, or its slots are unknown.
-        """
+        Return None if the replica is damaged, or if it is unknown which hash slots its group had at the beginning of
+        the log."""
         if replica.covered == BEFORE_FIRST and not self._meta.has_first_table:
             return None
         entries = replica.unapplied_beside(self._replicas[GroupId(header)][0])

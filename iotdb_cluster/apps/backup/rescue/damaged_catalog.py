@@ -51,8 +51,8 @@ class RootState(Enum):
 class MendedCatalog(NamedTuple):
     """The rebuilt catalog of a damaged store.
 
-    `manifest` lists all usable files, and covers the last log entry of which they show a trace.
-    """
+    `manifest` lists all usable files, and its `covered` is the last log entry whose effects the old manifest or these
+    files are known to include."""
 
     manifest: Manifest
     root: RootState
@@ -73,9 +73,8 @@ class CatalogRescue:
     def run(self, dropped: EntryId, installs: Mapping[int, EntryId]) -> MendedCatalog:
         """Rebuild the catalog, and report the damage that is found.
 
-        The log has dropped the entries up to `dropped`. `installs` has the log's install entries, by the number of
-        their move.
-        """
+        The log has dropped the entries up to `dropped`. `installs` has the log entries that add files which have moved
+        here from another data group, by the number of the move."""
         try:
             manifest, lost_pages = self._salvaged(dropped)
         except Corruption as damage:
@@ -107,11 +106,11 @@ class CatalogRescue:
         return MendedCatalog(_with_newer(manifest, newer_files), RootState.OUTDATED)
 
     def _salvaged(self, dropped: EntryId) -> tuple[Manifest, list[LostPage]]:
-        """Return what can be read of the manifest, and its lost pages.
+        """Return what can be read of the manifest, and its lost pages (unreadable lists of data files).
 
-        Raises `Corruption` if the manifest is unreadable, or is missing although it must have existed. A damaged log
-        may no longer show that there was one, but data files do.
-        """
+                Raises `Corruption` if the manifest is unreadable, or is missing although it must have existed. It must have
+        existed if the log has dropped entries or the store has data files. A damaged log alone may no longer show
+        that."""
         salvaged = salvage_manifest(self._disk, self._directory)
         if salvaged is None and (self._present or last_dropped(dropped)):
             raise Corruption(f"{self._directory}/{MANIFEST_FILE}", 0, "the file is missing")
@@ -135,7 +134,10 @@ class CatalogRescue:
     def _completed(
         self, manifest: Manifest, schema: SchemaTree | None, lost_pages: Sequence[LostPage], unnamed: set[str]
     ) -> Manifest:
-        """Return the manifest without its damaged files, plus the files in `unnamed` that lost pages had listed."""
+        """Return the manifest without its unusable data files, plus the files that lost catalog pages may have listed.
+
+        The candidates are `unnamed`: the files on disk that the manifest does not list. Without a `schema`, none is
+        added."""
         manifest = without_files(manifest, set(self._lost_files(manifest)))
         if schema is None:
             return manifest
@@ -212,10 +214,10 @@ def _last_covered(files: Iterable[FoundFile]) -> EntryId:
 def _with_newer(manifest: Manifest, newer: Sequence[FoundFile]) -> Manifest:
     """Add files that were written after the manifest and all its deletions.
 
-    The manifest's slots, database generations and expiry times are discarded, because they are out of date.
+        The manifest's slots, database generations and expiry times are discarded, because they are out of date.
 
-    As in `manifest_of`, each file gets a `clean` of its own, so that a deletion can affect all files up to any one.
-    """
+    As in `manifest_of`, the files get ascending `clean` numbers (the last deletion that does not affect a file). So a
+    deletion that is added later can affect just the files up to a chosen one."""
     ordered = enumerate(sorted(newer, key=lambda found: found.order), manifest.next_deletion)
     manifest = _with_found(manifest, [found._replace(file=found.file.with_clean(clean)) for clean, found in ordered])
     return replace(
@@ -230,10 +232,9 @@ def _with_newer(manifest: Manifest, newer: Sequence[FoundFile]) -> Manifest:
 
 
 def _with_found(manifest: Manifest, added: Sequence[FoundFile]) -> Manifest:
-    """Add files to a manifest under the versions in their footers.
+    """Add data files that were found on disk to a manifest, with the versions that their footers name.
 
-    Files that have moved here become older than all others.
-    """
+    Files that have moved here from another data group get versions below all others, so they count as the oldest."""
     files = [*manifest.files, *(found.file for found in added if found.is_own)]
     oldest = min([1, *(file.version for file in files)])
     moved = sorted((found for found in added if not found.is_own), key=lambda found: found.order)

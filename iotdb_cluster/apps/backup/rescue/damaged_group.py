@@ -1,4 +1,4 @@
-"""Saves what is left of a data group that has no undamaged replica, and says what each damaged file has cost."""
+"""Saves what is left of a data group without an undamaged replica, and reports what each damaged file has lost."""
 
 from collections.abc import Callable, Sequence
 from dataclasses import replace
@@ -47,7 +47,7 @@ class GroupRescue:
         self._original = store_directory(self._header)
         self._copy = f"mended/{group}"
         self._is_exact = True
-        """True while the copy has the series and the slots that the node had."""
+        """True as long as the repaired copy is known to have the same series and hash slots as the node had."""
 
     def run(self) -> ReplayedGroup:
         self._findings.say(f"{self._source.disk.root}: reading all files of data group {self._header}")
@@ -94,7 +94,10 @@ class GroupRescue:
         return {read_step(entry.body).move: entry.id for entry in entries}
 
     def _without_root(self, manifest: Manifest, root: RootState) -> Manifest:
-        """Complete a manifest whose newest files are known only by their footers."""
+        """Add the databases and series to a manifest that was rebuilt from the footers of data files.
+
+        This is needed if the store's own manifest is lost, or is older than some files. The user is warned of the
+        effects."""
         self._is_exact = False
         tree = self._unverified_schema()
         known = {database.path: database for database in manifest.databases}
@@ -202,9 +205,8 @@ class GroupRescue:
     def _moment_after(self, entries: Sequence[Entry]) -> str | None:
         """Describe when the last write among these entries happened, or return None if they have no write.
 
-        Log entries have no time of day. But most points are written at about their own timestamp, so the text names
-        that.
-        """
+        Log entries have no time of day. But most points are written at about their own timestamp, so the text names the
+        greatest timestamp of the write."""
         for time in written_times(reversed(entries)):
             return f"the write of the timestamp {timestamp_text(time, self._meta.state.precision)}"
         return None

@@ -91,7 +91,7 @@ def _empty_cluster(directory: NodeDirectory, findings: RescueFindings) -> MetaSt
 
 
 def _precision(directory: NodeDirectory, findings: RescueFindings) -> Precision:
-    """Return the timestamp precision that a data file names, or else the coarsest one that fits the logged writes."""
+    """Return the timestamp precision that a data file names, or else the coarsest that fits the logged timestamps."""
     logs = {group: log for group, log in directory.salvaged.items() if group != META_GROUP}
     for store in map(store_directory, map(NodeId, logs)):
         for path in data_files_in(directory.disk, store):

@@ -30,7 +30,9 @@ class NodeDirectory:
 
     @property
     def node(self) -> NodeId:
-        """The id of the node, or 0 if its identity is lost. A backup only uses it to ask the same replica again."""
+        """The id of the node, or 0 if its identity is lost.
+
+        A backup records the id only so that the next backup can ask the same replica."""
         return NodeId(0) if self.identity is None else self.identity.identifier
 
 

@@ -1,4 +1,4 @@
-"""Rebuilds a schema from the footers of data files, which name devices, measurements and types."""
+"""Rebuilds a store's lost schema from the footers of its data files, which name devices, measurements and types."""
 
 from collections.abc import Iterator
 from dataclasses import replace
@@ -26,11 +26,11 @@ from iotdb_cluster.types.write_rules import CURRENT_WRITES
 
 
 def with_series_of_files(disk: Disk, directory: str, manifest: Manifest, tree: SchemaTree) -> Manifest:
-    """Add the series that have points in the files to `tree`, and write it as the manifest's new schema file.
+    """Add the series that have points in the manifest's files to `tree`, and write `tree` as the new schema file.
 
-    A series has one type, so the newest one counts. Points of another type were deleted with an earlier series,
-    unless the series was widened. If `tree` does not say that, two types of which one is wider count as a widening.
-    """
+    Returns the updated manifest. A series has one type, so the type in its newest file counts. Points of another type
+    belonged to an earlier series of that path, and get a deletion, unless the series was widened. For a series that
+    `tree` lacked, two types of which one is wider count as a widening."""
     known_deletions = DeletionList(manifest.deletions)
     opened = OpenedFiles(disk, directory, 0, FileHealth())
     of_other_types: dict[str, Deletion] = {}
@@ -69,7 +69,9 @@ def has_had_type(series: Measurement | None, data_type: DataType) -> bool:
 
 
 def is_hidden(opened: OpenedFiles, source: Indexed, deletions: DeletionList, device: str, key: ColumnKey) -> bool:
-    """True if deletions hide all points that a device has in a column. Such points say nothing about its series."""
+    """Tell whether deletions hide all points that a device has in one column of a data file.
+
+    Such points do not show that the series still exists, or which type it has."""
     file, _ = source
     hiding = hiding_in(file, deletions.for_series(series_path(device, key[0])))
     if not hiding:
@@ -80,10 +82,10 @@ def is_hidden(opened: OpenedFiles, source: Indexed, deletions: DeletionList, dev
 
 
 def _with_both_types(series: Measurement, older: DataType) -> Measurement | None:
-    """Return the series as widened between its own type and `older`, or None if neither widens to the other.
+    """Return the series as widened from the narrower to the wider of two types: its own type and `older`.
 
-    Both directions count, because a compaction may have converted only its older files.
-    """
+    Returns None if neither type widens to the other. Either type may be the wider one, because a compaction may have
+    converted only the older files of the series."""
     if can_widen(older, series.data_type):
         return widened_to(replace(series, data_type=older), series.data_type)
     return widened_to(series, older) if can_widen(series.data_type, older) else None

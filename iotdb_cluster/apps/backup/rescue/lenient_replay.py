@@ -1,8 +1,7 @@
 """Applies log entries to a store that lacks the effects of some earlier ones.
 
-A node would refuse a write whose series, database or slot it does not know. Here, the entry that created them may be
-lost. So a write creates what it needs, and in case of doubt, points stay.
-"""
+A node would refuse a write whose series, database or slot it does not know. Here, the entry that created the series,
+database or slot may be lost. So a write creates what it needs, and in case of doubt, points are kept."""
 
 from collections.abc import Sequence
 from contextlib import closing, suppress
@@ -59,8 +58,8 @@ _POINTS_AT_ONCE = 65_536
 class LenientReplay:
     """Applies log entries to a store that has missed earlier ones, creating the databases and series they need.
 
-    `entries` has all entries that will be applied. A database of an unknown generation has `OLD_GENERATION`.
-    """
+    `entries` has all entries that will be applied. If the generation (incarnation number) of a database is unknown, it
+    counts as `OLD_GENERATION`."""
 
     def __init__(self, copy: ScratchStore, entries: Sequence[Entry], state: MetaState) -> None:
         self._copy = copy
@@ -113,7 +112,9 @@ class LenientReplay:
         self._store.apply(self._store.applied, plan, generation=generation)
 
     def _is_newer(self, database: str, generation: Generation) -> bool:
-        """True if the store may hold a later generation of a database. A late deletion must not affect that one."""
+        """Tell whether the store may hold a later incarnation of a database than `generation`.
+
+        A deletion that was meant for a dropped database must not affect a new one with the same path."""
         if self._last_creations.get(database, 0) > self._store.applied.index:
             return (self._store.schema.generation_of(database) or OLD_GENERATION) > generation
         known = (self._store.schema.generation_of(database), self._state.generation_of(database))
@@ -152,7 +153,7 @@ class LenientReplay:
         self._run(row)
 
     def _write_block(self, block: Block) -> None:
-        """Write a block one database at a time, so that a refusal in one database does not lose the rows of another."""
+        """Write a block of rows one database at a time, so that a refusal does not lose other databases' rows."""
         if not self._store.schema.has_series(BlockPlan(ROOT, block)):
             for device, column in filled_columns(block):
                 if column.data_type is not None:
@@ -169,8 +170,7 @@ class LenientReplay:
     def _provide_series(self, device: str, measurement: Measurement) -> None:
         """Make sure that a series exists for a write. An existing one of another type may be widened, or replaced.
 
-        The type of the last logged write to the series decides.
-        """
+        The existing series is changed only if the new type fits the last logged write to that series."""
         path = series_path(device, measurement.name)
         known = self._store.schema.find(path)
         if known is not None:
@@ -207,8 +207,7 @@ class LenientReplay:
     def _in_wider_types(self, block: Block) -> Block:
         """Convert a block's values to the wider types that their series already have, unless that would round one.
 
-        The schema may come from after a widening that the log has later.
-        """
+        The rescued schema may be newer than this write, and already include a widening that comes later in the log."""
         of_device: dict[str, WideKeys] = {}
         for device, column in filled_columns(block):
             known = self._store.schema.find(series_path(device, column.name))
@@ -236,8 +235,8 @@ class LenientReplay:
     def _database_of(self, path: str) -> str:
         """Return the database of a device or series, and create it if it is missing.
 
-        The default is the first level below the root.
-        """
+        If neither the store nor the meta group knows a database for the path, its first level below `root` becomes
+        one."""
         database = self._copy.slots.owner(path) or self._state.claimed_database_of(path) or ".".join(nodes_of(path)[:2])
         self._create_database(database)
         return database
@@ -245,8 +244,8 @@ class LenientReplay:
     def _create_database(self, path: str) -> None:
         """Create a database if it is missing.
 
-        If the meta group knows it, the databases above or below it are removed as dropped.
-        """
+        If the meta group has this database, the store's databases above or below its path must have been dropped, and
+        are removed."""
         if self._store.schema.has_database(path):
             return
         if path in self._state.databases:

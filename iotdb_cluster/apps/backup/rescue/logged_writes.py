@@ -23,18 +23,20 @@ SeriesKey = tuple[str | None, str | None]
 
 
 def plan_in(entry: Entry) -> Change:
-    """Decode the change in a log entry, without the slots and generations that route it."""
+    """Decode the change in a log entry, without the hash slots and database generations that were added for routing."""
     change = decode_entry(entry)
     return change.plan if isinstance(change, RoutedPlan) else change
 
 
 def tables_in(plan: BlockPlan | BlockListPlan) -> list[Block]:
-    """Return the rows of a plan as tables, converting any sparse blocks. The rows of each device keep their order."""
+    """Return the rows of a write as dense blocks, with one column per measurement. Sparse blocks are converted.
+
+    The rows of each device keep their order."""
     return [table for block in plan.blocks for table, _ in as_tables(block)]
 
 
 def filled_columns(block: Block) -> Iterator[tuple[str, BlockColumn]]:
-    """Yield each pair of a device and a column of the table in which that device has a value."""
+    """Yield each pair of a device and a column of a dense block in which that device has at least one value."""
     ends = np.frombuffer(block.row_ends, ENDS)
     for column in block.table:
         devices: Iterable[str] = block.devices
@@ -56,7 +58,9 @@ def last_types(entries: Iterable[Entry]) -> dict[SeriesKey, DataType | None]:
 
 
 def fitting_types(entries: Iterable[Entry]) -> dict[SeriesKey, DataType]:
-    """Return for each series the first type that fits all its values in IoTDB 0.10 inserts, which are text."""
+    """Return for each series the first of INT64, DOUBLE, BOOLEAN and TEXT that fits all its logged text values.
+
+    Only the single-row inserts of IoTDB 0.10 count, which send their values as text."""
     fitting: dict[SeriesKey, list[DataType]] = {}
     for row in (plan for plan in map(plan_in, entries) if isinstance(plan, InsertPlan)):
         for name, text in zip(row.measurements, row.values, strict=False):
@@ -66,7 +70,9 @@ def fitting_types(entries: Iterable[Entry]) -> dict[SeriesKey, DataType]:
 
 
 def wider_type_for(text: str | None, data_type: DataType) -> DataType | None:
-    """Return the wider type that a series needs for this value, or None if it needs none or none fits."""
+    """Return the wider type that a series of `data_type` needs to hold the value `text`.
+
+    Returns None if `data_type` can hold the value, or if no wider type can."""
     if text is None or _fits(text, data_type):
         return None
     return next((wider for wider in wider_types(data_type) if _fits(text, wider)), None)

@@ -1,10 +1,10 @@
-"""Finds out which deletions of a catalog affect the files of its lost pages.
+"""Finds out which deletions affect a data file whose catalog page, the file that listed it, is lost.
 
-The answer for a file is its `clean` number: only the deletions with higher numbers affect the file.
+The result for a file is its `clean` number: only the deletions with higher numbers affect the file.
 
-A deletion affects only the files that were written before it. The page said which those are, and a footer does not.
-Points may have been written again after a deletion, so it is applied only to a file that is proved to be older.
-"""
+A deletion affects only the files that were written before it. The page recorded this order, and the footer of a data
+file does not. Points may have been written again after a deletion, so a deletion is applied only to a file that is
+proved to be older."""
 
 from collections.abc import Iterator
 from dataclasses import replace
@@ -57,13 +57,14 @@ class LostPages:
         return replace(file, clean=clean)
 
     def _cleans_of_newer_files(self, found: FoundFile) -> Iterator[int]:
-        """Yield the `clean` numbers (last deletion that does not apply) of the listed files that are at least as new.
+        """Yield the `clean` numbers of the files in the manifest that are provably at least as new as `found`.
 
-        A deletion that came after a newer file also came after this one.
+        A file's `clean` number is that of the last deletion that does not affect it. A deletion that came after a newer
+        file also came after `found`.
 
-        A copy numbers the deletions anew, by database and ascending time, and so does each move. So the number of a
-        file in another database, with earlier times, or from another move proves nothing.
-        """
+        When files are copied from another replica or move between groups, the deletions are numbered anew, by database
+        and ascending time. So the number of a file proves nothing if that file is in another database, ends at an
+        earlier time, or comes from another move."""
         if not found.origin.group:
             return
         file = found.file
@@ -81,7 +82,9 @@ class LostPages:
         return self._origins[path]
 
     def _hiding_clean(self, source: Indexed, device: str, key: ColumnKey) -> int | None:
-        """Return the greatest `clean` number with which deletions hide all points of a device's column, or None."""
+        """Return the greatest `clean` number that would let deletions hide all points of a device's column in a file.
+
+        Only deletions with a number above `clean` affect a file. Returns None if no number hides all the points."""
         file, index = source
         opened = OpenedFiles(self._disk, self._directory, 0, FileHealth())
         cleans = [deletion.number - 1 for deletion in self._deletions.for_series(series_path(device, key[0]))]

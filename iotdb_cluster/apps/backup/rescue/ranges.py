@@ -28,13 +28,15 @@ from iotdb_cluster.types.unknown_ranges import UnknownCause, UnknownRange
 
 @dataclass(frozen=True, slots=True)
 class CombinedDatabase:
-    """A database as of one replica's last log entry, with files of other replicas for its unusable time ranges."""
+    """A database as one replica had it at its last log entry, repaired with files of other replicas.
+
+    These files replace the time ranges in which the replica's own files are unusable."""
 
     manifest: Manifest
     paths: Mapping[str, str]
     """For the `directory_path` of each file, its path on the scratch disk."""
     lost: Sequence[DataFile]
-    """The corrupted files that no replica could replace. The manifest has a record of their loss instead."""
+    """The corrupted files that no replica could replace. The manifest records them as lost."""
     outvoted: Sequence[UnknownRange]
     """The time ranges in which this replica differed from the majority, and which no other replica could replace."""
 

@@ -56,12 +56,10 @@ class StoppedReplica:
         return self.log.entries(max(self.covered.index, self.log.snapshot.index) + 1, self.log.last_index)
 
     def unapplied_beside(self, newest: "StoppedReplica") -> Sequence[Entry]:
-        """Return the unapplied entries, without the uncommitted ones that the log of `newest` has replaced.
+        """Return this replica's unapplied log entries, before the first uncommitted one that `newest` contradicts.
 
-        Both replicas must follow the same log.
-
-        One replica serves a range for another if no entry between their indexes has changed it. That needs one log.
-        """
+                A rescue takes a time range from another replica if no entry between the two replicas' log positions has changed
+        that range. This test is valid only if both replicas have applied the beginning of one and the same log."""
         commit_index, newest_history = self.committed.commit_index, newest.committed.history
 
         def is_common(entry: Entry) -> bool:
@@ -72,7 +70,10 @@ class StoppedReplica:
 
 
 def replicas_in(directories: Sequence[NodeDirectory], findings: RescueFindings) -> dict[GroupId, list[StoppedReplica]]:
-    """Return the replicas of each group, newest first. Those that lack their manifest or meta snapshot are left out."""
+    """Return the replicas with an undamaged log in these directories, by Raft group and newest first.
+
+    Empty replicas are left out, and so are those whose manifest or meta snapshot is missing or damaged. Raises
+    `CommandRefused` if the directories belong to different clusters, or have committed different entries."""
     clusters = {each.identity.cluster_id: each.disk.root for each in directories if each.identity is not None}
     clusters.pop(None, None)
     if len(clusters) > 1:
@@ -115,8 +116,7 @@ def _newest_first(group: GroupId, replicas: Sequence[StoppedReplica]) -> list[St
 def covered_entry(disk: RealDisk, group: GroupId, dropped: EntryId) -> EntryId:
     """Return the last log entry that a replica's files include.
 
-    Raises `Corruption` if they lack entries that its log has dropped.
-    """
+    Raises `Corruption` if the files lack entries that the replica's log has already dropped (those up to `dropped`)."""
     if group != META_GROUP:
         return current_manifest(disk, store_directory(NodeId(group)), last_dropped(dropped)).covered
     image = stored_image(MetaSnapshotFile(disk))
@@ -127,10 +127,9 @@ def covered_entry(disk: RealDisk, group: GroupId, dropped: EntryId) -> EntryId:
 
 
 def furthest_log(directories: Sequence[NodeDirectory], group: GroupId) -> tuple[NodeDirectory, EntryId]:
-    """Return the directory that has the latest entry of a group, damaged or not, and that entry.
+    """Return the directory, damaged or not, that has the latest log entry of a Raft group, and the id of that entry.
 
-    At least one directory must have the group.
-    """
+        At least one directory must have the group."""
 
     def last_entry(directory: NodeDirectory) -> EntryId:
         last = directory.salvaged[group].last

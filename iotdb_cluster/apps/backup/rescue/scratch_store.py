@@ -31,7 +31,7 @@ class ReplayedGroup:
     directory: str
     """The directory of the replica's copy on the scratch disk."""
     slots: GroupSlots | None
-    """The slots that the replica holds, or None if damage has made them uncertain."""
+    """The hash slots that the replica holds, or None if damage has made them uncertain."""
     manifest: Manifest
     history: StoreHistory
 
@@ -54,10 +54,11 @@ def link_files(disk: RealDisk, header: NodeId, scratch: RealDisk, directory: str
 
 
 class ScratchStore:
-    """A temporary store in a directory that `link_files` has made, to which log entries are applied.
+    """A temporary copy of a stopped replica's store, to which log entries are applied.
 
-    Opening it may raise `Corruption`.
-    """
+    `link_files` must have made its directory.
+
+        Opening it may raise `Corruption`."""
 
     def __init__(self, scratch: RealDisk, directory: str, header: NodeId, state: MetaState) -> None:
         settings = StoreSettings(precision=state.precision, format=state.format)
