@@ -1,4 +1,4 @@
-"""The connection to the broker. It acknowledges a message only when told to, and connects again by itself."""
+"""The connection to the MQTT broker. It acknowledges a message only when told to, and reconnects by itself."""
 
 import ssl
 import time
@@ -29,8 +29,7 @@ HELD_MAX_COUNT = 5_000
 HELD_MAX_BYTES = 4 * 1024 * 1024
 """The limits on the number and the size of unacknowledged messages.
 
-At either limit, reading pauses, and the broker keeps the rest.
-"""
+At either limit, the subscriber stops reading, and the broker keeps the remaining messages."""
 
 KEEPALIVE_S = 60
 """The MQTT keep-alive interval in seconds. It is longer than a write to the cluster can block this thread."""
@@ -43,7 +42,7 @@ _ADVICE = {
     "Not authorized": "set IOTDB_BROKER_USER and IOTDB_BROKER_PASSWORD",
     "Client identifier not valid": "pass another --client-id",
 }
-"""The remedy for each refusal of the broker that waiting does not fix."""
+"""The advice for each reason with which a broker refuses a connection, if retrying would not help."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,10 +71,9 @@ class Loss(NamedTuple):
 
     text: str
     needs_earlier_run: bool = False
-    """True if this is a loss only if the subscriber has run before.
+    """True if messages were lost only in case the subscriber has run before.
 
-    That applies when the first connection finds no session.
-    """
+    The first connection of this run has found no session at the broker, which is normal for the very first run."""
 
 
 class Broker:
@@ -97,7 +95,7 @@ class Broker:
         self._connects_at_s = 0.0
         self._has_subscribed = False
         self._unconfirmed: dict[int | None, str] = {}
-        """The filters that the broker has yet to confirm, by the packet id of their request."""
+        """The topic filters whose subscription the broker has yet to confirm, by the packet id of the request."""
         self._resumes_session = False
         self._losses: list[Loss] = []
         self._copies = CopyDetector()
@@ -138,10 +136,10 @@ class Broker:
         return self._last_failure and f"the broker {self._name} is not reached: {self._last_failure}"
 
     def receive(self, wait_s: float) -> None:
-        """Wait for a message, then add all that have arrived to `held`.
+        """Wait up to `wait_s` for a message, then add the arrived messages to `held`, until `held` is full.
 
-        Raises `CommandRefused` if the broker refuses the first login or subscription. Later refusals may pass.
-        """
+        Raises `CommandRefused` if the broker refuses the first login or subscription. A later refusal may be temporary,
+        so it is only logged, and the connection is tried again."""
         if self._is_full:
             # If this lasts, the broker closes the silent connection. It then keeps the messages in the session.
             time.sleep(wait_s)
@@ -174,7 +172,7 @@ class Broker:
         return losses
 
     def close(self) -> None:
-        """Disconnect. The session stays, and collects messages until the next start."""
+        """Disconnect. With a client id, the broker keeps the session, and collects messages until the next start."""
         self._is_closing = True
         self._client.disconnect()
 

@@ -1,22 +1,22 @@
-"""Recognises the copies of a message that a broker sends for overlapping filters (MQTT 5.0, section 3.3.4).
+"""Recognises the copies of a message that a broker sends for overlapping topic filters (MQTT 5.0, section 3.3.4).
 
-The session may have filters of earlier runs, and a backlog that only those have matched. So no filter can be the one
-that counts. Instead, a copy is an equal message that follows on the same topic, for another subscription.
-"""
+It is not possible to accept the messages of just one filter. The session may still have filters of earlier runs, and
+queued messages that only those filters have matched. Instead, a message counts as a copy if it equals the previous
+message on its topic, and comes for another subscription."""
 
 import zlib
 
 _TOPICS_MAX_COUNT = 20_000
 _IDENTIFIER_MAX = 2**28 - 1
 _WITHOUT_IDENTIFIER = frozenset({0})
-"""The identifier that stands for subscriptions without one, such as those of releases before 0.5.0."""
+"""The stand-in identifier for subscriptions that have none, such as those made by releases before 0.5.0."""
 
 
 def identifier_of(topic_filter: str) -> int:
     """Return the MQTT subscription identifier for a topic filter.
 
-    It is a hash of the filter, so it is the same in each run, and differs from those of earlier filters in the session.
-    """
+    It is a hash of the filter, so it is the same in each run, and differs from the identifiers of other filters that
+    the session still has from earlier runs."""
     return zlib.crc32(topic_filter.encode()) % _IDENTIFIER_MAX + 1
 
 

@@ -1,4 +1,4 @@
-"""Converts a batch of messages to rows. A bad message has no effect on the others."""
+"""Converts a batch of MQTT messages to rows. A bad message has no effect on the others."""
 
 from bisect import bisect_right
 from collections.abc import Sequence
@@ -25,17 +25,16 @@ _NO_TIME_NS = -(2**62)
 
 @dataclass(slots=True)
 class Decoded:
-    """The rows and remarks that a batch of messages was converted to.
+    """The rows that a batch of MQTT messages was converted to, with the errors and hints for the user.
 
-    In each `Batch`, the line number of a row is the position of its message in the list of messages.
-    """
+        In each `Batch`, the line number of a row is the position of its message in the list of messages."""
 
     records: list[Batch] = field(default_factory=list)
     """The rows from JSON and plain payloads, with the paths of their devices."""
     lines: list[Batch] = field(default_factory=list)
     """The rows from line protocol, each with its measurement and tags. The cluster chooses their devices."""
     marks: list[Point] = field(default_factory=list)
-    """Strings such as `n/a`, which stand for a missing value unless their series is TEXT."""
+    """The values that are strings such as `n/a`. They stand for a missing value, unless their series is TEXT."""
     spellings: Spellings = field(default_factory=dict)
     remarks: Remarks = field(default_factory=Remarks)
 
@@ -147,7 +146,9 @@ class Decoder:
         is_stated: Mask,
         remarks: Remarks,
     ) -> Mask:
-        """Return a mask of the rows that keep their message's timestamp, and note the doubtful timestamps."""
+        """Return a mask of the rows whose message states a timestamp that can be stored.
+
+        Doubtful timestamps get a notice in `remarks`. Those that are clearly wrong are left out of the mask."""
         is_kept = is_stated.copy()
         for row, about, text in self._time_check.doubts(times, arrivals, is_stated):
             remarks.note(positions[row], about, messages[positions[row]].topic, text)
@@ -156,10 +157,9 @@ class Decoder:
 
 
 def _parsed_together(lines: list[tuple[int, bytes]]) -> list[list[tuple[int, bytes]]]:
-    """Group line protocol messages into runs that one call can parse.
+    """Divide line protocol messages into groups of consecutive messages that one call can parse together.
 
-    A message with a quote ends its run, because an unclosed string would swallow the next message.
-    """
+    A message with a quote ends its group, because an unclosed string would swallow the next message."""
     groups: list[list[tuple[int, bytes]]] = [[]]
     for position, data in lines:
         groups[-1].append((position, data))

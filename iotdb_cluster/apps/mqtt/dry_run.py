@@ -1,4 +1,4 @@
-"""Shows what each message would become, by writing to a model of the schema."""
+"""Shows which points each MQTT message would become in a dry run, using an in-memory model of the schema."""
 
 from collections.abc import Callable, Sequence
 from contextlib import closing
@@ -36,7 +36,7 @@ LOGIN_TIMEOUT_MS = 2_000
 
 
 def printing_sink(new_session: Callable[[], Session], mapping: Mapping, say: Callable[[str], None]) -> "PrintingSink":
-    """Create the sink for a dry run, with the existing series of the cluster if the cluster can be reached."""
+    """Create the sink that prints the points of a dry run. It knows the existing series if the cluster responds."""
     try:
         with closing(new_session()) as session:
             session.open(within_ms=LOGIN_TIMEOUT_MS)
@@ -48,10 +48,9 @@ def printing_sink(new_session: Callable[[], Session], mapping: Mapping, say: Cal
 
 
 def _existing_series(session: Session, prefix: str) -> dict[str, DataType]:
-    """Return the types of the series below `prefix` that the user may see.
+    """Return the types of up to `SERIES_MAX_COUNT` series below `prefix` that the user may see, by path.
 
-    The session must use the 2020 dialect. Raises `RequestError`.
-    """
+        The session must use the 2020 dialect. Raises `RequestError`."""
     try:
         with session.query(f"SHOW TIMESERIES {path_text(prefix)} LIMIT {SERIES_MAX_COUNT}") as result:
             path, name = result.columns.index("timeseries"), result.columns.index("dataType")
@@ -63,10 +62,9 @@ def _existing_series(session: Session, prefix: str) -> dict[str, DataType]:
 
 
 class PrintingSink:
-    """The sink of a dry run, which prints what each message would become instead of writing it.
+    """The destination of messages in a dry run, which prints the points of each message instead of writing them.
 
-    It models the schema: the `existing` series, and those that earlier messages would have created.
-    """
+        It models the schema: the `existing` series, and those that earlier messages would have created."""
 
     def __init__(
         self,

@@ -24,13 +24,13 @@ class Mapping:
     """
 
     prefix: str
-    """The path below which all series are written, in stored form."""
+    """The path below which all series are written, with its names spelled as the cluster stores them."""
     template: Template = field(default_factory=Template)
     time_keys: Sequence[str] | None = None
     """The JSON keys that may hold the timestamp.
 
-    The first one that an object has is used. None stands for `TIME_KEYS`, which may be missing.
-    """
+    The first one that an object has is used. None stands for the default keys `TIME_KEYS`, and an object without any of
+    them then gets no notice about a missing key."""
     time_format: str = ""
     zone: tzinfo = UTC
     takes_any_time: bool = False

@@ -29,7 +29,7 @@ _Objects = list[dict[str, Any]]
 
 class Row(NamedTuple):
     levels: tuple[str | None, ...]
-    """The value of each device key. None if the key is missing."""
+    """The value of each key of `--device-key`, for the levels of the device's path. None if the key is missing."""
     time: object
     """The timestamp as the message states it, or None if it states none."""
     values: dict[str, Any]
@@ -37,7 +37,7 @@ class Row(NamedTuple):
 
 
 class ObjectReader:
-    """Converts the JSON objects of one batch of messages to rows, and adds errors and hints to `remarks`."""
+    """Converts the JSON objects of one batch of MQTT messages to rows, and adds errors and hints to `remarks`."""
 
     def __init__(self, mapping: Mapping, remarks: Remarks) -> None:
         self._mapping = mapping
@@ -50,7 +50,9 @@ class ObjectReader:
         self._examined_names: set[str] = set()
 
     def rows(self, position: int, topic: str, record: dict[str, Any], outer: Row | None = None) -> Iterator[Row]:
-        """Yield the object's own row, and then the rows in its lists, which inherit its timestamp and device."""
+        """Yield the row of a JSON object, and then the rows of the objects under the keys of `--rows`.
+
+        An inner row inherits the timestamp and the device keys that it lacks from the `outer` row."""
         outer = outer or self._no_outer_row
         inner: _Objects = []
         values = self.flattened(position, record, inner)
@@ -84,7 +86,10 @@ class ObjectReader:
         return values
 
     def split(self, position: int, subject: str, text: str) -> Objects | None:
-        """Return the objects encoded in a string if `--split-strings` is set and it has any, and otherwise None."""
+        """Parse a string that holds several values, such as JSON or `temp=21.5 hum=40`, into objects.
+
+        Returns None if the string has no such form. Without `--split-strings`, it always returns None, and only adds a
+        hint about that option."""
         found = objects_in(text, (*self._time_names, "time")[0])
         if found is None or self._mapping.splits_strings:
             return found
@@ -110,10 +115,9 @@ class ObjectReader:
                 self._remarks.refuse(position, f"two values would become the measurement '{shown(name)}'")
 
     def _open(self, position: int, name: str, value: Any, values: dict[str, Any], inner: _Objects | None) -> object:
-        """Add the parts of an object or a list to `values` or `inner`.
+        """Flatten a JSON value that is an object or a list into `values`, or add its objects to `inner` as rows.
 
-        Return the value if it is not split, and otherwise None.
-        """
+        Return None if that was done. Return the value itself if it is not split, and so is stored as a single value."""
         if _may_be_json(value):
             value = self._unwrapped(position, name, value)
         if type(value) is not dict and type(value) is not list:
@@ -170,7 +174,9 @@ def _may_be_json(value: object) -> bool:
 
 
 def _names_of(keys: Sequence[str]) -> tuple[str, ...]:
-    """The names that these keys can have in a flattened object. A dot may also be a part of a key."""
+    """Return the names that JSON keys from the options can have in a flattened object.
+
+    `a.b` gives both `a.b` and `a_b`, because the dot may be a part of a key, or may mean a nested key."""
     return tuple(dict.fromkeys(name for key in keys if key for name in (key, key.replace(".", "_"))))
 
 

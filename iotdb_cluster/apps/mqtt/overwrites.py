@@ -1,4 +1,4 @@
-"""Finds readings that replace each other, because a series has only one value for each time."""
+"""Finds values in MQTT messages that overwrite each other, because a series has only one value per timestamp."""
 
 from collections import Counter
 from collections.abc import Iterator, Sequence

@@ -26,7 +26,7 @@ class Publish(NamedTuple):
     is_retained: bool
     is_sent_again: bool
     subscriptions: frozenset[int]
-    """The identifiers of the subscriptions for which the broker sends this copy."""
+    """The identifiers of the subscriptions whose topic filters have matched this delivery of the message."""
 
 
 class SubscribingClient(Client):

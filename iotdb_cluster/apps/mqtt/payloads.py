@@ -1,4 +1,4 @@
-"""Finds out what kind of payload a message has, and splits it into records."""
+"""Detects whether an MQTT payload is JSON, a single value or line protocol, and parses it."""
 
 import json
 import re
@@ -15,7 +15,9 @@ _PLAIN_VALUE = r"(?:[-+]?[.\d][-+.\deE]*+[iutn]?|(?i:true|false|t|f)|NaN|-?Infin
 _LINE_WITH_TAGS = rf"{_NAME},{_NAME}=(?:[^ \n\\]|\\.)++ ++{_NAME}=[-+.\d\"tTfFnN]"
 _LINE_WITHOUT_TAGS = rf"{_NAME} ++{_NAME}=(?:\"|{_PLAIN_VALUE}(?:,{_NAME}=|(?: ++-?\d++)? *+(?:\r?\n|$)))"
 _LINE = re.compile(f"{_COMMENTS}(?:{_LINE_WITH_TAGS}|{_LINE_WITHOUT_TAGS})")
-"""Matches the beginning of line protocol. A line without tags looks like a sentence, so more of it must match."""
+"""Matches the beginning of line protocol.
+
+A line without tags is easily confused with ordinary text, so its first value must be valid, too."""
 
 _PAIR = re.compile(r'([^\W\d][\w.-]*+)=("[^"]*+"|(?:[^\s,;&="]|(?<=\d),(?=\d))+)(?:[\s,;&]++|$)')
 _TIME_AND_VALUES = re.compile(r"[0-9]{10}(?:\.[0-9]+)?(?::(?:-?[0-9][-+.0-9e]*|-?nan|U))+")
@@ -131,9 +133,8 @@ def _json_in(text: str) -> tuple[Any, str]:
 def _mended(found: re.Match[str]) -> str:
     """Return the readable form of a matched `nan`, `inf` or `5.`, and leave a matched string as it is.
 
-    Small devices write such numbers, although JSON lacks them. The other values of the message must not be lost for
-    that.
-    """
+    Small devices write such numbers, although JSON lacks them. Rejecting them would also lose the other values of the
+    message."""
     text = found[0]
     return text if text.startswith('"') else _MENDED.get(text, f"{text}0")
 
@@ -207,6 +208,6 @@ def _name_of(measurement: str) -> str:
 def _iotdb_value(value: object) -> object:
     """Mark a string as `Untyped`, so that it may be read as a number.
 
-    IoTDB reads every value as a string without a type, so its publishers often send numbers in quotes.
-    """
+    Apache IoTDB reads every value as a string without a type, so programs that publish for it often send numbers in
+    quotes."""
     return Untyped(value) if type(value) is str else value

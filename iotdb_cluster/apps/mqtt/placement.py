@@ -1,4 +1,4 @@
-"""Finds another series for each value that the cluster refuses to store in its own (docs/mqtt.md, "Second series").
+"""Finds another series for each value that its own series cannot take (docs/mqtt.md, "Second series").
 
 A series has one type, and a path cannot be both a series and a device, but publishers follow neither rule. If a numeric
 series receives the string "error", for example, the string goes to a *second series*: one with the same name and a
@@ -7,8 +7,7 @@ is a string such as `n/a`. It stands for a missing value, unless its series is T
 
 The subscriber's account may lack the right to read the schema, so the refusals of the cluster decide. Nothing is
 remembered between batches. So several subscribers choose the same series, also after a restart, and a repair by the
-user takes effect at once.
-"""
+user takes effect at once."""
 
 from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
 from itertools import islice
@@ -29,10 +28,10 @@ It raises errors that may be temporary.
 """
 
 _Attempts = Generator[Point, RequestError | None, RequestError | None]
-"""A generator that yields points to write, and receives the outcome of each.
+"""A generator that tries to store one refused value in other forms or series.
 
-It returns an error if the value is stored nowhere.
-"""
+It yields each point to write, and receives the error of that write, or None. It returns an error if the value was
+stored nowhere."""
 
 _SUFFIXES = {
     DataType.DOUBLE: second_series.NUMBER,
@@ -42,25 +41,23 @@ _SUFFIXES = {
 }
 _LEAST_LEVELS_OF_SERIES = 3
 _GUESSES_MAX_COUNT = 50_000
-"""The most alternative series that are probed for the missing-value marks (such as `n/a`) of one batch.
+"""The most alternative series that are tested for the type TEXT, for the strings such as `n/a` in one batch.
 
-This bounds the work. Additional marks without a series of their own are treated as missing values.
-"""
+Such a string is stored only if its own series, or a series to which earlier strings were diverted, is TEXT. The limit
+bounds the work. Beyond it, a string whose own series is not TEXT counts as a missing value."""
 
 
 class FindTexts(Protocol):
     def __call__(self, points: Sequence[Point], *, is_guess: bool) -> list[tuple[str, str]]:
         """Return the device and name of each point whose series exists and is TEXT.
 
-        With `is_guess`, a missing privilege is no error.
-        """
+        With `is_guess`, the series are only candidates, so it is no error if the user may not write to them."""
 
 
 class Placement:
-    """Stores the refused values of one batch in other forms or series.
+    """Stores the values of one batch that the cluster has refused, in another form or in another series.
 
-    Each round writes the next attempt of all values together.
-    """
+    A value may need several attempts. Each write request has the next attempt of all values that are left."""
 
     def __init__(self, prefix: str, write: Write, remarks: Remarks) -> None:
         self._prefix_levels = len(nodes_of(prefix))
@@ -70,8 +67,7 @@ class Placement:
     def place(self, refused: Sequence[tuple[Point, RequestError]]) -> list[Point]:
         """Try to store each refused value elsewhere, and return the points that were written.
 
-        Values that fit nowhere are added to the remarks.
-        """
+        A value that fits nowhere is reported to the user as refused."""
         written: list[Point] = []
         running: list[tuple[_Attempts, RequestError | None]] = [(self._attempts(*each), None) for each in refused]
         while True:
@@ -111,8 +107,8 @@ class Placement:
     def _write_legal(self, points: Sequence[Point]) -> dict[int, RequestError]:
         """Write the points whose paths are legal, and return the errors of all refused points by position.
 
-        A suffix can make a path too long, and only that one value must be lost then.
-        """
+        The suffix of an alternative series can make a path too long. Only that one value must be lost then, not the
+        whole request."""
         errors: dict[int, RequestError] = {at: error for at, each in enumerate(points) if (error := _fault_of(each))}
         places = [at for at in range(len(points)) if at not in errors]
         if places:
@@ -120,7 +116,7 @@ class Placement:
         return errors
 
     def _other_places(self, point: Point) -> Iterator[Point]:
-        """Yield the point in each alternative series to which earlier strings of its series may have gone."""
+        """Yield a copy of the point for each other series to which refused strings of its series may have gone."""
         yield _in_second_series(point)
         nodes = nodes_of(point.device)
         for count in range(max(self._prefix_levels + 1, _LEAST_LEVELS_OF_SERIES), len(nodes) + 1):
@@ -142,7 +138,10 @@ class Placement:
         return refusal
 
     def _at_device(self, point: Point, refusal: RequestError) -> _Attempts:
-        """Try to store a refused value in another form, and then in a second series of the same device."""
+        """Try to store a refused value as another type, and then in a series whose name has a suffix for its type.
+
+        Both attempts stay at the same device. For example, a number is written as a string, in case its series is
+        TEXT."""
         if not _is_wrong_type(refusal) and not _has_series_below(refusal):
             return refusal
         is_kept = False
@@ -165,7 +164,10 @@ class Placement:
         return None if is_kept else error
 
     def _device_beside(self, device: str, error: RequestError) -> str | None:
-        """Return the device's path with `_` after the series that it lies below, or None for another error."""
+        """Return another path for a device that the cluster has refused because it lies below a series.
+
+        The level that is the series gets the suffix `_`, so `root.a.b.c` becomes `root.a.b_.c` if `root.a.b` is a
+        series. Returns None if `error` has another cause, or if that level belongs to the prefix."""
         if error.kind is not ErrorKind.BELOW_SERIES:
             return None
         nodes = nodes_of(device)
@@ -188,7 +190,7 @@ def _fault_of(point: Point) -> PathIllegal | None:
 
 
 def _beside(nodes: Sequence[str], count: int) -> str:
-    """Return the path of `nodes` with `_` appended to the last of its first `count` nodes."""
+    """Join the levels `nodes` to a path, with `_` appended to level number `count`, counted from 1."""
     return ".".join([second_series.with_suffix(".".join(nodes[:count]), "_"), *nodes[count:]])
 
 

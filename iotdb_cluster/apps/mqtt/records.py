@@ -28,7 +28,7 @@ class Record(NamedTuple):
     device: str
     values: dict[str, Any]
     row: PackedRow | None
-    """The packed values, or None if the record has only marks for missing values, such as `n/a`."""
+    """The values in binary form, or None if the record has only strings for missing values, such as `n/a`."""
     marks: dict[str, str]
     time: object
     """The timestamp as the message states it, or None if it states none."""
@@ -61,8 +61,7 @@ class Devices:
 class RecordReader:
     """Collects the records and the line protocol of one batch of messages.
 
-    Their timestamps are parsed later, all at once.
-    """
+    A record is the values of one device at one time. The timestamps are parsed later, all at once."""
 
     def __init__(
         self, mapping: Mapping, precision: Precision, devices: Devices, remarks: Remarks, spellings: Spellings

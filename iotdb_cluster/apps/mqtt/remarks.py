@@ -1,4 +1,4 @@
-"""What the user is told about a batch of messages."""
+"""The errors and hints that the user gets about a batch of MQTT messages."""
 
 from dataclasses import dataclass, field
 from enum import Enum, auto
@@ -32,9 +32,9 @@ class Notice(NamedTuple):
 @dataclass(slots=True)
 class Remarks:
     refused: dict[int, str] = field(default_factory=dict)
-    """Why a message, or a part of it, can never be written, by its position."""
+    """The reason why a message, or a part of it, can never be written, by the message's position in its batch."""
     notices: dict[tuple[About, str], Notice] = field(default_factory=dict)
-    """The first notice for each kind and subject. The subject is a topic, a name or a series."""
+    """The first hint for each kind of hint and subject. The subject is, for example, a topic, a name or a series."""
 
     def refuse(self, position: int, reason: str) -> None:
         self.refused.setdefault(position, reason)

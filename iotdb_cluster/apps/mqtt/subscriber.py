@@ -1,7 +1,7 @@
-"""Moves messages from the broker to a sink. A message is acknowledged only after its points are durable.
+"""Passes MQTT messages from the broker to their destination (sink), and acknowledges them once they are durable.
 
-One thread does both. The messages that arrive during a write become the next batch, so batches grow with the load.
-"""
+One thread both receives and writes. The messages that arrive during a write become the next batch, so batches grow with
+the load."""
 
 import time
 from collections.abc import Callable, Sequence
@@ -21,7 +21,7 @@ from iotdb_cluster.errors import CommandRefused, RequestError
 log = structlog.get_logger()
 
 POLL_S = 0.2
-"""The longest time until a stop is noticed, unless a write is under way."""
+"""The longest time in seconds until a request to stop is noticed, unless a write is under way."""
 FIRST_RETRY_S, LONGEST_RETRY_S = 0.2, 10.0
 REPORT_S = 60.0
 BAD_MESSAGES_LOGGED = 10
@@ -63,7 +63,7 @@ class Subscriber:
         self._bad_at_last_log = 0
         self._notices_left = NOTICES_LOGGED
         self._told: set[tuple[About, int]] = set()
-        """The notices that were logged, with the hashes of their subjects."""
+        """The kind and the hashed subject of each hint that was logged recently, so that it is not logged again."""
         self._forgets_at_s = time.monotonic() + NOTICES_REPEAT_S
 
     def run(self) -> None:
@@ -159,7 +159,7 @@ class Subscriber:
             self._job.progress = self._sink.precision.from_ns(messages[-1].arrived_ns)
 
     def _tell_notices(self, messages: Sequence[Message], stored: Stored) -> None:
-        """Log the notices about a batch, each at most once a day, because devices repeat their habits."""
+        """Log the hints about a batch of messages. Each is logged once a day, because a device keeps causing it."""
         if time.monotonic() >= self._forgets_at_s or len(self._told) >= _NOTICES_REMEMBERED:
             self._forgets_at_s = time.monotonic() + NOTICES_REPEAT_S
             self._told.clear()

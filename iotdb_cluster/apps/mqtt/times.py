@@ -43,10 +43,9 @@ _FAR_AHEAD_S = 30 * 86_400
 Forecasts and prices are for the next few days, and a wrong time zone shifts a timestamp by less than a day.
 """
 _BRIDGED_STEP_S = 10
-"""The largest backward step of the clock, in seconds, across which arrival times keep their order.
+"""The largest backward step of this machine's clock, in seconds, after which arrival timestamps still rise.
 
-After a larger step, they follow the clock.
-"""
+After a larger step, they go back with the clock."""
 _GETS_ARRIVAL = "so the values get the time of their arrival"
 _OTHER_ZONE = timezone(timedelta(hours=1))
 _ANY_MOMENT = datetime(2001, 2, 3, 4, 5, 6, tzinfo=UTC)
@@ -71,8 +70,7 @@ def _is_valid_pattern(pattern: str) -> bool:
 def form_of(time: object) -> str | None:
     """Guess the format of a timestamp in JSON, as the `form` of a `TimeReader`.
 
-    Return None if the value does not show it.
-    """
+    Return None if the value looks like neither a date nor a Unix timestamp."""
     if isinstance(time, str):
         if _ISO_DATE.match(time):
             return "ymd"
@@ -95,10 +93,10 @@ class StatedTimes:
         self._by_form[form][row] = text if text.isascii() else ascii(text)
 
     def read(self, arrivals: Times) -> tuple[Times, Mask, dict[int, str]]:
-        """Return the time of each row, a mask of the rows that have one, and notices by row.
+        """Parse the collected timestamps. Return each row's time, a mask of the readable ones, and hints by row.
 
-        A row gets a notice if its time cannot be read, or is a local time that does not exist.
-        """
+        `arrivals` has the arrival time of each row. A row gets a hint if its time cannot be read, or is a local time
+        that does not exist."""
         times, is_read, notices = arrivals.copy(), np.zeros(len(arrivals), np.bool_), {}
         for form, texts in self._by_form.items():
             rows = np.fromiter(texts, np.intp, len(texts))
@@ -119,8 +117,8 @@ class StatedTimes:
     def _read(self, form: str, texts: Sequence[str], arrivals: Times) -> tuple[Times, np.ndarray, dict[int, str]]:
         """Parse timestamps of one format, and return them with a mask of the unreadable ones.
 
-        The third result has the UTC offset of winter time for each local time that the clocks skip.
-        """
+        The third result lists the local times that do not exist because summer time begins, by position. Each has the
+        UTC offset of winter time, for a hint to the user."""
         column = pa.array(texts, pa.string())
         reader = TimeReader(UTC, form, self._precision)
         times, is_bad = reader.read(column)
@@ -138,10 +136,9 @@ class StatedTimes:
         return times, is_bad, skipped
 
     def _from_local(self, local: int, arrival: int) -> int:
-        """Convert a local time to UTC. In the hour that occurs twice, choose the time that is nearer to the arrival.
+        """Convert a local time to UTC. If it occurs twice in autumn, choose the one nearer to the message's arrival.
 
-        The order of the messages would not tell, because the broker may deliver them again.
-        """
+        The order of the messages cannot decide between the two, because the broker may deliver old messages again."""
         per_second = self._precision.per_second
         moment = _NAIVE_1970 + timedelta(seconds=local // per_second)
         offsets = [self._zone.utcoffset(moment.replace(fold=fold)) or timedelta() for fold in (0, 1)]
@@ -159,8 +156,7 @@ class TimeCheck:
     def doubts(self, times: Times, arrivals: Times, is_stated: Mask) -> Iterator[tuple[int, About, str]]:
         """Yield each row with a doubtful timestamp, with the kind and text of a notice.
 
-        A `WRONG_TIME` must not be stored.
-        """
+        A timestamp with the kind `WRONG_TIME` must not be stored. One that is only a little in the future may be."""
         if self._takes_any_time:
             return
         per_second = self._precision.per_second
@@ -203,19 +199,21 @@ class OwnClockCheck:
 
 
 class ArrivalTimes:
-    """Makes the arrival times of each series rise strictly, so that no point overwrites the one before it."""
+    """Gives timestamps to values whose message has none, based on the time of their arrival.
+
+    The timestamps of each series rise strictly, so that no point overwrites the one before it."""
 
     def __init__(self, precision: Precision) -> None:
         self._bridged_step = _BRIDGED_STEP_S * precision.per_second
         self._now = LEAST_TIME
-        """The latest arrival. It stands still while the clock of the machine is set back a little."""
+        """The latest arrival time so far. After a small backward step of the clock, it stands still for a while."""
         self._last: dict[Hashable, int] = {}
 
     def next_time(self, series: Iterable[Hashable], arrival: int) -> int:
-        """Return a new arrival timestamp for a row with values of these series.
+        """Return the timestamp for a row with values of these series, whose message arrived at `arrival`.
 
-        Rows must come in the order of their arrival.
-        """
+        It is the arrival time, raised if needed to lie after the last timestamp given to any of these series. Rows must
+        come in the order of their arrival."""
         if arrival < self._now - self._bridged_step:
             self._now = arrival
             self._last.clear()
@@ -227,5 +225,7 @@ class ArrivalTimes:
         return time
 
     def forget_past(self) -> None:
-        """Free the memory of the series whose next arrival is certainly later than their last time."""
+        """Forget the last timestamp given to each series if it lies before the latest arrival, to free memory.
+
+        Such a timestamp is no longer needed, because the next value of the series gets a later one anyway."""
         self._last = {series: time for series, time in self._last.items() if time >= self._now}

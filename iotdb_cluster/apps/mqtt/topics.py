@@ -1,4 +1,4 @@
-"""Converts topics to the levels of paths."""
+"""Converts MQTT topics to the levels of series paths, and checks and compares topic filters."""
 
 import re
 from collections.abc import Sequence
@@ -58,10 +58,9 @@ def without_share(text: str) -> str:
 
 
 def without_covered(filters: Sequence[str]) -> list[str]:
-    """Return the filters without those that another filter covers.
+    """Return the MQTT topic filters, without those whose topics another filter in the list also matches.
 
-    A broker may send a copy of a message for each filter.
-    """
+    With overlapping filters, a broker may send a copy of a message for each of them."""
     distinct = list(dict.fromkeys(filters))
     kept: list[str] = []
     for at, each in enumerate(distinct):

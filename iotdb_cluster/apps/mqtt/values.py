@@ -22,7 +22,7 @@ FIELDS_MAX_COUNT = 10_000
 NUMBER_TYPES = frozenset({int, float})
 _INT64 = range(-(2**63), 2**63)
 _WORD_MAX_CHARACTERS = 40
-"""The length of the longest string that can be a number or a mark for a missing value."""
+"""The length of the longest string that is tested for being a number or a missing value, such as `n/a`."""
 _NOT_PLAIN = kind.DECORATED | kind.COMMA | kind.MAYBE_COMMA
 _PLAIN_DECIMAL = re.compile(r"[-+]?[0-9]{1,15}(?:\.[0-9]+)?")
 _MAY_BE_NUMBER = re.compile(r"[^\w:/]{0,3}[0-9][^:]*")
@@ -30,7 +30,9 @@ _MAY_BE_NUMBER = re.compile(r"[^\w:/]{0,3}[0-9][^:]*")
 Value = bool | int | float | str
 
 Spellings = dict[tuple[int, str, object], str]
-"""The original text of each value, keyed by its message's position, its measurement in stored form, and the value."""
+"""The original text of converted values, such as `007` for 7.
+
+The key is the message's position in its batch, the measurement's name as the cluster stores it, and the value."""
 
 
 class Untyped(str):
@@ -40,7 +42,9 @@ class Untyped(str):
 
 
 class Point(NamedTuple):
-    """One value of the message at `position`. `device` and `name` have the stored form."""
+    """One value from the MQTT message at `position` in its batch.
+
+    `device` and `name` are spelled as the cluster stores them."""
 
     position: int
     device: str
@@ -162,18 +166,19 @@ class RowCollector(RowBuilder):
         super().__init__()
         self._numeric_shapes: dict[tuple[str, ...], int] = {}
         self._mixed_shapes: dict[tuple[tuple[str, ...], tuple[DataType, ...]], tuple[int, str]] = {}
-        """The number of each row shape and its format for `struct`, by the names and types of its fields."""
+        """A cache of row shapes (lists of fields), by the names and types of the fields.
+
+        Each value is the shape's number, and the `struct` format that packs its values."""
         self._fields: dict[tuple[str, DataType], Field] = {}
         """A cache of the fields by name and type.
 
-        Devices that report only changes have few fields, but combine them differently in nearly every message.
-        """
+        It helps with devices that report only changed values. They have few fields, but nearly every message has
+        another combination, so the caches of whole row shapes miss."""
 
     def row_of(self, record: Mapping[str, Any]) -> PackedRow:
-        """Pack the values of a non-empty record as a row, without adding the row.
+        """Pack a non-empty mapping of measurement names to values as a binary row, without adding it to the batch.
 
-        Raises `BadMessage` or `PathIllegal`.
-        """
+                Raises `BadMessage` or `PathIllegal`."""
         values = record.values()
         is_numeric = NUMBER_TYPES.issuperset(map(type, values))
         if not (values and is_numeric and min(values) >= -EXACT_IN_DOUBLE and max(values) <= EXACT_IN_DOUBLE):

@@ -28,7 +28,7 @@ class Task(NamedTuple):
 
 @dataclass(slots=True)
 class Outcome:
-    """The result of handling some time ranges: which of them are done, and which losses were found."""
+    """The result of replicating some time ranges: which are done, and where the target could not be made equal."""
 
     done: list[MarkedSpan]
     """The finished time ranges. The last one may be only the first part of a requested range."""
@@ -37,7 +37,7 @@ class Outcome:
     without_surplus: list[MarkedSpan] = field(default_factory=list)
     losses: list[Loss] = field(default_factory=list)
     too_old: list[Loss] = field(default_factory=list)
-    """The points that the centre has refused because they are older than its TTL."""
+    """The time ranges of points that the centre (target) has refused because they are older than its TTL."""
 
     @classmethod
     def of(cls, pieces: Sequence[SpanPiece]) -> "Outcome":
@@ -46,7 +46,10 @@ class Outcome:
 
 @dataclass(slots=True)
 class Finished:
-    """The finished work and the changes to the list of losses that the sender has yet to record at the edge."""
+    """The progress that a pipe's sender has yet to record at the edge (source).
+
+    It has the finished time ranges, and the losses to add or withdraw. A loss is a time range in which the two sides
+    may stay different."""
 
     sent: list[MarkedSpan] = field(default_factory=list)
     checked: list[MarkedSpan] = field(default_factory=list)
@@ -68,9 +71,8 @@ def next_task(pipe: Pipe, finished: Finished, fresh: Iterable[MarkedSpan], near:
     """Return the sender's next task, or None if no work is pending.
 
     The `fresh` (most recently changed) time ranges come first, so that the centre stays current while a backlog drains.
-    Deletes, older writes and checks follow. Ranges that are `near` each other are merged, because each range costs a
-    count on both sides.
-    """
+    Deletes, older writes and checks follow. Ranges of writes or checks that are within `near` time units of each other
+    are merged, because each range costs a request for checksums on both sides."""
     if writes := _together(subtracted(fresh, finished.sent), near):
         return Task(Work.CHANGES, writes[::-1], is_fresh=True)
     changes = subtracted(pipe.changes.taken, finished.sent)

@@ -1,4 +1,4 @@
-"""The calls of a pipe's sender to the edge or to the centre."""
+"""The calls of a pipe's sender to the edge (source cluster) or to the centre (target cluster)."""
 
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
@@ -76,11 +76,13 @@ class PipeClient(InternalSession):
         self.can_widen = False
         """True if the cluster can widen the type of a series.
 
-        It can if its last view of the pipe had notes, because both features came with the same format.
-        """
+        This is inferred from whether its last response said that it stores notes for pipes, because both features came
+        with the same cluster format."""
         self.deleted = ExpiredTimes()
         self.refused = ExpiredTimes()
-        """The times that the cluster has deleted as expired, and those that it refuses, as of the last count."""
+        """The TTL cutoffs of the cluster, as of the last request for checksums.
+
+        It has deleted the points up to `deleted`, and refuses new points up to `refused`."""
         self.ca_flag = _CA_FLAG
         """The flag that our error messages name instead of `--ca-file` when a node requires TLS."""
         self.only_reads = False
@@ -123,15 +125,18 @@ class PipeClient(InternalSession):
         return codec.read_schema(PayloadReader(body, "schema")) if body else expected
 
     def count(self, scope: Scope, max_points: int) -> tuple[tuple[RangeDigest, ...], bool]:
-        """Return a digest for each device in the scope, and whether the result is complete.
+        """Return the point count and checksum of each device in `scope`, and whether the result is complete.
 
-        It is incomplete if the scope has too many points.
-        """
+        The scope is a time range, and optionally some devices. The result is incomplete if the scope has more points
+        than `max_points` allows."""
         response = self._count(DigestRequest(self.database, (scope,), max_points=max_points))
         return response.by_scope[0], response.is_complete
 
     def digests(self, scopes: Sequence[Scope], *, by_series: bool = False) -> list[DigestTable]:
-        """Fetch the digests (point counts and checksums) of each scope, in as few calls as possible."""
+        """Fetch the digests (point counts and checksums) of each scope, in as few calls as possible.
+
+        A scope is a time range, and optionally some devices. There is a digest for each device, or with `by_series` for
+        each series."""
         totals = [DigestTable() for _ in scopes]
         waiting = list(enumerate(scopes))
         while waiting := [(place, scope) for place, scope in waiting if scope.first <= scope.last]:
@@ -152,8 +157,7 @@ class PipeClient(InternalSession):
     def confirm(self) -> None:
         """Raise an error if the database is gone, or the user may not read it.
 
-        This call also refreshes `deleted` and `refused`.
-        """
+        This call also refreshes the cluster's TTL cutoffs in `deleted` and `refused`."""
         self.count(Scope(0, -1), 1)
 
     def rows(
@@ -178,7 +182,7 @@ class PipeClient(InternalSession):
         self._ask("pipeSeries", self._sender(fencing_token), codec.encode_schema(schema))
 
     def by_leader(self, rows: DeviceRows) -> Iterator[tuple[Route, DeviceRows]]:
-        """Divide rows among the leaders of their devices, so that no node has to forward them."""
+        """Divide rows by the node that leads their device's data group, so that no node has to forward them."""
         routes = self.routes_of([self.database.path + device for device in rows.devices])
         for route in dict.fromkeys(routes):
             yield route, rows.where(np.array([of_device is route for of_device in routes]).repeat(rows.counts))
@@ -217,9 +221,8 @@ class PipeClient(InternalSession):
     def _ask(self, method: str, *arguments: str | bytes | bool, route: Route | None = None) -> _Response:
         """Call a Thrift method, and retry after an unknown outcome only if `only_reads` is set.
 
-        The retries of `Failover` are not used, because they would give up a count after 5 s and start more copies of
-        it.
-        """
+        The retries of `Failover` are not used, because they would give up a slow request for checksums after 5 s, and
+        start the same work again while the first is still running."""
         failover = route or self.default_route
         for _ in range(_REPETITIONS if self.only_reads else 0):
             with suppress(OutcomeUnknown):  # The last attempt raises it.
@@ -275,6 +278,6 @@ def check_precisions(edge: PipeClient, centre: PipeClient) -> None:
 
 
 def _first_scopes(scopes: Sequence[Scope]) -> tuple[Scope, ...]:
-    """Return as many of the leading scopes as fit into one request, but at least one."""
+    """Return as many of the leading scopes (time ranges with devices) as fit into one request, but at least one."""
     named = accumulate(len(scope.devices or ()) for scope in scopes[:SCOPES_MAX])
     return tuple(scopes[: max(1, sum(count <= _DEVICES_OF_CALL for count in named))])

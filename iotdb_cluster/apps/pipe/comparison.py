@@ -1,9 +1,9 @@
 """Finds out where the points of two databases differ, while sending as little as possible over the link.
 
-The digests of whole devices come first, because they are few and nearly always equal. For a device that differs, those
-of its series follow. Times in which a series still differs are halved, until so few points are left that they can be
-sent, or read from the centre. Each call to the centre asks about many such ranges, because a round trip may be long.
-"""
+A *digest* is the point count and checksum of a device or series in a time range. The digests of whole devices are
+compared first, because they are few and nearly always equal. For a device that differs, those of its series follow.
+Times in which a series still differs are halved, until so few points are left that they can be sent, or read from the
+centre. Each call to the centre asks about many such ranges, because a round trip may be long."""
 
 from collections.abc import Generator, Iterable, Iterator, Sequence
 from enum import Enum
@@ -28,21 +28,20 @@ READ_MAX_POINTS = 1_000
 
 class DifferenceKind(Enum):
     MISSING = "missing"
-    """Only the edge has points at these times."""
+    """Only the edge (source) has points in this time range."""
     SURPLUS = "surplus"
-    """Only the centre has points at these times."""
+    """Only the centre (target) has points in this time range."""
     UNEQUAL = "unequal"
     """Both sides have points, but these differ.
 
-    In an exact comparison, they have the same timestamps and different values.
-    """
+    If the comparison went down to single points, both sides have the same timestamps with different values."""
 
 
 class Difference(NamedTuple):
-    """A time range in which a series, or a `WHOLE_DEVICE`, differs between the edge and the centre.
+    """A time range in which a series differs between the edge (source) and the centre (target).
 
-    There are points at the timestamps `first` and `last`.
-    """
+    If `name` is `WHOLE_DEVICE`, it stands for all series of the device. The range begins and ends with a point, unless
+    it was cut afterwards."""
 
     kind: DifferenceKind
     device: str
@@ -66,8 +65,7 @@ class Difference(NamedTuple):
     def outside(self, times: Iterable[MarkedSpan]) -> list["Difference"]:
         """Return the parts of this difference that lie outside `times`.
 
-        Each keeps `points`, which is then an upper bound.
-        """
+        Each part keeps the whole difference's number of `points`, which is then only an upper bound."""
         return [self._replace(first=part.first, last=part.last) for part in subtracted([self.span], times)]
 
 
@@ -86,14 +84,14 @@ class _SuspectRange(NamedTuple):
 class Comparison:
     """Finds the differences between the points of the edge (source) and the centre (target) in given time ranges.
 
-    With `with_surplus`, it also looks for points that only the centre has.
+        With `with_surplus`, it also looks for points that only the centre has.
 
-    With `unequal_points`, the comparison is not exact: it stops at series or devices that have at most that many points
+        With `unequal_points`, the comparison is not exact: it stops at series or devices that have at most that many points
     at the edge, because sending them costs less than a closer look.
 
-    A point that has expired at the edge is no surplus. But the edge accepts points at expired times again after its TTL
-    or its clock was corrected. `with_reopened` compares the whole history of the devices to which that has happened.
-    """
+    A point that only the centre has is not reported if it has expired at the edge. But the edge accepts points at
+    expired times again after its TTL or its clock was corrected. `with_reopened` compares the whole history of the
+    devices to which that has happened."""
 
     def __init__(
         self,
@@ -110,13 +108,14 @@ class Comparison:
         self._with_reopened = with_reopened
         self._unequal_points = unequal_points
         self.may_have_surplus = False
-        """True once the centre has shown points of a device whose digests differ."""
+        """True once the centre (target) was found to have points of a device whose checksum differs from the edge's.
+
+        Some of these points may exist only at the centre."""
 
     def differences(self, pieces: Sequence[SpanPiece]) -> Iterator[list[Difference]]:
-        """Yield the differences within the pieces, in batches.
+        """Yield the differences within the given time ranges (`pieces`), in batches.
 
-        A batch concerns either only whole devices or only series.
-        """
+        A batch concerns either only whole devices or only series."""
         scopes = [Scope(*self._compared_times(piece), piece.selection.devices) for piece in pieces]
         suspects: list[_SuspectRange] = []
         for piece, scope, at_centre in zip(pieces, scopes, self._centre.digests(scopes), strict=True):
@@ -132,10 +131,10 @@ class Comparison:
                 suspects[:0] = yield from self._by_series(suspect, at_edge, at_centre)
 
     def _compared_times(self, piece: SpanPiece) -> tuple[int, int]:
-        """Return the first and last time of a piece that must be compared.
+        """Return the first and last timestamp of the part of a time range (`piece`) that must be compared.
 
-        The centre may have years of data that have expired at the edge, and should not count them needlessly.
-        """
+        The centre (target) may have years of data that have expired at the edge (source), and should not compute their
+        checksums needlessly."""
         first, last, _ = piece.span
         begin, end = times_of(list(piece.digests.values())) if piece.digests else (last + 1, last)
         if not self._with_surplus:
@@ -154,10 +153,9 @@ class Comparison:
     def _by_devices(
         self, piece: SpanPiece, scope: Scope, at_centre: DigestTable
     ) -> Generator[list[Difference], None, list[_SuspectRange]]:
-        """Compare the digests of whole devices.
+        """Compare the point counts and checksums of whole devices in one time range.
 
-        Yield the differences that need no closer look, and return the ranges that do.
-        """
+                Yield the differences that need no closer look, and return the ranges that do."""
         missing, surplus, mixed = _sorted_out(piece.digests, at_centre, piece.digests.keys() | at_centre.keys())
         self.may_have_surplus |= bool(surplus or mixed)
         is_small = sum(mine.points for mine, _ in mixed) <= self._unequal_points
@@ -173,10 +171,10 @@ class Comparison:
     def _by_series(
         self, suspect: _SuspectRange, at_edge: DigestTable, at_centre: DigestTable
     ) -> Generator[list[Difference], None, list[_SuspectRange]]:
-        """Compare the digests of single series.
+        """Compare the point counts and checksums of single series in a time range that may differ.
 
-        Yield the differences found, and return the half ranges that need a closer look.
-        """
+        Yield the differences found. If too many points are left to compare them one by one, return the two halves of
+        their time range for a closer look."""
         keys = [key for key in at_edge.keys() | at_centre.keys() if suspect.selection.includes(*key)]
         missing, surplus, mixed = _sorted_out(at_edge, at_centre, keys)
         differences = [Difference.of(DifferenceKind.MISSING, digest) for digest in missing]
@@ -200,8 +198,8 @@ class Comparison:
     def _wanted(self, differences: Iterable[Difference]) -> list[Difference]:
         """Filter out surplus (points that only the centre has) if it is not asked for, or has expired at the edge.
 
-        This uses the expiry that the edge has reported after reading its points.
-        """
+        This uses the TTL cutoffs that the edge (source) has reported after its points were read, so that points which
+        expired during the comparison do not count."""
         deleted = self._expired_times()
         wanted = []
         for difference in differences:
@@ -223,7 +221,9 @@ class Comparison:
 def _sorted_out(
     at_edge: DigestTable, at_centre: DigestTable, keys: Iterable[SeriesKey]
 ) -> tuple[list[RangeDigest], list[RangeDigest], list[tuple[RangeDigest, RangeDigest]]]:
-    """Return the digests that only the edge has, those that only the centre has, and the pairs that differ."""
+    """Compare the digests (point counts and checksums) of both sides of a pipe, for the series or devices in `keys`.
+
+    Return those that only the edge (source) has, those that only the centre (target) has, and the pairs that differ."""
     missing = []
     surplus = []
     mixed = []

@@ -1,4 +1,7 @@
-"""Decides which side wins where both have a value or a label (docs/internals/pipes.md, "Conflicts")."""
+"""Decides which side of a pipe wins where both have a value or a label (docs/internals/pipes.md, "Conflicts").
+
+A *label* is a tag, an attribute or an alias. The *protection* lists the time ranges and series in which the centre
+(target) may have values or labels of its own, which the edge (source) must not overwrite."""
 
 from collections.abc import Collection, Iterable, Sequence
 
@@ -32,7 +35,9 @@ class Conflicts:
     # -- values --------------------------------------------------------------------------------------------------------
 
     def need_exact_comparison(self, times: MarkedSpan) -> bool:
-        """Return False if the edge's rows in this time range may be sent without checking the centre's values."""
+        """Tell whether the centre (target) may have values of its own in this time range that must be kept or saved.
+
+        If so, the points must be compared one by one. Otherwise, the edge's rows may simply overwrite them."""
         if self.saved is not None or self.protects_all:
             return True
         protection = self._lease.protection
@@ -45,10 +50,10 @@ class Conflicts:
         return joined(within([*protection.uncompared, *protection.values.of(key)], times))
 
     def after_comparison(self, compared: Sequence[MarkedSpan], kept: SeriesRanges) -> None:
-        """Update the protection after an exact comparison of all series in the time ranges `compared`.
+        """Update where the centre's (target's) own values are protected from being overwritten.
 
-        `kept` has the ranges in which the centre's values were left as they were. These stay protected.
-        """
+        Call it after all series in the time ranges `compared` were compared point by point. `kept` has the ranges in
+        which the centre's values differ and were left as they were. These stay protected."""
         protection = self._lease.protection
         values = protection.values.without_times(compared) if self._renews else protection.values
         self._lease.protection = protection._replace(
@@ -57,17 +62,17 @@ class Conflicts:
         )
 
     def forget_series(self, keys: Collection[SeriesKey]) -> None:
-        """Stop protecting the values of these series. The centre lacks them, so it has no values to lose."""
+        """Stop protecting these series from being overwritten, because the centre (target) lacks them."""
         protection = self._lease.protection
         self._lease.protection = protection._replace(values=protection.values.without_series(keys))
 
     # -- labels --------------------------------------------------------------------------------------------------------
 
     def relabelled(self, device: str, mine: Measurement, theirs: Measurement) -> Measurement:
-        """Return the centre's series with the labels that it should have.
+        """Return the centre's series `theirs` with the labels (tags, attributes and alias) that it should have.
 
-        A protected series only gets the labels that it lacks.
-        """
+        These are the labels of the edge's series `mine`. But if the centre's own labels are protected, the series keeps
+        them, and only gets those that it lacks."""
         if self.saved is None and self._protects_labels((device, mine.name)):
             return with_labels(theirs, labels_of(mine) | labels_of(theirs))
         if self.saved is not None and has_other_labels(theirs, mine):
@@ -75,10 +80,11 @@ class Conflicts:
         return with_labels(theirs, labels_of(mine))
 
     def after_schemas(self, edge: PipeSchema, centre: PipeSchema) -> None:
-        """Narrow the protection to the series that have labels of their own at the centre, and list the conflicts.
+        """Update which series at the centre (target) keep their own labels, and report the conflicts as losses.
 
-        A series that the edge lacks stays protected, because an insert may create it there without any label.
-        """
+        Labels are tags, attributes and aliases. A series stays protected only if it has a label that differs from the
+        edge's (source's). A labelled series that the edge lacks stays protected, too, because an insert may create it
+        there without any label."""
         if not (self.protects_all or self._lease.protection.labels):
             return
         protected: list[SeriesKey] = []

@@ -1,7 +1,9 @@
 """Makes the centre's points in given time ranges equal to the edge's, as far as the rules of a pipe allow.
 
-Each method takes spans in the order of their urgency, and handles as many of them as the link carries in some seconds.
-"""
+The *edge* is the source cluster, and the *centre* is the target. Each method takes time ranges (*spans*) in the order
+of their urgency, and handles as much of them as the network link carries in some seconds. It divides them into
+*pieces*, which are compared and finished as a whole. A *loss* is a record, shown to the user, of a time range in which
+the sides may stay different."""
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from contextlib import contextmanager
@@ -34,17 +36,16 @@ from iotdb_cluster.types.spans import ALL_TIMES, MarkedSpan, SpanKind, joined, s
 from iotdb_cluster.types.widening import NARROWER
 
 _GROWTH_OF_EQUAL_PIECES = 8
-"""The factor by which the next piece (time range) grows after one that was equal on both sides.
+"""The factor by which the next compared time range may have more points if the last one was equal on both sides.
 
-An equal piece costs almost nothing on the link.
-"""
+For an equal range, only checksums cross the network."""
 
 
 class Copier:
     """Compares time ranges of both sides, and sends the rows or removals that the centre needs.
 
-    It calls `after_request` after each request, so that the sender can renew its lease during a long piece.
-    """
+    It calls `after_request` after each request, so that the sender can renew its lease while a large time range is
+    copied."""
 
     def __init__(
         self,
@@ -61,15 +62,15 @@ class Copier:
         self._after_request = after_request
         self._pieces = Pieces(edge)
         self._may_grow = False
-        """True if the last piece was only a part of its span, and none of its points had to be sent."""
+        """True if the last compared time range was only a part of the requested one, and no point had to be sent."""
         self.fencing_token = b""
         self.counts = Counts()
 
     def copy_changes(self, spans: Sequence[MarkedSpan]) -> Outcome:
         """Send the points of the changed time ranges that the centre lacks or has with other values.
 
-        The ranges do not say which series were written, so they lift no protection of the centre's values.
-        """
+        Values of the centre (target) that are protected from being overwritten stay so, because the ranges do not say
+        which series were written at the edge (source)."""
         pieces = self._next_pieces(spans)
         outcome = Outcome.of(pieces)
         if self._may_conflict(pieces):
@@ -99,10 +100,9 @@ class Copier:
     def carry_deletes(self, spans: Sequence[MarkedSpan], link: Link, deletes: Sequence[MarkedSpan] | None) -> Outcome:
         """Replicate deletes: remove the centre's points that the edge lacks, in the series and time ranges of `spans`.
 
-        A DELETE statement itself is never repeated. A span may be merged from several statements, and so cover more
-        than they did. `deletes` says what the statements named. It is None if the edge cannot tell, because it lacks
-        format 9.
-        """
+        A DELETE statement itself is never repeated. A time range in `spans` may be merged from several statements, and
+        so cover more than they did. `deletes` says what the statements named. It is None if the edge cannot tell,
+        because it lacks format 9."""
         if self._conflicts.protects_all:
             link = link._replace(protected_ranges=(ALL_TIMES,))
         pieces = self._next_pieces(spans)
@@ -114,10 +114,10 @@ class Copier:
         return outcome
 
     def times_without_dropped_series(self, deletes: Sequence[MarkedSpan]) -> list[MarkedSpan]:
-        """For each series that the edge has just dropped, return the time ranges outside its points at the centre.
+        """Return the time ranges before and after the centre's points of the series that the edge has just dropped.
 
-        If the series is created again, a DELETE is replicated only within these ranges.
-        """
+        The centre (target) may now have the only copy of these points. So if the edge (source) creates such a series
+        again, a DELETE is replicated only within the returned ranges."""
         database = self._edge.database.path
         free: list[MarkedSpan] = []
         for dropped in deletes:
@@ -129,7 +129,7 @@ class Copier:
         return free
 
     def list_deletes(self, spans: Sequence[MarkedSpan]) -> Outcome:
-        """Record as losses the deletes that are not replicated, for a sender that must not remove anything."""
+        """Report the centre's points that were deleted at the edge as losses, for a pipe that replicates no deletes."""
         pieces = self._next_pieces(spans)
         outcome = Outcome.of(pieces)
         for surplus in self._deleted_points(pieces, outcome):
@@ -139,7 +139,9 @@ class Copier:
     # -- comparing -----------------------------------------------------------------------------------------------------
 
     def _next_pieces(self, spans: Sequence[MarkedSpan]) -> list[SpanPiece]:
-        """Return the next pieces to compare, taken from the beginning of `spans`."""
+        """Return the next time ranges (pieces) to compare, from the beginning of `spans`.
+
+        Together they have about as many points as the network link carries in some seconds."""
         growth = _GROWTH_OF_EQUAL_PIECES if self._may_grow else 1
         max_points = min(growth * self._centre.pace.piece_points, DIGEST_MAX_POINTS // 2)
         pieces: list[SpanPiece] = []
@@ -192,7 +194,9 @@ class Copier:
         ]
 
     def _left_out_at_centre(self, pieces: Sequence[SpanPiece]) -> list[tuple[SeriesKey, MarkedSpan]]:
-        """Return the time ranges in which the centre has points of the series that the pipe has to leave out."""
+        """Return the time ranges in which the centre (target) has points of series that the pipe leaves out.
+
+        A series is left out if it cannot be replicated, for example because it has another type at the centre."""
         keys = {series.key for series in self._schemas.left_out}
         digests = self._series_at_centre(pieces, tuple(sorted({device for device, _ in keys})))
         return [(digest.key, MarkedSpan(digest.first, digest.last)) for digest in digests if digest.key in keys]
@@ -227,10 +231,10 @@ class Copier:
         return named
 
     def _deleted_points(self, pieces: Sequence[SpanPiece], outcome: Outcome) -> Iterator[list[Difference]]:
-        """Yield the points in the deleted ranges that only the centre has.
+        """Yield, in batches, the points that only the centre (target) has within the time ranges of deletes.
 
-        Those that cannot be judged are added to `outcome` as losses.
-        """
+        Some points are added to `outcome` as losses instead: those that may have expired at the edge (source) rather
+        than been deleted, and those of series that the pipe cannot replicate."""
         database = self._edge.database.path
         for piece in pieces:
             pattern = Pattern.parse(piece.span.deleted)
@@ -272,10 +276,10 @@ class Copier:
     def _send_exactly(
         self, pieces: Sequence[SpanPiece], outcome: Outcome, *, with_surplus: bool
     ) -> tuple[MarkedSpan, ...]:
-        """Send only the points that differ and are not protected.
+        """Compare point by point, and send the missing and differing points, except over the centre's protected values.
 
-        Return the time ranges in which the centre keeps points of its own.
-        """
+        Return the time ranges in which the centre (target) keeps conflicting values and, `with_surplus`, those in which
+        it has points that the edge (source) lacks."""
         centre_only: tuple[MarkedSpan, ...] = ()
         # The values of a left-out series cannot be compared yet. They stay protected for the day when they can.
         kept = SeriesRanges().with_ranges(
@@ -298,7 +302,9 @@ class Copier:
         return centre_only
 
     def _resolve(self, unequal: list[Difference]) -> tuple[list[Difference], list[tuple[SeriesKey, MarkedSpan]]]:
-        """Divide differing values into those that the edge replaces, and those that the centre keeps."""
+        """Divide differing values into those that the edge (source) overwrites, and those that the centre keeps.
+
+        With `--overwrite`, the centre's values are saved to files, and all are overwritten."""
         if unequal and self._conflicts.saved is not None:
             for rows in self._rows_of(self._centre, unequal):
                 self._conflicts.saved.add_rows(rows)
@@ -342,10 +348,9 @@ class Copier:
     def _wanted_cells(self, rows: DeviceRows, batch: Sequence[Difference]) -> dict[ColumnKey, Mask]:
         """Return a mask for each column that selects the cells which the differences in `batch` call for.
 
-        Only replicated series are selected. A series that is too new for the known schema is not lost, because its
-        changes are still waiting. That is not true of a series whose type was widened during the round, so this raises
-        `TypeChanged` for it.
-        """
+        Only replicated series are selected. The points of a series that was created after the schema was last read are
+        skipped but not lost, because the edge still lists their time ranges as changed. That is not true of a series
+        whose type was widened meanwhile, so this raises `TypeChanged` for it."""
         numbers: dict[frozenset[ColumnKey], int] = {}
         carried = [self._schemas.carried.get(device, frozenset()) for device in rows.devices]
         kind_of = np.array([numbers.setdefault(keys, len(numbers)) for keys in carried]).repeat(rows.counts)

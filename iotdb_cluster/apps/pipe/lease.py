@@ -1,4 +1,6 @@
-"""Holds a sender's lease on its pipe at the edge, and records the sender's progress and findings there."""
+"""Holds a sender's lease on its pipe at the edge (source cluster), and records the sender's progress there.
+
+Each *step* is one entry in the edge's meta log, which also renews the lease."""
 
 from collections.abc import Callable, Iterable, Sequence
 
@@ -19,10 +21,11 @@ _FINISHED_MAX = 256
 class PipeLease:
     """A sender's exclusive right to run a pipe, together with the state that the sender stores at the edge.
 
-    Other objects change `finished` and `notes`, and the next `advance` stores both in one log entry. An edge of format
-    6 stores neither notes nor the newer causes of losses. The notes then last until the next `open`, and `on_unlisted`
-    is called with each such loss.
-    """
+    Other objects change `finished` and `notes`, and the next `advance` stores both in one log entry. `finished` is the
+    progress, and `notes` is what the sender has learned about the centre (target), such as its TTL cutoffs. An edge
+    (source) with cluster format 6 stores no notes, and no losses with a cause that is newer than that format. The notes
+    then stay only in this process, and the next `open` resets their `protection`. `on_unlisted` is called with each
+    loss that cannot be stored."""
 
     def __init__(
         self, edge: PipeClient, options: PipeOptions, lease_id: bytes, on_unlisted: Callable[[Loss], None]
@@ -47,7 +50,7 @@ class PipeLease:
 
     @property
     def view(self) -> PipeView:
-        """The state of the pipe as the edge reported it after the last step."""
+        """The state of the pipe, as the edge (source) reported it in response to the sender's last update."""
         assert self._view is not None, "the pipe is open"
         return self._view
 
@@ -120,11 +123,11 @@ class PipeLease:
             self.advance(releases=True)
 
     def check_again(self, spans: Sequence[MarkedSpan]) -> None:
-        """Add time ranges to those that the pipe must compare again, which also holds back their expiry.
+        """Add time ranges to those that the pipe must compare again. Their points do not expire at the edge meanwhile.
 
-        The ranges are recorded as finished, and then as not confirmed by the centre. An edge of any release supports
-        these two steps.
-        """
+        There is no request for this. So the ranges are first recorded as finished, and then everything since the last
+        checkpoint is declared unconfirmed, which makes it pending again. An edge (source) of any release supports these
+        two steps."""
         if spans and self.finished.checked:
             self.advance()
         if new := joined(subtracted(spans, self.pipe.checks.taken)):
@@ -141,7 +144,7 @@ class PipeLease:
                 self._on_unlisted(loss)
 
     def withdraw_losses(self, cause: LossCause, times: MarkedSpan) -> None:
-        """Withdraw the recorded losses with this cause that lie wholly within the time range."""
+        """Withdraw the pipe's records of unreplicated data (losses) with this cause that lie wholly within `times`."""
         for loss in self.pipe.losses:
             if loss.cause is cause and times.first <= loss.first and loss.last <= times.last:
                 self.finished.withdrawn.append(loss)

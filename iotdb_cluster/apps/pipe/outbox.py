@@ -22,8 +22,7 @@ from iotdb_cluster.types.spans import MarkedSpan
 _ROWS_MAX_BYTES = 16 * MIB
 """The most bytes that the rows of a request may have before compression.
 
-Long, repetitive strings compress to almost nothing.
-"""
+A limit on the compressed size is not enough, because long, repetitive strings compress to almost nothing."""
 _REMOVALS_OF_CALL = 500
 
 
@@ -38,11 +37,11 @@ class Counts:
 
 
 class Outbox:
-    """A buffer of writes to the centre.
+    """A buffer of the rows and removals that a pipe sends to the centre (target).
 
-    Nothing is certain to be sent before `flush`. It calls `after_request` after each request. It flushes `saved`
-    before it sends rows, so no value is replaced before its copy is durable.
-    """
+    Nothing is certain to be sent before `flush`. It calls `after_request` after each request. `saved` has the centre's
+    values that will be overwritten. It is flushed before any rows are sent, so no value is replaced before its copy is
+    durable."""
 
     def __init__(
         self,
@@ -127,7 +126,9 @@ class Outbox:
             raise
 
     def _largest_row_text(self, rows: DeviceRows) -> str | None:
-        """Describe the largest row for an error message, or return None if no row can exceed the centre's limit."""
+        """Describe the row with the most bytes of strings, for an error message.
+
+        Return None if no row is large enough to exceed the centre's limit on the size of a request."""
         lengths = {
             name: np.array([len(value or b"") for value in column.values.tolist()])
             for (name, data_type), column in rows.columns.items()

@@ -44,9 +44,8 @@ class Pace:
     def piece_points(self) -> int:
         """The number of points that a piece, a time range that is compared and finished as a whole, should have.
 
-        New changes have to wait for the current piece. On a fast link, a piece still grows beyond a few requests,
-        because the edge decodes whole row groups for each piece.
-        """
+        A piece should be small, because new changes have to wait for it. On a fast link, a piece still grows beyond a
+        few requests, because the edge decodes whole row groups for each piece."""
         return REQUESTS_OF_PIECE * self._fitting_points
 
     def is_worth_routing(self, points: int) -> bool:
@@ -57,7 +56,7 @@ class Pace:
         return min(points, self.request_points) >= FAST_POINTS and self._bytes_per_s == inf
 
     def after_call(self, size_bytes: int, begun_s: float) -> None:
-        """Count the bytes of a call and its answer, and wait until the rate allows the next one."""
+        """Count the bytes of a call and its response, and sleep until the rate limit allows the next call."""
         took_s = self.timer.now_s() - begun_s
         self._round_trip_s = min(self._round_trip_s, took_s)
         self.link_bytes += size_bytes
@@ -67,8 +66,7 @@ class Pace:
     def after_write(self, points: int, begun_s: float) -> None:
         """Adjust the size of requests to the duration of a finished write.
 
-        A small write says nothing about larger ones, unless it was slow.
-        """
+        The size grows to at most four times that of the write. A small write reduces it only if that write was slow."""
         took_s = max(1e-3, self.timer.now_s() - begun_s)
         fitting = points * (REQUEST_S + 2 * self._round_trip_s) / took_s
         if fitting < points or (points >= MOST_POINTS // 2 and fitting < self._fitting_points):

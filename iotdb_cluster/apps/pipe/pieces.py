@@ -9,7 +9,10 @@ from iotdb_cluster.types.spans import MarkedSpan
 
 _ANY_LENGTH = 1 << 64
 _MOST_CHANGE = 8
-"""The largest factor by which one count changes the length of the next time range, unless it finds no points."""
+"""The largest factor by which the length of the next time range grows after its points were counted.
+
+A range without points lifts the limit on the length. After a range with too many points, the length is the extent of
+the points that were seen, divided by this factor."""
 
 
 class Selection(NamedTuple):
@@ -21,7 +24,7 @@ class Selection(NamedTuple):
 
 
 class SpanPiece(NamedTuple):
-    """A time range that is compared as a whole, with the edge's digest of each selected device that has points."""
+    """A time range that is compared as a whole, with the edge's point count and checksum for each device in it."""
 
     span: MarkedSpan
     selection: Selection
@@ -33,18 +36,19 @@ class SpanPiece(NamedTuple):
 
 
 class Pieces:
-    """Divides time ranges into pieces by counting points at the edge alone, so empty years cost nothing on the link."""
+    """Divides time ranges into pieces that each have about a given number of points.
+
+    The points are counted only at the edge (source), so years without data cause no traffic to the centre (target)."""
 
     def __init__(self, edge: PipeClient) -> None:
         self._edge = edge
         self._length = _ANY_LENGTH
-        """The length of the next time range to count. It follows the density of the points that were counted last."""
+        """The length of the next time range whose points are counted. It adapts to the density of the last count."""
 
     def first_of(self, span: MarkedSpan, max_points: int, selection: Selection) -> SpanPiece:
-        """Return the first piece of a time range.
+        """Return the beginning of a time range as a piece to compare, with the checksums of its devices.
 
-        It has more than half of `max_points`, unless it is the whole range.
-        """
+        The piece has more than half of `max_points`, unless it is the whole range."""
         digests = DigestTable()
         points = 0
         start = span.first
@@ -56,10 +60,9 @@ class Pieces:
         return SpanPiece(span._replace(last=start - 1), selection, digests)
 
     def _count_first_part(self, scope: Scope, max_points: int) -> tuple[int, tuple[RangeDigest, ...]]:
-        """Count ever shorter first parts of the scope until a count is complete.
+        """Count the points in ever shorter beginnings of the scope's time range, until one has few enough points.
 
-        Return that part's last time and digests.
-        """
+        Return the last timestamp of that beginning, and the point count and checksum of each device in it."""
         gap_last: int | None = None
         while True:
             last = min(scope.last, scope.first + self._length - 1) if gap_last is None else gap_last

@@ -1,4 +1,8 @@
-"""Decides by the state of both sides whether a sender may go on, and what it must compare again."""
+"""Decides from the records of both sides of a pipe whether its sender may go on, and what it must compare again.
+
+The *edge* is the source cluster, and the *centre* is the target. A *checkpoint* is a rising number that both sides
+store, so a side with a lower number has gone back in time. To *adopt* a target means to take it over although it may
+have points from elsewhere."""
 
 from iotdb_cluster.apps.pipe.client import PipeClient
 from iotdb_cluster.cluster.metagroup.derived.pipe import Pipe, PipeView
@@ -23,14 +27,14 @@ def has_gone_back(pipe: Pipe, centre: PipeView) -> bool:
 def highest_checkpoint(pipe: Pipe, centre: PipeView) -> int:
     """Return the highest checkpoint number that either side has stored for the target.
 
-    The numbers of a target must only rise. Otherwise, an old copy of the edge would take the centre for the older side.
-    """
+    The checkpoint numbers of a target database must only rise. Otherwise, an old copy of the edge (source) could have a
+    higher number than the centre (target), and conclude that it is the centre that has gone back in time."""
     at_edge = pipe.link.checkpoint if pipe.link.target_id == centre.database.id else 0
     return at_edge if centre.incoming is None else max(at_edge, centre.incoming.checkpoint)
 
 
 def _is_new(pipe: Pipe) -> bool:
-    """True until the pipe has been linked to its target. Only from then on does it own the target."""
+    """Tell whether a pipe has not yet begun to work with a target database, and so does not own one yet."""
     return not pipe.link.target_id or not (pipe.link.checkpoint or pipe.taken_at_ms)
 
 
@@ -77,9 +81,9 @@ def resync_of(pipe: Pipe, source: Database, centre: PipeView, *, may_adopt: bool
 def check_no_takeover(edge: PipeClient, centre: PipeClient, pipe: Pipe, now_ms: int) -> None:
     """Raise `PipeRefused` if clients write to the centre instead of the edge. `now_ms` is the centre's time.
 
-    A restore erases the records of a failover, but the newer points remain as its sign. Points from before the pipe's
-    last take, or far in the future, are no sign: the pipe may have sent them, and the edge may have deleted them since.
-    """
+    A restore erases the records of a failover, but the newer points remain as its sign. Points from before the pipe
+    last fetched the edge's changes, or far in the future, are no sign: the pipe may have sent them, and the edge may
+    have deleted them since."""
     precision = edge.precision
     now = now_ms * precision.per_ms
     first = max(now - _RECENT_DAYS * precision.per_day, pipe.taken_at_ms * precision.per_ms)

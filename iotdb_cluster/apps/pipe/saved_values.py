@@ -1,4 +1,4 @@
-"""Saves the values and labels that `pipe --overwrite` replaces at the centre."""
+"""Saves the values and labels (tags, attributes, aliases) that `pipe --overwrite` replaces at the target cluster."""
 
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -22,7 +22,7 @@ from iotdb_cluster.types.pipes import PipeRefused
 from iotdb_cluster.types.schema import ALIAS, ATTRIBUTE, TAG, Measurement
 
 LABELS_FILE = "_labels"
-"""The name of the file with the saved labels, written as SQL statements. `import` skips a file with this name."""
+"""The name of the file with the saved tags, attributes and aliases, as SQL statements. `import` skips this file."""
 
 _BUFFER_MAX_BYTES = 16 * MIB
 
@@ -45,10 +45,12 @@ class SavedValues:
         self._statements: dict[str, None] = {}
         self.point_count = 0
         self.series_count = 0
-        """The number of series whose labels were saved."""
+        """The number of series whose tags, attributes and alias were saved."""
 
     def check_directory(self) -> None:
-        """Create the directory. Raises `PipeRefused` if that fails, or if `import` would meet other files there."""
+        """Create the directory for the saved values, or raise `PipeRefused` if that fails.
+
+        It is also refused if it has unrelated files, because `import` of the directory would read them, too."""
         with self._refusing():
             make_directories(self.directory)
             for path in self.directory.iterdir():

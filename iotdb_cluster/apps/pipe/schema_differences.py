@@ -22,16 +22,15 @@ Measurements = tuple[Measurement, ...]
 
 @dataclass(frozen=True, slots=True)
 class DeviceDifference:
-    """How the series of one device differ between the sides."""
+    """How the series of one device differ between the edge (source) and the centre (target) of a pipe."""
 
     carried: frozenset[ColumnKey]
     missing: Measurements
     other_labels: tuple[tuple[Measurement, Measurement], ...]
     unfit: tuple[tuple[Measurement, Measurement], ...]
-    """The series with different labels, and those with different types.
+    """`unfit` has the series whose types differ, and `other_labels` those whose tags, attributes or alias differ.
 
-    Each pair is (series at the edge, series at the centre).
-    """
+    Each pair is (series at the edge, series at the centre)."""
 
 
 def device_differences(edge: PipeSchema, centre: PipeSchema) -> dict[str, DeviceDifference]:
@@ -64,8 +63,8 @@ def _difference(edge: Measurements, centre: Measurements) -> DeviceDifference:
 def _fits(mine: Measurement, theirs: Measurement) -> bool:
     """Return True if two series have the same type, or both have string types.
 
-    Not even a wider numeric type fits. Its bits would differ, so the checksums of the sides could never agree.
-    """
+    Not even a wider numeric type fits. The same value would have other bits in it, so the checksums of the sides could
+    never agree."""
     return mine.sql_type is theirs.sql_type or {mine.sql_type, theirs.sql_type} <= STRING_TYPES
 
 
@@ -79,7 +78,9 @@ def with_labels(series: Measurement, labels: Mapping[str, str]) -> Measurement:
 
 
 def has_other_labels(theirs: Measurement, mine: Measurement | None) -> bool:
-    """True if the centre's series has a label that the edge lacks, or has with another value."""
+    """Tell whether the centre's series `theirs` has a tag, attribute or alias that the edge's series `mine` lacks.
+
+    The same key with another value counts, too."""
     return any(_is_label(pair[0]) and (mine is None or pair not in mine.props) for pair in theirs.props)
 
 
@@ -108,7 +109,7 @@ def series_text(database: str, device: str, name: str) -> str:
 
 
 def left_out_series(differences: Mapping[str, DeviceDifference]) -> list[LeftOutSeries]:
-    """The series that the centre lacks, or has with another type."""
+    """Return the series that a pipe cannot replicate, because the centre (target) lacks them or has another type."""
     left_out = []
     for device, difference in differences.items():
         for mine, theirs in difference.unfit:

@@ -1,4 +1,4 @@
-"""Brings the series of a pipe's centre up to date."""
+"""Creates and changes the series at a pipe's centre (target), so that they match those of the edge (source)."""
 
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
@@ -23,8 +23,7 @@ from iotdb_cluster.types.widening import as_copy, former_types, widened_to
 POLL_S = 60.0
 """The shortest interval in seconds between comparisons of the whole schema.
 
-No version number shows changed tags, attributes and aliases.
-"""
+Polling is needed because the schema's version number does not change with tags, attributes and aliases."""
 _POLL_SHARE = 0.02
 """The largest share of its time that the sender spends on polling the schema.
 
@@ -34,8 +33,8 @@ With very many series, it polls less often.
 ASK_AGAIN_S = 600.0
 """The seconds after which the sender repeats a schema change that the centre has declined.
 
-A centre that could not widen a series may be able to later: after an upgrade, or when a point is gone.
-"""
+A centre that could not widen a series may be able to later: after an upgrade, or once a value that the wider type would
+round has been deleted."""
 
 _DEVICES_OF_CALL = 2_000
 _MEASUREMENTS_OF_CALL = 4_000
@@ -46,12 +45,12 @@ An alias that moves between series is removed in one round, and set in the next.
 """
 
 Carried = Mapping[str, frozenset[ColumnKey]]
-"""The replicated series of each device: those that the centre has, too, with a type that holds the same values."""
+"""The replicated series of each device: those that the centre (target) also has, with a compatible type."""
 
 
 @dataclass(slots=True)
 class SchemaCopy:
-    """Keeps the schema of the centre in step with the schema of the edge."""
+    """Keeps the schema of a pipe's centre (target) in step with the schema of its edge (source)."""
 
     _edge: PipeClient
     _centre: PipeClient
@@ -81,14 +80,14 @@ class SchemaCopy:
         return [(device, series.name) for device, measurements in devices.items() for series in measurements]
 
     def forget(self) -> None:
-        """Make the next `refresh` look at both sides."""
+        """Make the next `refresh` fetch and compare the schemas of both sides, even if the edge's has not changed."""
         self._version = None
 
     def refresh(self, fencing_token: bytes) -> None:
         """Copy the edge's schema changes to the centre.
 
-        Afterwards, each series that the edge had before the call is in `carried` or `left_out`.
-        """
+        Afterwards, each series that the edge had before the call is either in `carried` (replicated) or in `left_out`
+        (cannot be replicated)."""
         now_s = self._edge.pace.timer.now_s
         version = self._edge.version()
         begun_s = now_s()

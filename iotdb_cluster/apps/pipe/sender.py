@@ -40,10 +40,9 @@ from iotdb_cluster.types.status.jobs import safe_text
 log = structlog.get_logger()
 
 CHECKPOINT_S = 60.0
-"""The interval between checkpoints, in seconds.
+"""The interval in seconds between checkpoints, at which both sides store a rising number to reveal rollbacks.
 
-Each is an entry in the meta log of the centre, which may serve hundreds of pipes.
-"""
+Each is an entry in the meta log of the centre, which may serve hundreds of pipes."""
 FIRST_PAUSE_S = 0.5
 LONGEST_PAUSE_S = 10.0
 PROGRESS_S = 10.0
@@ -56,9 +55,9 @@ _REPORT_TIMEOUT_MS = 15_000
 class PipeSender:
     """Holds the lease of a pipe, and replicates its pending time ranges round by round.
 
-    With `once`, it ends when all that was acknowledged before its start is at the centre. With `repairs`, it
-    compares all times. With `saved`, it also replaces the centre's protected values and labels.
-    """
+    With `once`, it ends when all that was acknowledged before its start is at the centre. With `repairs`, it compares
+    all times. With `saved`, it also overwrites the conflicting values, tags, attributes and aliases of the centre
+    (target), after saving a copy of them to files."""
 
     def __init__(
         self,
@@ -90,7 +89,7 @@ class PipeSender:
             for side in (edge, centre)
         ]
         self._record: IncomingPipe | None = None
-        """The last checkpoint that this sender has made."""
+        """The record that this sender has stored at the centre (target) at its last checkpoint."""
         self._sweep: DailySweep | None = None
         self._has_taken = False
         self._is_linked = False
@@ -108,12 +107,15 @@ class PipeSender:
 
     @property
     def pipe(self) -> Pipe:
-        """The state of the pipe as the edge reported it after the last step."""
+        """The state of the pipe, as the edge (source) reported it in response to the sender's last update."""
         return self._lease.pipe
 
     @property
     def losses(self) -> list[Loss]:
-        """The losses that the edge lists, and those of this run that an edge of format 6 cannot list."""
+        """The records of time ranges that the pipe could not replicate.
+
+        They are those that the edge (source) stores, and those of this run that an edge with cluster format 6 cannot
+        store."""
         return [*self.pipe.losses, *self._lease.unlisted_losses]
 
     def run(self) -> None:
@@ -246,10 +248,9 @@ class PipeSender:
     # -- one interval --------------------------------------------------------------------------------------------------
 
     def _round(self) -> bool:
-        """Take the edge's changes, and work until the next ones are due.
+        """Fetch the changed time ranges from the edge (source), and replicate until the next fetch is due.
 
-        Return False if a sender with `once` is done.
-        """
+        Return False if a sender with `once` is done."""
         interval_s = self._options.interval_ms / 1_000
         ends_at_s = self._timer.now_s() + (STEP_S if self.once else interval_s)
         if not (self.once and self._has_taken):
@@ -274,8 +275,8 @@ class PipeSender:
     def _narrow_dropped_series(self) -> None:
         """Record at the edge in which time ranges the centre has no points of the series that were just dropped.
 
-        This happens before any row is sent, because the rows of a new series may belong to a later drop.
-        """
+        This happens before any row is sent, because the series may have been created again. The rows of the new series
+        are not affected by this drop, and may belong to a later one."""
         if self._options.carries_deletes and (
             free := self._copier.times_without_dropped_series(self.pipe.deletes or ())
         ):
@@ -285,8 +286,8 @@ class PipeSender:
     def _work_until(self, ends_at_s: float) -> bool:
         """Carry out tasks until the deadline, and return True if none is left.
 
-        Each call also does some of the backlog, however many fresh changes there are.
-        """
+        The most recent changes come first. But each call also does some of the older pending work, even after the
+        deadline."""
         has_done_backlog = False
         while True:
             self._end_sweep_if_done()
@@ -375,12 +376,11 @@ class PipeSender:
             job.report_if_due()
 
     def _reachable_jobs(self) -> list[JobReporter]:
-        """Update the counts of the job reporters, and return those that may report now.
+        """Update the counts that the sender reports to both clusters, and return the reporters that may send now.
 
-        The centre's reporter is left out while its link is down, because a report would hold the sender up. The centre
-        notices the silence. It is also left out before the first checkpoint, when this sender may be a second source,
-        whose report would replace that of the first.
-        """
+        The reporter for the centre (target) is left out while its link is down, because a report would hold the sender
+        up. The centre notices the silence. It is also left out before the first checkpoint, because another edge
+        (source) may turn out to own the target, and this sender's report would replace that edge's."""
         delivered_ms = self.pipe.delivered_ms
         for job in self._jobs:
             job.counts = {**asdict(self.counts), "link_bytes": self._centre.pace.link_bytes}

@@ -8,10 +8,9 @@ from iotdb_cluster.types.spans import MarkedSpan
 EVERY_MS = 86_400_000
 RECENT_MS = 2 * EVERY_MS
 OLDER_POINTS = 20_000_000
-"""The least number of older points that a daily sweep compares.
+"""The least number of points older than `RECENT_MS` that the daily comparison covers, if there are that many.
 
-It also compares at least twice as many older points as recent ones.
-"""
+It also compares at least twice as many older points as recent ones."""
 
 
 class DailySweep:

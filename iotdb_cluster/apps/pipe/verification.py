@@ -37,11 +37,11 @@ _WORDS = {
 
 
 class Mismatch(Enum):
-    """The kinds of difference that need different remedies."""
+    """The kinds of difference between the two sides of a pipe. Each kind needs another remedy."""
 
     MISSING = auto()
     CONFLICT = auto()
-    """Both sides have a value or a label, but not the same one."""
+    """Both sides have the point or the series, but its value, tags, attributes or alias differ."""
     OTHER_TYPE = auto()
     SURPLUS = auto()
 
@@ -55,7 +55,7 @@ _MISMATCHES = {
 
 @dataclass(slots=True)
 class _Finding:
-    """All differences of one kind in one device."""
+    """All differing points of one kind, such as those missing at the centre (target), in one device."""
 
     points: int = 0
     spans: tuple[MarkedSpan, ...] = ()
@@ -75,7 +75,7 @@ class Verdict:
     mismatches: set[Mismatch] = field(default_factory=set)
     """The kinds of the differences."""
     differences: list[str] = field(default_factory=list)
-    """A sentence for each difference of the schemas, and for each device whose points differ."""
+    """A sentence for each difference of the schemas, and for each kind of differing points in each device."""
 
 
 class Verification:
@@ -96,7 +96,7 @@ class Verification:
         self._incomparable: set[SeriesKey] = set()
         """The series that have different types on the two sides, or that only the centre has."""
         self._refused = ExpiredTimes()
-        """The times that the centre refused as expired when the comparison began."""
+        """The TTL cutoffs up to which the centre (target) refused points when the comparison began."""
 
     def run(self) -> Verdict:
         for side in (self._edge, self._centre):
@@ -227,6 +227,8 @@ class Verification:
 
 
 def _divided_by(refused: ExpiredTimes) -> list[MarkedSpan]:
-    """Split all time at the centre's TTL cutoffs, so that a device's span is either wholly refused or accepted."""
+    """Divide all of time into ranges at the centre's TTL cutoffs.
+
+    In each range, the centre (target) then either refuses all points of a device as expired, or none."""
     ends = sorted({*refused.rules.values(), GREATEST_TIME} - {LEAST_TIME})
     return [MarkedSpan(before + 1, last) for before, last in pairwise([LEAST_TIME - 1, *ends])]
