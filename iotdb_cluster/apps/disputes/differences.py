@@ -1,7 +1,8 @@
 """Finds the series and values in which replicas differ, without fetching the points that are equal.
 
-Each replica sends a digest of each series, in the order of the devices. The time range of a series whose digests differ
-is halved until its values fit into a response. So memory holds one page of each replica, however large the range is.
+Each replica sends a digest (point count and checksum) of each series, in the order of the devices. The time range of a
+series whose digests differ is halved until its values fit into a response. So memory holds only one response of each
+replica, however large the range is.
 """
 
 import heapq
@@ -28,21 +29,24 @@ from iotdb_cluster.types.pipes import DigestTable, RangeDigest, SeriesKey, add_d
 class DifferingPoint:
     time: int
     values: Mapping[int, ListedValue | None]
-    """By node. None if its replica has no point at this time."""
+    """The value that each node has at this timestamp, or None if its replica has no point there."""
 
 
 @dataclass(frozen=True, slots=True)
 class DifferingSeries:
     path: str
     counts: Mapping[int, int]
-    """For each node, all points of the series in the disputed range."""
+    """For each node, the number of points that the series has in the time range where the replicas differ."""
     points: Sequence[DifferingPoint]
-    """The oldest ones."""
+    """The oldest of the points in which the replicas differ."""
     has_more: bool
 
 
 class DifferenceSearch:
-    """Compares the responding replicas of one dispute, while writes go on. Its methods raise `ReplicaFailed`."""
+    """Finds the series and points in which the responding replicas differ within a disputed time range.
+
+    Writes may go on meanwhile. Its methods raise `ReplicaFailed`.
+    """
 
     def __init__(self, replicas: Replicas, dispute: Dispute, progress: Progress) -> None:
         self._replicas = replicas
@@ -51,7 +55,10 @@ class DifferenceSearch:
         self._nodes = replicas.responding(dispute)
 
     def series(self, point_limit: int) -> Iterator[DifferingSeries]:
-        """The series that differ, each with at most so many points. It reads only as far as the caller takes them."""
+        """Yield the series that differ between the replicas, each with at most `point_limit` differing points.
+
+        The replicas are read only as far as the caller iterates.
+        """
         request = self._dispute.request(Action.DIGESTS)
         for (device, measurement), digests in self._differing_digests(request):
             of_series = replace(request, device=device, measurement=measurement)
@@ -77,7 +84,8 @@ class DifferenceSearch:
         """Fetch one series from all nodes, and return the points that differ, or None if it has too many values.
 
         The replicas respond one after the other, so a write or an expiry in between looks like a difference. But each
-        has applied all that was committed before its request. So such a point has changed at a second look.
+        replica has applied all that was committed before its request. So the series is fetched twice, and only the
+        points that differ in the same way both times are returned.
         """
         looks: list[list[DifferingPoint]] = []
         for _ in range(2):
@@ -88,7 +96,10 @@ class DifferenceSearch:
         return [point for point in looks[0] if point in looks[1]]
 
     def _differing_digests(self, request: DisputeRequest) -> Iterator[tuple[SeriesKey, dict[int, RangeDigest]]]:
-        """Each series that differs, with the digests of the nodes that have points of it."""
+        """Yield each series whose point count or checksum differs between the replicas.
+
+        It comes with these digests by node. A node without points of the series has none.
+        """
         streams = [self._digests(node, request) for node in self._nodes]
         for key, with_nodes in groupby(heapq.merge(*streams), key=lambda pair: pair[0].key):
             digests = {node: digest for digest, node in with_nodes}
@@ -96,9 +107,10 @@ class DifferenceSearch:
                 yield key, digests
 
     def _digests(self, node: int, request: DisputeRequest) -> Iterator[tuple[RangeDigest, int]]:
-        """Yield one node's digest of each series, sorted.
+        """Yield one node's digest (point count and checksum) of each series, sorted by device and measurement.
 
-        The parts of a series are added up, because each replica ends its pages at different rows.
+        The node sends the digests in pages, and a series may continue on the next page. Its partial digests are added
+        up, because each replica ends its pages at different rows.
         """
         parts = (listed.digest() for page in self._pages(node, request) for listed in page.digests)
         for _, of_device in groupby(parts, key=lambda digest: digest.device):

@@ -1,4 +1,4 @@
-"""Asks single nodes about their replicas, through the client port of any node."""
+"""Asks single nodes where their replicas differ from others. The client port of any node relays the requests."""
 
 import zlib
 from collections import Counter
@@ -40,13 +40,17 @@ class Dispute:
     voters: tuple[int, ...]
     outvoted: frozenset[int]
     excesses: frozenset[int]
-    """For each two sides, how far their checksums are apart. That identifies the points in which they differ."""
+    """The difference between the checksums of each two replicas that disagree.
+
+    Each number identifies the points in which the two differ.
+    """
 
     @property
     def name(self) -> str:
         """The short name by which a user chooses this dispute.
 
-        It stays the same while flushes and merges move the borders of the range, but changes if other points differ.
+        It stays the same while flushes and compactions move the borders of the time range, but changes if other points
+        differ.
         """
         return f"{zlib.crc32(f'{self.group} {self.database} {sorted(self.excesses)}'.encode()):08x}"
 
@@ -63,7 +67,7 @@ class Replicas:
                 "a node still runs an earlier release: finish the upgrade first ('iotdb-cluster status')"
             )
         self.silent: dict[int, str] = {}
-        """The nodes that have failed their latest request for a listing, each with the reason."""
+        """The nodes that failed to list their replicas' differences when they were last asked, each with the reason."""
 
     def address_of(self, identifier: int) -> str:
         node = self.state.node(NodeId(identifier))
@@ -77,7 +81,7 @@ class Replicas:
         return decode_message(response_class, response.body)
 
     def listings(self, nodes: Iterable[int], request: DisputeRequest) -> dict[int, DisputeListing]:
-        """Send a request to each of these nodes, and return the listings of those that respond."""
+        """Send a request to each of these nodes, and return the lists of replica differences of those that respond."""
         listings: dict[int, DisputeListing] = {}
         for node in nodes:
             try:
@@ -88,7 +92,10 @@ class Replicas:
         return listings
 
     def disputes(self) -> list[Dispute]:
-        """Return all disputes that the responding nodes know, sorted by database, group and time."""
+        """Return the time ranges in which replicas differ, as far as the responding nodes know them.
+
+        They are sorted by database, group and time.
+        """
         nodes = [node.identifier for node in self.state.nodes]
         return disputes_in(self.listings(nodes, DisputeRequest(Action.LIST)))
 
@@ -97,7 +104,7 @@ class Replicas:
 
 
 def disputes_in(listings: Mapping[int, DisputeListing]) -> list[Dispute]:
-    """Join the differences in some listings into disputes.
+    """Combine the replica differences that some nodes have listed into disputes: time ranges in which replicas differ.
 
     Each pair of replicas reports its own borders, so differences whose time ranges overlap form one dispute.
     """
@@ -120,9 +127,9 @@ def disputes_in(listings: Mapping[int, DisputeListing]) -> list[Dispute]:
 
 
 def _excesses_of(with_nodes: Iterable[tuple[ListedDifference, int]]) -> frozenset[int]:
-    """Return a number for each pair of nodes that identifies the points in which they differ.
+    """Return the distinct differences between the checksums of each pair of nodes, which identify the differing points.
 
-    It does not depend on which node of the pair has listed the difference.
+    A number does not depend on which node of the pair has listed the difference.
     """
     by_pair = Counter[tuple[int, int]]()
     for difference, node in with_nodes:

@@ -1,4 +1,4 @@
-"""Gives all replicas of a disputed range the points of the one that a person has chosen.
+"""Resolves a time range in which replicas differ, by giving all of them the points of the one that a person chose.
 
 No node remembers the choice. Each replacement is atomic, and the dispute stays until the replicas are found equal. So
 after any interruption, the same command goes on with the replicas that still differ.
@@ -25,13 +25,17 @@ RETRY_S = 2.0
 
 
 class Resolution:
-    """Carries out one choice: it lets the replicas that differ copy the chosen one, until all are found equal.
+    """Makes the replicas that differ in a time range copy the replica that the user has chosen, until all are equal.
 
-    Nodes that did not respond at the start are left out. It waits up to `timeout_s` for nodes that fail later.
+    Nodes that did not respond at the start are left out. It waits up to `timeout_s` in total, for comparisons, for
+    copies and for nodes that fail later.
     """
 
     def __init__(self, replicas: Replicas, dispute: Dispute, chosen: int, progress: Progress, timeout_s: float) -> None:
-        """Prepare the choice without changing anything. Raise `CommandRefused` if the chosen node cannot serve."""
+        """Prepare to copy the replica of the node `chosen`, without changing anything yet.
+
+        Raises `CommandRefused` if that node has no replica of the dispute's group, or has not responded.
+        """
         if chosen not in dispute.voters:
             raise CommandRefused(
                 f"{replicas.address_of(chosen)} has no replica of dispute {dispute.name}: "
@@ -48,7 +52,7 @@ class Resolution:
         self._replaced: list[int] = []
 
     def run(self) -> list[int]:
-        """Carry out the choice, and return the nodes whose points were replaced.
+        """Copy the chosen replica's points to the replicas that differ, and return the nodes that were changed.
 
         It ends when the comparisons no longer find a difference in the range.
         """
@@ -91,7 +95,10 @@ class Resolution:
         return False
 
     def _excess_in(self, listing: DisputeListing) -> int:
-        """Return the number that identifies the disputed points in which a node differs from the chosen one."""
+        """Return by how much a node's checksum of the disputed time range differs from that of the chosen replica.
+
+        The number identifies the points in which the two differ.
+        """
         excesses = [
             difference.excess
             for replica in listing.replicas
@@ -107,7 +114,8 @@ class Resolution:
     def _check_unchanged(self, listings: Mapping[int, DisputeListing]) -> None:
         """Raise `CommandRefused` if other points differ now than when the dispute was listed.
 
-        The choice holds only for the points that the person could see, and another side may be right in the others.
+        The user has chosen a replica only for the differences that were shown. For new ones, another replica may be
+        right.
         """
         for dispute in disputes_in(listings):
             if self._concerns(dispute.database, dispute) and not dispute.excesses <= self._dispute.excesses:
@@ -117,7 +125,10 @@ class Resolution:
                 )
 
     def _compare_now(self) -> dict[int, DisputeListing]:
-        """Let each replica compare itself. The listings have only the group of the dispute."""
+        """Make each responding replica compare itself with the others now, and return the differences found, by node.
+
+        The result covers only the data group of the dispute.
+        """
         self._progress.begin("comparing the replicas", len(self._nodes))
         for node in self._nodes:
             self._replicas.ask(node, self._dispute.request(Action.COMPARE), DisputeListing)

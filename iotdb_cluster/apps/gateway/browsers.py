@@ -33,14 +33,15 @@ class Sender(Enum):
     UNKNOWN = auto()
     """The request does not say which page sent it, as is the case for a GET over plain HTTP.
 
-    An address that the user typed is not safe either, because the site at that address may redirect to the gateway.
+    An address that the user typed counts as unknown, too, because the site at that address may have redirected the
+    browser to the gateway.
     """
 
 
 class Browser(NamedTuple):
     sender: Sender
     foreign_name: str | None
-    """The name by which the browser has reached the gateway, if another site could own it."""
+    """The host name by which the browser has reached the gateway, if another site could own it, and otherwise None."""
 
 
 def browser_of(method: str, headers: Mapping[str, str], own_names: Collection[str]) -> Browser | None:

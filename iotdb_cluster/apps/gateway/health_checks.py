@@ -25,10 +25,10 @@ def _was_led_lately(report: Report, group: GroupReport) -> bool:
 
 
 def _needs_vote(report: Report, header: NodeId, node: NodeId) -> bool:
-    """Tell whether a node votes in a data group that must keep working.
+    """Tell whether `node` is a member of the data group named after `header`, and that group must keep working.
 
-    A group does not count if its header (the node that it is named after) is leaving and it has no slots, because that
-    group will soon be dissolved.
+    A group does not count if its header is leaving the cluster and the group has no slots, because it will soon be
+    dissolved.
     """
     is_ending = report.states.get(header) == "leaving" and not report.slots.get(header)
     return node in report.group_members.get(header, ()) and not is_ending
@@ -37,8 +37,9 @@ def _needs_vote(report: Report, header: NodeId, node: NodeId) -> bool:
 def _no_quorum(report: Report) -> str | None:
     """Return a fault if the node cannot reach a majority of the meta group, or else None.
 
-    A single confirmation of the majority may be late because of load or an election, so a recent leader is enough. A
-    leader without a majority steps down.
+    The majority's confirmation for this one check may be late because of load or an election. So it is enough that the
+    group has had a leader recently, and that the node is not known to be cut off. A leader without a majority would
+    have stepped down.
     """
     if report.quorum_ms is not None:
         return None
@@ -66,7 +67,8 @@ def _without_leader(report: Report) -> str | None:
 def _predecessor_votes(report: Report) -> str | None:
     """Return a fault if a node that this node replaces still votes in some group, or else None.
 
-    A dead predecessor counts against each majority, so stopping one more node could block all writes.
+    The replaced node is dead, but still counts when a majority is needed. So stopping one more node could block all
+    writes.
     """
     own = report.node
     for member in report.members:

@@ -8,7 +8,10 @@ R = TypeVar("R")
 T = TypeVar("T")
 
 HOLD_MAX_S = 0.25
-"""The longest time that a batch waits for the previous batch, which may be waiting for a group without a leader."""
+"""The longest time in seconds that a batch of requests waits for the previous batch with the same key.
+
+There is a limit because the previous batch may be stuck at a data group without a leader.
+"""
 BATCH_MAX_COUNT = 256
 
 RunBatch = Callable[[Sequence[R]], Awaitable[Sequence[T]]]

@@ -25,16 +25,19 @@ WAIT_MAX_S = 3.0
 """The longest time that a login waits in the queue. Telegraf waits for 5 s, so it gets its 503 in time."""
 POLL_S = 0.02
 GUESSES_MAX_COUNT = 128
-"""The number of different passwords, waiting for one user from one address, at which even the right one is refused.
+"""The number of different waiting passwords for one user and address at which all such logins are refused.
 
-Without this limit, an attacker would not have to wait for any hash, because only the right guess would bypass the
-queue.
+That includes the right password. A password that was accepted before bypasses the queue. So without this limit, an
+attacker could recognise the right guess by its quick response, without waiting for any hash.
 """
 
 
 @dataclass(slots=True)
 class _ClientQueue:
-    """The waiting requests of one address. Only the first competes for a place, so they run in order of arrival."""
+    """The requests from one address that wait until their login may be checked.
+
+    Only the first of them competes with other addresses for a thread, so they run in order of arrival.
+    """
 
     first: anyio.Lock = field(default_factory=anyio.Lock)
     passwords: dict[str, Counter[str]] = field(default_factory=dict)
@@ -61,7 +64,11 @@ class LoginQueue:
 
     @asynccontextmanager
     async def turn(self, client: str, account: Account | None) -> AsyncIterator[None]:
-        """Wait until a request from the address `client` may take a thread. Raises `Busy` if that takes too long."""
+        """Wait until a request from the address `client` may run, and count it as running during the block.
+
+        A request passes at once if it has no login, or if its password was accepted before. Raises `Busy` if the wait
+        takes too long, or if the address seems to be guessing passwords.
+        """
         if account is not None and self._is_guessing(client, account.user):
             raise Busy("this address sends many different passwords for this user: stop that client, and try again")
         if account is None or self._was_accepted(account):

@@ -8,7 +8,7 @@ _WILDCARD_NODE = re.compile(r"\w*\*[\w*]*")
 
 
 def path_of(*names: str) -> str:
-    """Return the path with these names below `root`, in its stored form."""
+    """Return the path with these names below `root`, spelled as the cluster stores it."""
     return ".".join([paths.ROOT, *map(paths.node_of, names)])
 
 
@@ -21,9 +21,9 @@ def sql_path(*names: str) -> str:
 
 
 def sql_nodes(pattern: str) -> list[str]:
-    """Return the nodes below `root` of a stored pattern, written for SQL.
+    """Return the levels below `root` of a path pattern, converted from the cluster's stored spelling to SQL.
 
-    All nodes are in backticks, except for those with wildcards.
+    All levels are in backticks, except for those with wildcards.
     """
     nodes = paths.nodes_of(pattern)[1:]
     return [node if _WILDCARD_NODE.fullmatch(node) else _quoted(paths.name_of(node)) for node in nodes]
@@ -34,5 +34,5 @@ def _quoted(name: str) -> str:
 
 
 def last_name(path: str) -> str:
-    """Return the name of the last node of a path from a query result, without backticks."""
+    """Return the last level of a path from a query result, without backticks."""
     return paths.name_of(paths.nodes_of(paths.stored_path(path))[-1])

@@ -115,7 +115,10 @@ class Call:
         return account._replace(time_zone=headers.get("time-zone"))
 
     def refuse_unknown_sender(self, what: str) -> None:
-        """Raise `HttpRefused` for a browser, unless it says that a page of this gateway has sent the request."""
+        """Raise `HttpRefused` for a browser's request, unless its headers show that a page of this gateway has sent it.
+
+        `what` names the forbidden content for the error message.
+        """
         if self.browser is not None and self.browser.sender is not Sender.OWN_PAGE:
             text = f"browsers must not send {what}, because a page of another site could do the same"
             raise HttpRefused(HTTPStatus.FORBIDDEN, f"{text}: use the console, or a program such as curl")
@@ -177,11 +180,14 @@ AnswerError = Callable[[HttpRefused | RequestError], Response]
 
 @dataclass(frozen=True, slots=True)
 class JoinableHandler:
-    """A handler whose concurrent requests may share their work, if they have the same account and key."""
+    """A request handler that can process several concurrent requests together.
+
+    It does so for requests that have the same account, and the same result of `key_of`.
+    """
 
     alone: Handler
     key_of: Callable[[Call], Hashable | None]
-    """A function that returns the key of a request, or None if the request must run alone.
+    """A function that returns a key which is equal for requests that can run together, or None to run alone.
 
     It runs in the event loop, so it must be quick.
     """
@@ -196,7 +202,9 @@ class JoinableHandler:
 
 
 def without_login(handler: Handler) -> Handler:
-    """Wrap the handler of a route that needs no login, so that it refuses browsers that use a foreign host name.
+    """Wrap the handler of a route that needs no login, so that it refuses browsers that use an unsafe host name.
+
+    A name is unsafe if another site could own it, and point it at this machine (DNS rebinding).
 
     Such a route tells anybody about the cluster, and no password protects it from the pages of other sites.
     """

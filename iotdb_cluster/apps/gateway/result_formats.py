@@ -55,7 +55,7 @@ def json_columns(result: Result, row_limit: int) -> tuple[str, str]:
 
 
 def _json_values(values: list[Any], type_name: str, *, has_bytes: bool) -> list[Any]:
-    """Convert the values of a column for `json.dumps`. Missing values, NaN and infinities become None."""
+    """Convert the values of a result column for `json.dumps`. Missing values, NaN and infinities become None."""
     if type_name in ("FLOAT", "DOUBLE"):
         return [value if value is not None and math.isfinite(value) else None for value in values]
     if type_name == DATE:

@@ -50,9 +50,9 @@ class _Point(NamedTuple):
 class _Series(NamedTuple):
     labels: dict[str, str]
     newest: _Point | None
-    """The newest point that is not in the future."""
+    """The newest point that is not in the future, or None if there is none."""
     farthest: _Point | None
-    """The latest of the points that are in the future."""
+    """The latest of the points that are in the future, or None if there is none."""
 
 
 def series_metrics(call: Call) -> Response:
@@ -120,9 +120,10 @@ def _with_second_series(session: Session, pattern: str) -> dict[tuple[str, str],
 
 
 def _merged(first: _Series, second: _Series) -> _Series:
-    """Merge a series with its second series, keeping the newest numeric point and the latest future point.
+    """Merge a series with one that holds its values of another type, such as `temp` with `temp__number`.
 
-    Strings in the first series do not count, because a sensor that sends only `ERR` is as good as silent.
+    The result has the newest point with a number or a boolean, and the latest future point. Strings do not count,
+    because a sensor that sends only `ERR` is as good as silent.
     """
     with_values = [each for each in (first.newest, second.newest) if each is not None and each.value is not None]
     ahead = [each for each in (first.farthest, second.farthest) if each is not None]
@@ -130,7 +131,7 @@ def _merged(first: _Series, second: _Series) -> _Series:
 
 
 def _readable_series(session: Session, pattern: str, labels: dict[str, dict[str, str]]) -> dict[str, _Series]:
-    """Return the matching series that the user may read, by path.
+    """Return the newest points and the Prometheus labels of the matching series that the user may read, by path.
 
     `labels` has the labels of the series that SHOW TIMESERIES has listed.
     """

@@ -16,11 +16,11 @@ from iotdb_cluster.types.processes.gateway_proof import forwarded_for
 
 IDLE_S = 60.0
 LOGIN_MAX_S = 30.0
-"""The time after which a session logs in again, so that an old password stops working."""
+"""The time in seconds after which a pooled session logs in again, so that an old password stops working."""
 AGE_MAX_S = 300.0
-"""The age at which a session is replaced by a new one, which tries the first node again.
+"""The age in seconds at which a pooled session is replaced by a new one, which tries the first node again.
 
-Until then, a session stays with its node, because the first node may be dead.
+Until then, a session that has failed over to another node stays there, because the first node may be dead.
 """
 ACCEPTED_MAX_COUNT = 10_000
 
@@ -77,10 +77,13 @@ class Departure:
 class PooledSession(TransferSession):
     created_at_s = logged_in_at_s = used_at_s = 0.0
     client: str | None = None
-    """The client address that the node knows for this session, or None if it may be that of any earlier request."""
+    """The HTTP client's address that this session gave to the node at its login.
+
+    It is None once requests from different addresses have shared the session, so that the node may know any of them.
+    """
     is_reusable = True
     departure: Departure
-    """The `Departure` of the request that currently uses the session."""
+    """The object that cancels this session's query if the HTTP client of the current request disconnects."""
 
     def query(self, sql: str, *, fetch_size: int = FETCH_ROWS) -> Result:
         self.departure.begin_statement(self if MAY_WRITE.search(sql) is None else None)

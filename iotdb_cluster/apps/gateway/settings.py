@@ -23,7 +23,7 @@ class GatewaySettings:
     probe_port: int = 0
     """An additional port without TLS that serves only `/livez` and `/readyz`, or 0 for none."""
     key: str = field(default="", repr=False)
-    """The key of the node that started the gateway.
+    """The secret key that the gateway got from the node that started it, or an empty string.
 
     With it, the gateway may tell that node the addresses of its clients.
     """
@@ -47,9 +47,12 @@ class GatewaySettings:
     """
     connections_max_count: int = 8_000
     threads: int = 32
-    """The number of requests of each kind of work that run at once. The others wait in the queue of their kind."""
+    """The number of requests that run at once for each kind of work, such as quick requests or long statements.
+
+    The others wait in the queue of their kind.
+    """
     queue_max_count: int = 512
-    """The maximum number of requests in each queue. Additional requests get the status 503."""
+    """The maximum number of requests that wait for a thread, for each kind of work. Others get the status 503."""
     sessions_max_count: int = 256
 
     head_timeout_s: float = 20.0

@@ -32,7 +32,7 @@ ROW_LIMIT = 10_000
 PARAMETERS_MAX_COUNT = 65_535
 ALL_DATABASES = "root"
 _PART_MAX_BYTES = 1 << 20
-"""The amount of a result that is converted to JSON at once. The JSON may be several times as large."""
+"""The bytes of a result, in Arrow's format, that are converted to JSON at once. The JSON may be much larger."""
 
 _COLUMNS = """
     SELECT table_schema, table_name, column_name, data_type FROM information_schema.columns

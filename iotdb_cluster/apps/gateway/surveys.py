@@ -28,8 +28,8 @@ class MembersUnknown(NoLeader):
 class Surveyor:
     """Collects the health reports of all nodes. Any thread may use it.
 
-    Unlike the command `status`, it never waits to observe progress. Instead, it compares each survey with those of
-    earlier requests.
+    Unlike the command `status`, it never waits to see whether the nodes make progress. Instead, it compares each set of
+    reports (a survey) with those that it collected for earlier requests.
     """
 
     def __init__(self, nodes: Sequence[Address]) -> None:
@@ -82,7 +82,7 @@ class Surveyor:
         return blind[0]
 
     def _addresses(self, survey: HealthSurvey) -> Iterable[Address]:
-        """Return the addresses at which to try the members that have not responded yet.
+        """Return the addresses at which to try the cluster's nodes that have not sent their report yet.
 
         These are the client ports that other nodes know, plus the addresses in the gateway's settings if a port is
         unknown.

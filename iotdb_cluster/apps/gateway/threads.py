@@ -43,7 +43,7 @@ def kind_of_work(path: str, body: bytes, *, is_compressed: bool, runs_statements
 
 
 class ThreadQueue:
-    """The threads for one kind of work, and the requests that wait for them."""
+    """The threads for one kind of request, such as quick ones or long statements, and the queue of waiting requests."""
 
     def __init__(self, settings: GatewaySettings) -> None:
         self._queue_max_count = settings.queue_max_count

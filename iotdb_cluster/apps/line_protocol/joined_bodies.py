@@ -1,4 +1,7 @@
-"""Writes the bodies of several small requests as one batch. Each gets the outcome that it would have had alone."""
+"""Writes the line protocol of several small HTTP requests as one batch.
+
+Each request gets the outcome that it would have had alone.
+"""
 
 import re
 from bisect import bisect_right
@@ -19,7 +22,10 @@ from iotdb_cluster.errors import RequestError
 from iotdb_cluster.types.precision import Precision
 
 BODY_MAX_BYTES = 4_096
-"""A larger body has so many values that the fixed costs of its request no longer matter."""
+"""The size of the largest request body that is written together with others.
+
+A larger body has so many values that the fixed costs of its request no longer matter.
+"""
 
 _NO_TIME_NS = INT64.start
 _OPEN_STRING = re.compile(rb'="(?:[^"\\\n]|\\[^\n])*+(?!")')
@@ -30,13 +36,17 @@ class Body(NamedTuple):
 
     data: bytes
     arrival_ns: int
-    """The time of its lines that have none. With a common time, two requests of a sensor would overwrite each other."""
+    """The arrival time in nanoseconds, which becomes the timestamp of the body's lines that have none.
+
+    If all joined bodies shared one time, two requests of the same sensor would overwrite each other.
+    """
 
 
 def is_joinable(data: bytes) -> bool:
-    """True if a body is small, and has the same meaning when it is joined with other bodies.
+    """Tell whether a request body is small, and keeps its meaning when it is concatenated with other bodies.
 
-    A string that does not end in its line could take in the next body. A negative time could be `_NO_TIME_NS`.
+    It must have no string that is left open at the end of its line, because that could swallow the next body. It must
+    have no negative timestamp, because that could equal the placeholder `_NO_TIME_NS`.
     """
     return len(data) <= BODY_MAX_BYTES and b" -" not in data and _OPEN_STRING.search(data) is None
 
@@ -44,12 +54,12 @@ def is_joinable(data: bytes) -> bool:
 def write_joined(
     writer: LineWriter, session: Session, database: str, bodies: Sequence[Body], precision: str, policy: str
 ) -> list[Outcome | RequestError | None]:
-    """Write joinable bodies together, and return for each what `LineWriter.write` would return or raise.
+    """Write several request bodies together, and return for each what `LineWriter.write` would return or raise.
 
-    The outcomes contain only the refusals, not the counts.
+    All bodies must have passed `is_joinable`. The outcomes contain only the refusals, not the counts.
 
-    None means that nothing of the body was written, and that the caller must write it alone. That is so if the parser
-    refuses one of its lines, because that may depend on the rest of the body.
+    None means that nothing of the body was written, and that the caller must write it alone. That happens if the parser
+    refuses one of its lines, because the refusal may depend on the rest of the body.
     """
     results: list[Outcome | RequestError | None] = [None] * len(bodies)
     chosen = list(range(len(bodies)))
@@ -98,9 +108,9 @@ class _Joined:
     def divided(
         self, outcome: Outcome, row_errors: Sequence[dict[int, RequestError]], may_write: Callable[[], bool | None]
     ) -> list[Outcome | RequestError]:
-        """Divide the common outcome into a result for each body.
+        """Divide the outcome of writing the concatenated bodies into a result for each body.
 
-        `row_errors` has the errors of whole rows for each batch.
+        `row_errors` has, for each parsed batch, the errors of the rows that were refused as a whole.
         """
         outcomes = [Outcome() for _ in self._first_lines]
         for line, reason in outcome.refused.items():

@@ -1,8 +1,10 @@
 """Parses InfluxDB's line protocol.
 
-A line is `measurement,tag=value field=1.5,other=2i 1600000000000000000`. This module finds the three parts of each
-line, and `values` parses the fields of all lines together. Only unusual lines need regular expressions. If all lines of
-a batch are regular, `regular_lines` finds their parts instead, which is faster and gives the same batch.
+A line is `measurement,tag=value field=1.5,other=2i 1600000000000000000`. Its three parts are the *head* (measurement
+and tags), the fields and the timestamp. This module finds these parts, and `values` parses the fields of all lines
+together. Only unusual lines need regular expressions. If all lines of a batch are *regular*, which means that they have
+a timestamp and no strings or escapes, `regular_lines` finds their parts instead, which is faster and gives the same
+batch.
 """
 
 import re
@@ -34,12 +36,21 @@ PRECISIONS = {
     "ns": 1, "n": 1, "us": 10**3, "u": 10**3, "µ": 10**3, "ms": 10**6, "s": 10**9, "m": 60 * 10**9, "h": 3_600 * 10**9,
     "nanosecond": 1, "microsecond": 10**3, "millisecond": 10**6, "second": 10**9, "auto": 1,
 }  # fmt: skip
-"""The units of times, in nanoseconds. For `auto`, `_guessed_ns` converts each time to nanoseconds first."""
+"""The length in nanoseconds of each timestamp unit that the parameter `precision` may name.
+
+For `auto`, `_guessed_ns` converts each timestamp to nanoseconds first.
+"""
 
 BATCH_CHARACTERS = 2 * 1024 * 1024
-"""Parsing takes many times the memory of the lines. So a large body becomes several batches."""
+"""The approximate amount of text that is parsed as one batch.
+
+Parsing takes many times the memory of the lines, so a large body becomes several batches.
+"""
 FEW_VALUES, FEW_LINES = 400, 64
-"""For a body with fewer values and lines, array operations take longer to set up than a loop takes."""
+"""The numbers of values and lines below which a body is parsed value by value.
+
+For such a body, array operations take longer to set up than a loop takes.
+"""
 _TIME_MAX_DIGITS = 30
 _GUESSED_UNITS_NS = (10**9, 10**6, 10**3)
 _GUESSED_MAX_NS = 5 * 10**18
@@ -67,7 +78,10 @@ class Head(NamedTuple):
 
 
 _HEADS: BoundedCache[str, Head] = BoundedCache(64 * 1024 * 1024)
-"""A collector sends the same heads in each batch. The limit is in bytes."""
+"""A cache of the parsed measurement and tags of lines, by their text. Its limit is in bytes.
+
+A collector sends the same measurements and tags in each batch.
+"""
 _BYTES_PER_TAG = 130
 
 
@@ -76,22 +90,29 @@ class Batch:
     """The parsed form of consecutive lines of a body. Line numbers count from 1."""
 
     rows: MixedRows
-    """The lines that have values. In place of its device, each row has its head as written: see `head_of`."""
+    """A row for each line that has values to write.
+
+    In place of its device, each row has the text of its measurement and tags, which `head_of` parses.
+    """
     line_numbers: Sequence[int]
-    """Of each row."""
+    """The line number of each row."""
     refused: dict[int, str]
     """Why a line, or a field of it, can never be written, by line number."""
     line_count: int
-    """Without comments and empty lines."""
+    """The number of lines, including refused ones, but without comments and empty lines."""
 
 
 _Line = tuple[int, str, str, str]
-"""Number, head, fields and time. The fields have a single `"` for each string, and `HIDDEN` separators in names."""
+"""A split line: its number, its measurement and tags, its fields, and its timestamp.
+
+In the fields, each string is replaced by a single `"`, and commas and equals signs within names by the stand-ins of
+`HIDDEN`.
+"""
 
 
 @dataclass(slots=True)
 class _Split:
-    """The lines of one batch, split into their parts, and the place at which the next batch begins."""
+    """The lines of one batch, each split into tags, fields and timestamp, and the place where the next batch begins."""
 
     end: int
     next_number: int
@@ -110,7 +131,11 @@ class _TimeRules(NamedTuple):
     recordings: Recordings | None
 
     def refusals(self, heads: Sequence[str], times_ns: NDArray[np.int64]) -> dict[int, str]:
-        """Find the rows whose timestamp seems to be in a coarser unit than `precision`, each with a message."""
+        """Return a message for each row whose timestamp seems to be in a coarser unit than `precision`.
+
+        Such a timestamp lies in January 1970, but would be recent in another unit. Rows that seem to count the time
+        elapsed since the start of a recording are accepted.
+        """
         if self.recent_ns is None or self.recordings is None or self.precision == "auto":
             return {}
         unit_ns = PRECISIONS[self.precision]
@@ -132,11 +157,15 @@ def parse(
     recent_ns: int | None = None,
     recordings: Recordings | None = None,
 ) -> Iterator[Batch]:
-    """Parse all lines of `body`. A malformed line does not affect the others.
+    """Parse all lines of `body`, and yield them in batches. A malformed line does not affect the others.
 
-    `precision` is the unit of their times, one of `PRECISIONS`. The result has times in the unit of the `cluster`.
-    A line without a time gets `now_ns`. With `recent_ns`, the present time, lines with `mistaken_units` are refused,
-    unless they belong to a recording. Without `recordings`, those of the body count.
+    `precision` is the unit of their timestamps, one of `PRECISIONS`. The result has timestamps in the unit of the
+    `cluster`. A line without a timestamp gets `now_ns`.
+
+    If the present time `recent_ns` is given, a line is refused if its timestamp lies in January 1970, but would be
+    recent in a coarser unit. This applies only if the cluster's unit is coarser than `precision`, so that digits would
+    be lost. Also exempt are lines of a recording, whose timestamps count from its start. `recordings` recognises these,
+    and by default examines the lines of this body.
     """
     if recent_ns is not None and recordings is None:
         recordings = _recordings_in(body, precision, recent_ns)
@@ -153,7 +182,10 @@ def parse(
 
 
 def _recordings_in(body: bytes, precision: str, now_ns: int) -> Recordings:
-    """Prepare the search for recordings in a body. It parses the body again, but only if a timestamp looks mistaken."""
+    """Return the object that tells which lines of a body have elapsed times, counted from the start of a recording.
+
+    It parses the body again, but only if a timestamp seems to be in a wrong unit.
+    """
     unit_ns = PRECISIONS[precision]
 
     def read() -> Iterator[Lines]:
@@ -164,15 +196,19 @@ def _recordings_in(body: bytes, precision: str, now_ns: int) -> Recordings:
 
 
 def _has_few_values(body: bytes) -> bool:
-    """Estimate whether a body is small enough to be parsed value by value. The estimate counts the tags, too."""
+    """Estimate whether a body is small enough to be parsed value by value.
+
+    The estimate counts equals signs, so it takes tags for values, too.
+    """
     max_bytes = 64 * FEW_VALUES
     return body.count(b"\n", 0, max_bytes) < FEW_LINES and len(body) < max_bytes and body.count(b"=") < FEW_VALUES
 
 
 def _regular_batch(text: bytes, number: int, rules: _TimeRules) -> Batch | None:
-    """Parse lines on the fast path, starting at line `number`.
+    """Parse lines on the fast path, with array operations. `number` is the number of the first line.
 
-    Returns None unless all lines are regular and have valid heads and timestamps.
+    Returns None unless all lines are regular (with a timestamp, and without strings or escapes), and have a valid
+    measurement, tags and timestamp.
     """
     lines = regular_lines(text if text.endswith(b"\n") else text + b"\n")
     if lines is None or not _are_heads(lines.heads):
@@ -215,7 +251,10 @@ def _parse_any(body: bytes, number: int, rules: _TimeRules) -> Iterator[Batch]:
 
 
 def _batch(split: _Split, rules: _TimeRules) -> Batch | None:
-    """Parse the fields and timestamps of split lines. Returns None if a line that seemed simple is malformed."""
+    """Parse the fields and timestamps of lines that were already split into their parts.
+
+    Returns None if the fields of a line are malformed, which the fast way of splitting does not check.
+    """
     count, refused = len(split.lines) + len(split.refused), split.refused
     if not split.lines:
         nothing = np.empty(0, np.int64)
@@ -247,7 +286,7 @@ def _batch(split: _Split, rules: _TimeRules) -> Batch | None:
 
 
 def _only_written(batch: Batch, left_out: Sequence[int]) -> Batch:
-    """Remove the rows without a value, and those at the positions `left_out`."""
+    """Return the batch without the rows that have no value, and without the rows at the positions `left_out`."""
     rows = batch.rows
     widths = rows.shapes.widths
     if widths.all() and not left_out:
@@ -259,7 +298,10 @@ def _only_written(batch: Batch, left_out: Sequence[int]) -> Batch:
 
 
 def _split(text: str, at: int, number: int, *, is_utf8: bool, careful: bool) -> _Split:
-    """Split the lines of one batch, from `at` on. Without `careful`, the fields of simple lines are not checked."""
+    """Split the lines of one batch into tags, fields and timestamp, beginning at offset `at` with line `number`.
+
+    Without `careful`, simple lines take a fast path that does not check the syntax of their fields.
+    """
     stop = text.find("\n", at + BATCH_CHARACTERS)
     found = _Split(at, number)
     begin = at
@@ -282,7 +324,10 @@ def _split(text: str, at: int, number: int, *, is_utf8: bool, careful: bool) -> 
 
 
 def _add_simple(found: _Split, line: str, number: int) -> bool:
-    """Add a line without escapes in its fields. This is the fast path; False means that it does not apply."""
+    """Split a line that has no escapes in its fields, and add its parts to `found`.
+
+    This is the fast path. Returns False, and adds nothing, if the line needs the full parser.
+    """
     if "\r" in line:
         return False
     if "\\" in line:
@@ -310,7 +355,10 @@ def _add_simple(found: _Split, line: str, number: int) -> bool:
 
 
 def _add_full(found: _Split, text: str, at: int, number: int) -> None:
-    """Add any valid line that begins at `at`. A string may contain line breaks, so only this finds the line's end."""
+    """Split the line that begins at offset `at` with the full parser, and add its parts to `found`.
+
+    A string may contain line breaks, so only this function finds the end of every valid line. Raises `LineRefused`.
+    """
     begun_at = at
     head = _HEAD.match(text, _after_spaces(text, at))
     if head is None:
@@ -357,7 +405,7 @@ def _rest(text: str, at: int) -> str:
 
 
 def head_of(text: str) -> Head:
-    """Parse measurement and tags; raises `LineRefused`."""
+    """Parse the first part of a line, such as `cpu,host=a`, into measurement and tags. Raises `LineRefused`."""
     if (known := _HEADS.get(text)) is not None:
         return known
     measurement = _MEASUREMENT.match(text)

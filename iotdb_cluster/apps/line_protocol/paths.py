@@ -1,8 +1,10 @@
-"""Chooses the device of a line, such that different series of InfluxDB never share a path.
+"""Chooses the device path of each line of line protocol, so that different InfluxDB series never share a path.
 
-A device path has the tag values only: `m,host=a` and `m,zone=a` would both be `root.db.m.a`. So the first set of tag
-keys of each size owns the plain path. The paths of other sets contain their keys: `root.db.m,zone.a`. The cluster
-stores the owners, so all gateways choose the same paths.
+A device path has the tag values only: `m,host=a` and `m,zone=a` would both be `root.db.m.a`. So for each measurement
+and number of tags, the first set of tag keys that is written *owns* this *plain path*. The paths of other sets contain
+their keys: `root.db.m,zone.a`. The cluster stores the owners, so all gateways choose the same paths.
+
+The *head* of a line is its measurement and tags.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -26,28 +28,37 @@ log = structlog.get_logger()
 
 DEFAULT_POLICIES = ("", "autogen", "default")
 POLICY_SIGN = "@"
-"""The policy `raw` of the database `plant` is the database `plant@raw`."""
+"""The separator in the name of the database that holds a retention policy.
+
+The policy `raw` of the database `plant` is the database `plant@raw`.
+"""
 
 _CACHE_BYTES = 64 * 1024 * 1024
 _BYTES_PER_ENTRY = 300
 
 _Owners = Mapping[tuple[str, int], tuple[str, ...]]
-"""The tag keys that own a plain path, by that path and their number."""
+"""The tag keys whose values form the device paths below a measurement, by its path and the number of keys."""
 
 
 @dataclass(frozen=True, slots=True)
 class DatabaseKeys:
-    """The tag keys that own the plain paths of a database, as the cluster last reported them."""
+    """The tag keys that each measurement of a database uses for its device paths, as the cluster last reported them.
+
+    Only lines with these keys get a path that consists of the tag values alone.
+    """
 
     path: str
     version: int
     owners: _Owners
     stamp: object = field(default_factory=object)
-    """Cached devices are right while the database keeps this object."""
+    """A token under which device paths are cached.
+
+    It is replaced when the known tag keys change other than by additions, which invalidates the cached paths.
+    """
     owners_bytes: int = 0
 
     def devices_of(self, head: Head) -> list[str]:
-        """List the possible devices of a line, the preferred one first."""
+        """List the device paths that a line with this measurement and tags may get, the preferred one first."""
         measurement, keys, values = head
         plain, keyed = measurement, keyed_name(measurement, keys)
         names = [plain] if not keys or self.owner(plain, keys) == keys else []
@@ -61,11 +72,14 @@ class DatabaseKeys:
 
 
 class CachedDevices(NamedTuple):
-    """The devices of some lines according to the cache, and the version of the tag keys that they rely on."""
+    """The cached device paths of some lines, and the version of the database's tag keys that the paths rely on."""
 
     devices: list[str]
     tag_keys_version: int | None
-    """The devices are right while the cluster has this version. None if no line has tags."""
+    """The version of the tag keys that the cluster must still have for `devices` to be right.
+
+    It is None if no line has tags.
+    """
 
 
 class DevicePaths:
@@ -102,9 +116,9 @@ class DevicePaths:
         return session.claim_tag_keys(path, (), self._cached(path).version).mayWrite
 
     def cached_devices(self, path: str, heads: Sequence[str]) -> CachedDevices | None:
-        """Look up the devices of some heads in the cache, without asking the cluster whether they are still right.
+        """Return the cached device paths for `heads`, the measurement and tags of some lines.
 
-        Returns None unless all of them are cached.
+        The cluster is not asked whether the paths are still right. Returns None unless all of them are cached.
         """
         database = self._cached(path)
         devices = list(filter(None, map(self._devices.get, zip(repeat(database.stamp), heads))))
@@ -115,9 +129,9 @@ class DevicePaths:
         )
 
     def devices(self, session: Session, path: str, heads: Sequence[str]) -> tuple[list[str], dict[str, RequestError]]:
-        """Find the device of each line in the database at `path`.
+        """Return the device path for each of `heads`, the measurement and tags of some lines, in the database `path`.
 
-        Also returns the errors of the heads that have no device.
+        A head that cannot get a device has an empty string. The second result has the errors of these heads.
         """
         database = self._cached(path)
         if _have_tags(heads):
@@ -143,8 +157,9 @@ class DevicePaths:
     def turns_of(self, devices: Sequence[str]) -> list[Positions]:
         """Divide rows whose devices may be new into one or two write calls, and return the row positions of each.
 
-        If a field has the path of a device, the earlier line keeps that path. But a node creates the series of a block
-        from the top down. So a device that comes before one above it is written first.
+        A path cannot be both a series and a device. If two lines compete for a path in this way, the earlier line must
+        win. But within one call, a node creates the series with shorter paths first. So a device whose first row comes
+        before that of a device above it is written in a call of its own, before the others.
         """
         first_rows = dict(zip(reversed(devices), reversed(range(len(devices))), strict=True))
         early: set[str] = set()
@@ -157,9 +172,9 @@ class DevicePaths:
         return [np.flatnonzero(is_early), np.flatnonzero(~is_early)] if early else [np.arange(len(devices))]
 
     def next_device(self, path: str, head: str, device: str) -> str | None:
-        """Return the next possible device of a line after `device`, or None if there is none.
+        """Return the device path to try for a line after `device` was refused, or None if there is no other.
 
-        A field needs it if its path is taken, because no series can lie below another one.
+        A field needs another device if its path is already taken, because no series can lie below another series.
         """
         devices = self._cached(path).devices_of(head_of(head))
         return dict(pairwise(devices)).get(device)
@@ -190,9 +205,10 @@ class DevicePaths:
     def _claimed(
         self, session: Session, database: DatabaseKeys, heads: Iterable[Head]
     ) -> tuple[DatabaseKeys, dict[tuple[str, tuple[str, ...]], RequestError]]:
-        """Claim the plain path for each combination of measurement and tag keys that has no owner yet.
+        """Register the tag keys of these lines in the cluster, unless their measurement has as many keys already.
 
-        Returns the updated database, and the errors by measurement and keys.
+        The first keys to be registered get the device paths that consist of the tag values alone. Returns the
+        database's updated keys, and the errors by measurement and keys.
         """
         # The plain path of a name with a comma may be the path with keys of another measurement.
         kinds = [kind for kind in dict.fromkeys([head[:2] for head in heads]) if kind[1] and "," not in kind[0]]
@@ -217,7 +233,7 @@ def _have_tags(heads: Sequence[str]) -> bool:
 
 
 class GivenPaths(DevicePaths):
-    """A `DevicePaths` for rows that already have the paths of their devices in place of heads."""
+    """A `DevicePaths` for rows that already have device paths, instead of a measurement and tags to be mapped."""
 
     def cached_devices(self, path: str, heads: Sequence[str]) -> CachedDevices | None:
         return None

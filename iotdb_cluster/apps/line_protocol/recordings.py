@@ -1,7 +1,9 @@
-"""Tells the elapsed times of a recording from present times in a wrong unit.
+"""Distinguishes timestamps that count from the start of a recording from present timestamps in a wrong unit.
 
 Minute 20 of an experiment is 1.2e12 in nanoseconds, and so is the year 2008 in milliseconds. One line cannot tell them
-apart. But a recording also has times that fit no other unit, such as 0, so the request as a whole can.
+apart. But a recording also has timestamps that are recent in no unit, such as 0, so the request as a whole can. A
+timestamp is *early* if it lies within ten years of 0, the start of 1970. The *head* of a line is its measurement and
+tags.
 """
 
 from collections.abc import Callable, Iterable, Sequence
@@ -14,22 +16,26 @@ from iotdb_cluster.storage.columns.mistaken_units import is_early, recent_ranges
 from iotdb_cluster.storage.columns.values import Times
 
 Lines = tuple[Sequence[str], Times]
-"""The heads of some lines, and their times as they were sent."""
+"""The measurement and tags of some lines as text, and their timestamps in the unit in which they were sent."""
 
 
 class _Evidence(NamedTuple):
-    """What the lines of a whole request show about which early timestamps are elapsed times."""
+    """What a whole request shows about which timestamps near 1970 count from the start of a recording."""
 
     recordings: set[str]
-    """The heads that have an early time which fits no other unit."""
+    """The measurements and tags that have a timestamp near 1970 which would not be recent in any other unit."""
     shared_units: set[str]
-    """Times that look like these units are elapsed times in all lines, such as those of rare events."""
+    """The units in which a seemingly recent timestamp counts as an elapsed time, whichever line has it.
+
+    A recording in the request spans these timestamps. So they are also accepted for series with too few points to show
+    that themselves, such as rare events.
+    """
 
 
 class Recordings:
-    """Finds the recordings, whose timestamps count from a start, in one request or file.
+    """Finds the series in one request or file whose timestamps count from the start of a recording.
 
-    `read` yields all of its lines, and is called only if a line is in doubt.
+    `read` yields all lines of the request or file. It is called only if a timestamp may be in a wrong unit.
     """
 
     def __init__(self, read: Callable[[], Iterable[Lines]], unit_ns: int, now_ns: int) -> None:
@@ -38,7 +44,10 @@ class Recordings:
         self._now_ns = now_ns
 
     def is_elapsed(self, head: str, seeming_unit: str) -> bool:
-        """True if a line whose timestamp would be recent in `seeming_unit` really has an elapsed time."""
+        """Tell whether a timestamp that would be recent in `seeming_unit` counts from the start of a recording.
+
+        `head` is the measurement and tags of its line.
+        """
         return head in self._evidence.recordings or seeming_unit in self._evidence.shared_units
 
     @cached_property

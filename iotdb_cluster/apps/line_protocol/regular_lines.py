@@ -1,7 +1,8 @@
 """Finds the parts of regular lines by array operations, without a Python step for each line.
 
-A line is *regular* if it is `head fields time` with single spaces, and has no string, escape or control character.
-Collectors of numbers send only such lines. This module refuses nothing: it leaves all other text to `parser`.
+A line is *regular* if it has a head (measurement and tags), fields and a timestamp, separated by single spaces, and has
+no string, escape or control character. Collectors of numbers send only such lines. This module refuses nothing: it
+leaves all other text to `parser`.
 """
 
 from typing import NamedTuple
@@ -15,24 +16,31 @@ from iotdb_cluster.apps.line_protocol.values import FieldOffsets
 
 _SPACE, _COMMA, _EQUALS = b" ,="
 _PART_ENDS = b"  \n"
-"""The characters that end the head, the fields and the time."""
+"""The characters that end the three parts of a line: measurement and tags, fields, and timestamp."""
 _IS_FIELDS = bytes((False, True, False))
 _FIRST_OF_HEAD, _FIRST_OF_TIME = b"$~", b"19"
-"""The ranges of first characters. Others may begin a comment, or a number that only Arrow takes, such as 0x10."""
+"""The ranges of the characters with which a line and its timestamp may begin on the fast path.
+
+Other characters may begin a comment, or a number that only Arrow accepts, such as 0x10.
+"""
 
 
 class RegularLines(NamedTuple):
-    """The heads, fields and timestamps of lines that are all regular."""
+    """The three parts of lines that have a timestamp and no strings or escapes: tags, fields and timestamps."""
 
     heads: list[str]
-    """As they are written. They are not checked yet."""
+    """The measurement and tags of each line, as written. They are not checked yet."""
     fields: FieldOffsets
     times: NDArray[np.int64]
-    """Positive, and in the unit of the sender."""
+    """The timestamp of each line. It is positive, and in the sender's unit."""
 
 
 def regular_lines(text: bytes) -> RegularLines | None:
-    """Split lines into their parts. Each line must end with a line feed. Returns None unless all lines are regular."""
+    """Split line protocol into tags, fields and timestamps. Each line must end with a line feed.
+
+    Returns None unless every line has all three parts, separated by single spaces, and has no string, escape or control
+    character.
+    """
     if b'"' in text or b"\\" in text or not _is_utf8(text):
         return None
     data = np.frombuffer(text, np.uint8)

@@ -1,6 +1,7 @@
 """Parses the fields of a small body value by value, because array operations would take longer to set up.
 
-It refuses nothing: `values_of` parses a body with any value that cannot be written, and gives the reasons.
+This module reports no errors. If any value cannot be written, it leaves the whole body to `values_of`, which gives the
+reasons.
 """
 
 import re
@@ -30,19 +31,22 @@ from iotdb_cluster.types.helpers.bounded_cache import BoundedCache
 from iotdb_cluster.types.precision import Precision
 
 _FIELD = re.compile(rb"([^,=]*+)=?+(?:(-?[0-9]{1,18}+)i|(-?[0-9]{1,30}+(?:\.[0-9]*+)?)|([^,]*+)),")
-"""A name, and then a plain integer, a plain decimal, or anything else. The plain numbers are never out of range."""
+"""Matches one field: a name, and then a plain integer, a plain decimal, or any other value.
+
+The plain numbers have so few digits that they are never out of range.
+"""
 _NAME_OF = itemgetter(0)
 _FORMATS = bytes(ord("d" if letter == DOUBLE else "q") for letter in range(256))
-"""The format of `struct` for the letter of each type."""
+"""A translation table from the letter that stands for a value's type to its format character for `struct`."""
 
 _Cell = tuple[bytes, int, float]
-"""The name of a field, the letter of its type, and its number."""
+"""The name of a field, the letter that stands for its type, and its value. For a string, the value is its index."""
 
 
 class _Layout(NamedTuple):
-    """The structure that follows from the names and types of the fields in a body.
+    """The arrangement of a body's values in rows, which follows from the names and types of its fields alone.
 
-    It is cached, because a collector repeats it in every request.
+    It is cached, because a collector sends the same fields in every request.
     """
 
     shapes: Shapes[Field]
@@ -59,7 +63,7 @@ _VALUE_BYTES = 250
 def values_of_small_body(lines: Sequence[str], cluster: Precision) -> Values | None:
     """Parse the fields of some lines, as `offsets_in` and `values_of` do.
 
-    None unless each line is a list of `name=value` with distinct names, all of whose values can be written.
+    Returns None unless each line is a list of `name=value` with distinct names, all of whose values can be written.
     """
     strings = count()
     try:
@@ -103,7 +107,7 @@ def _have_same_names(rows: Sequence[list[_Cell]]) -> bool:
 
 
 def _layout_of(names: Sequence[bytes], letters: bytes, bounds: Sequence[int]) -> _Layout:
-    """Build the layout for fields with these names and type letters.
+    """Work out how the values of a body are arranged in rows, from each field's name and type letter.
 
     `bounds` has the position of the first value of each line, and then the number of all values.
     """

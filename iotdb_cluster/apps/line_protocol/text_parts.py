@@ -1,4 +1,4 @@
-"""Converts and copies many parts of a text at once, without a Python object for each part."""
+"""Converts and copies many substrings (parts) of a text at once, without a Python object for each of them."""
 
 from typing import Any
 
@@ -13,7 +13,11 @@ _EVERY_SECOND = 0b10101010
 
 
 def numbers_between(text: Text, starts: Offsets, ends: Offsets, kind: pa.DataType) -> NDArray[np.int64] | None:
-    """Parse the numbers between ascending offsets, and return their bits. Returns None if any part is not a number."""
+    """Parse the substrings from `starts` to `ends` as numbers of the Arrow type `kind`.
+
+    The offsets must ascend. The result has the 64 bits of each number as an integer, even for doubles. Returns None if
+    any substring is not a number.
+    """
     is_wanted = np.full(len(starts) // 4 + 1, _EVERY_SECOND, np.uint8)
     try:
         numbers = _with_gaps(text, starts, ends, pa.py_buffer(is_wanted)).cast(kind)
@@ -23,9 +27,9 @@ def numbers_between(text: Text, starts: Offsets, ends: Offsets, kind: pa.DataTyp
 
 
 def joined_between(text: Text, starts: Offsets, ends: Offsets) -> tuple[memoryview, NDArray[np.int32]]:
-    """Concatenate the parts between ascending offsets.
+    """Concatenate the substrings from `starts` to `ends`, whose offsets must ascend.
 
-    Also returns where each part begins, and where the last one ends.
+    Also returns the offset at which each substring begins in the result, followed by the end of the last one.
     """
     wanted = np.arange(1, 2 * len(starts), 2, dtype=np.int32)
     positions = pa.Array.from_buffers(pa.int32(), len(wanted), [None, pa.py_buffer(wanted)])
@@ -35,16 +39,19 @@ def joined_between(text: Text, starts: Offsets, ends: Offsets) -> tuple[memoryvi
 
 
 def distinct_parts(text: memoryview, bounds: NDArray[np.int32]) -> tuple[list[bytes], Offsets]:
-    """Find the distinct parts between consecutive bounds, in order of appearance.
+    """Return the distinct substrings between consecutive `bounds`, in the order of their first appearance.
 
-    Also returns the position of each part among the distinct ones.
+    Also returns, for each substring, its index among the distinct ones.
     """
     distinct, numbers = _numbered(text, bounds)
     return distinct.to_pylist(), numbers
 
 
 def first_of_equal_parts(text: memoryview, bounds: NDArray[np.int32]) -> tuple[Offsets, Offsets]:
-    """Like `distinct_parts`, but it returns the position of the first of equal parts instead of its bytes."""
+    """Return the index of the first occurrence of each distinct substring between consecutive `bounds`.
+
+    Also returns, for each substring, its index among the distinct ones.
+    """
     distinct, numbers = _numbered(text, bounds)
     # Parts are numbered in the order in which they first come.
     return np.maximum.accumulate(numbers).searchsorted(np.arange(len(distinct))), numbers
@@ -58,9 +65,10 @@ def _numbered(text: memoryview, bounds: NDArray[np.int32]) -> tuple[Any, Offsets
 
 
 def _with_gaps(text: Text, starts: Offsets, ends: Offsets, validity: Any) -> Any:
-    """Make an Arrow array in which every second string is one of the parts. It shares the memory of the text.
+    """Make an Arrow array in which every second item is one of the substrings from `starts` to `ends`.
 
-    Arrow allows no gaps between strings. So the characters before each part become a string, too.
+    The array shares the memory of the text. Arrow allows no gaps between strings, so the characters before each
+    substring become an item, too.
     """
     offsets = np.zeros(2 * len(starts) + 1, np.int32)
     offsets[1::2], offsets[2::2] = starts, ends

@@ -28,7 +28,10 @@ from iotdb_cluster.types.schema import DataType, LogicalType, Properties, proper
 
 INT64 = range(-(1 << 63), 1 << 63)
 HIDDEN = str.maketrans(",=", "\udcfe\udcff")
-"""Hides the separators in the name of a field. They become bytes that UTF-8 does not have."""
+"""A translation table that replaces commas and equals signs in a field's name, so that they separate nothing.
+
+They become bytes that valid UTF-8 never has.
+"""
 _UNHIDDEN = bytes.maketrans(b"\xfe\xff", b",=")
 
 # One letter stands for the type of a value.
@@ -59,33 +62,42 @@ _WHOLE = re.compile(rb"(?:(-)|(?=[0-9]))0*+([0-9]*+)(?<=[0-9])(?(1)[itn]|[iutn])
 _DECIMAL = re.compile(rb"[+-]?(?:[0-9]++\.?[0-9]*+|\.[0-9]++)(?:[eE][+-]?[0-9]++)?")
 _NS_OF_SUFFIX = {b"t": 1_000, b"n": 1}
 _GUESS = np.zeros(256, np.uint8)
-"""The likely type of a value by its last byte; 0 if Arrow cannot parse it."""
+"""The letter of a value's likely type, by the value's last byte. It is 0 if Arrow cannot parse such a value."""
 _GUESS[list(b"0123456789.")], _GUESS[list(b"iu")] = DOUBLE, INTEGER
 _IS_DIGIT = np.isin(np.arange(256), list(b"0123456789"))
 _COMMA, _EQUALS, _QUOTE, _LINE_END, _MINUS = b',="\n-'
 _SHOWN_CHARACTERS = 80
 
 _FIELDS: BoundedCache[bytes, Field] = BoundedCache(16 * 1024 * 1024)
-"""By the name and the type letter, such as `a=d`. The limit is in bytes."""
+"""A cache of fields, by their name and type letter, such as `a=d` for the DOUBLE `a`. Its limit is in bytes."""
 _BYTES_PER_FIELD = 250
 
 
 class LineRefused(ValueError):
-    """A line can never be written. The message continues a sentence about the line."""
+    """The error for a line that can never be written.
+
+    Its message, such as "is not UTF-8", is shown after a quotation of the line.
+    """
 
 
 class OutOfRange(ValueError):
-    """A value is well formed, but no series can hold it."""
+    """The error for a value that is well formed, but that no series can hold."""
 
 
 def shown(text: str) -> str:
-    """Shorten a string for a message, and escape what is not UTF-8: a response could not be encoded with it."""
+    """Shorten a string for an error message, and escape the bytes in it that were not valid UTF-8.
+
+    A response with such bytes could not be encoded.
+    """
     short = text if len(text) <= _SHOWN_CHARACTERS else text[:_SHOWN_CHARACTERS] + "..."
     return short.encode(errors="backslashreplace").decode()
 
 
 class Values(NamedTuple):
-    """The fields of some lines, as `MixedRows` has them. A line whose values are all skipped is not written."""
+    """The parsed fields of some lines, in the arrays that `MixedRows` needs.
+
+    A line whose values are all missing or refused has no fields here, and is not written.
+    """
 
     shapes: Shapes[Field]
     shape_of: NDArray[np.intp]
@@ -100,19 +112,20 @@ class FieldOffsets(NamedTuple):
 
     text: bytes
     befores: Offsets
-    """The character before the name."""
+    """For each field, the offset of the character before its name."""
     starts: Offsets
-    """The first character of the value."""
+    """For each field, the offset of the first character of its value."""
     ends: Offsets
     bounds: Offsets
-    """The number of the first field of each line, and then the number of all fields."""
+    """The index of the first field of each line, followed by the number of all fields."""
 
     @classmethod
     def of(cls, text: bytes, marks: Offsets, line_befores: Offsets) -> "FieldOffsets | None":
-        """Derive the offsets from the separators.
+        """Find the fields of some lines from the offsets of their separators.
 
-        Returns None unless the fields of each line are a list of `name=value`. `marks` are the commas and equals signs
-        in the fields, and the character after those of each line. `line_befores` has the character before them.
+        Returns None unless the fields of each line are a list of `name=value`. `marks` has the offsets of the commas
+        and equals signs in the fields, and of the character after each line's last field. `line_befores` has the offset
+        of the character before each line's first field.
         """
         signs = np.frombuffer(text, np.uint8).take(marks)
         if signs[::2].tobytes().strip(b"=") or b"=" in signs[1::2].tobytes():
@@ -127,7 +140,10 @@ class FieldOffsets(NamedTuple):
 
 
 def offsets_in(lines: Sequence[str]) -> FieldOffsets | None:
-    """Find the fields in lines that have nothing else. None unless each line is a list of `name=value`."""
+    """Find the offsets of the fields in strings such as `a=1,b=2`, each of which has the fields of one line.
+
+    Returns None unless each string is a list of `name=value`.
+    """
     text = "\n".join(["", *lines, ""]).encode(errors="surrogateescape")
     data = np.frombuffer(text, np.uint8)
     marks = ((data == _EQUALS) | (data == _COMMA) | (data == _LINE_END)).nonzero()[0]
@@ -135,7 +151,10 @@ def offsets_in(lines: Sequence[str]) -> FieldOffsets | None:
 
 
 def values_of(fields: FieldOffsets, cluster: Precision) -> Values:
-    """Parse the fields of lines. A single `"` stands for a string; strings are numbered in their order."""
+    """Parse the names and values of the fields of some lines.
+
+    Each string value must have been replaced by a single `"`. Its result is its index among all strings.
+    """
     text, befores, starts, ends, bounds = fields
     letters, numbers = _plain_values(text, starts, ends)
     malformed: dict[int, str] = {}
@@ -179,9 +198,10 @@ def _name_of(hidden: bytes) -> str:
 
 
 def _shapes_of(forms: Sequence[bytes], form_of: Offsets, bounds: Offsets) -> Shapes[Field]:
-    """Build the shapes of the lines from their distinct `forms`, such as `a=d`.
+    """Build the distinct lists of fields (shapes) that the lines have.
 
-    If a line has a name twice, the last value counts.
+    `forms` has each distinct name with its type letter, such as `a=d`. `form_of` has the indexes into `forms` for all
+    shapes in a row, and `bounds` says where each shape begins. If a line has a name twice, the last value counts.
     """
     fields = list(filter(None, map(_FIELDS.get, forms)))
     if len(fields) < len(forms):
@@ -200,9 +220,10 @@ def field_of(form: bytes) -> Field:
 
 
 def _plain_values(text: bytes, starts: Offsets, ends: Offsets) -> tuple[NDArray[np.uint8], NDArray[np.int64]]:
-    """Parse ordinary decimals, integers and strings into type letters and numbers.
+    """Parse the ordinary decimals, integers and strings among the values, all at once.
 
-    All other values get the letter 0.
+    Returns a letter for the type of each value, and its number: the integer, the bits of the decimal, or the index of
+    the string. A value that must be parsed by itself gets the letter 0.
     """
     data = np.frombuffer(text, np.uint8)
     last = data.take(ends - 1)
@@ -232,7 +253,10 @@ def _plain_values(text: bytes, starts: Offsets, ends: Offsets) -> tuple[NDArray[
 
 
 def value_of(text: bytes, cluster: Precision) -> tuple[int, int]:
-    """Parse any value except a string into its type letter and its number. Raises `LineRefused` or `OutOfRange`."""
+    """Parse a field's value that is not a string. Raises `LineRefused` or `OutOfRange`.
+
+    Returns the letter that stands for its type, and the value as an integer. For a decimal, that is its 64 bits.
+    """
     if word := _WORDS.get(text):
         return word
     if _DECIMAL.fullmatch(text):

@@ -21,7 +21,7 @@ from iotdb_cluster.storage.columns.blocks import Positions
 from iotdb_cluster.types.paths import name_of
 
 _OF_WHOLE_LINES = (StatusCode.NO_PERMISSION_ERROR, StatusCode.OUT_OF_TTL_ERROR, StatusCode.STORAGE_GROUP_ERROR)
-"""Other errors may concern only one field."""
+"""The status codes that refuse a whole line. Other errors may concern only one of its fields."""
 
 
 class RefusedValue(NamedTuple):
@@ -30,7 +30,7 @@ class RefusedValue(NamedTuple):
     line_number: int
     rows: MixedRows
     row: int
-    """Its position in `rows`, each of which has one value."""
+    """The position of the value in `rows`, in which each row has a single value."""
     error: RequestError
 
 
@@ -38,13 +38,13 @@ class _Sent(NamedTuple):
     """The result of the first attempt to write a batch."""
 
     rows: MixedRows
-    """Those that have a device."""
+    """The rows of the batch for which a device path was found, and which were sent."""
     places: Positions
-    """Their positions in the batch."""
+    """The position of each sent row in the batch."""
     errors: dict[int, RequestError]
-    """Why the other rows of the batch have no device."""
+    """The reason why no device path was found for each other row, by its position in the batch."""
     refused: dict[int, RequestError]
-    """By position in `rows`."""
+    """The errors of the sent rows that the cluster has refused, by position in `rows`."""
 
 
 @dataclass(slots=True)
@@ -58,9 +58,15 @@ class Outcome:
     codes: dict[int, StatusCode] = field(default_factory=dict)
     """The status of each line that the cluster has refused, wholly or in part."""
     failures: dict[int, RequestError] | None = None
-    """A caller with lines of several senders passes a dict. Errors that may pass are then noted by line, not raised."""
+    """The transient errors by line number, or None if such errors are to be raised.
+
+    A caller that writes the lines of several senders together passes an empty dict.
+    """
     refused_values: list[RefusedValue] | None = None
-    """A caller that has other places for single values passes a list. They are then listed here, not in `refused`."""
+    """The single values that the cluster has refused, or None if they are to be reported in `refused`.
+
+    A caller that can store such values in other series passes an empty list.
+    """
 
     @property
     def code(self) -> StatusCode:
@@ -76,10 +82,13 @@ class Outcome:
 
 
 def check_permitted(row_errors: Sequence[RequestError], row_count: int, may_write: Callable[[], bool | None]) -> None:
-    """Raise the first permission error if `may_write` says that the user may write nowhere in the database.
+    """Raise the first permission error among `row_errors` if the user may write nowhere in the database.
 
-    A collector repeats such a batch, and sends no other meanwhile. That saves its lines until the grant comes. But if
-    some paths are permitted, one batch that happens to have none of them would hold up all later lines.
+    `may_write` asks the cluster. If the node is too old to tell, the error is raised only if all rows were denied.
+
+    After this error, a collector repeats the batch, and sends no other meanwhile. That preserves its lines until the
+    privilege is granted. But if some paths are permitted, a batch that happens to have none of them would hold up all
+    later lines, so its lines are only refused.
     """
     denied = [error for error in row_errors if error.code == StatusCode.NO_PERMISSION_ERROR]
     if not denied:
@@ -105,10 +114,10 @@ class LineWriter:
         self._may_pass = may_pass
 
     def write(self, session: Session, database: str, data: bytes, precision: str = "ns", policy: str = "") -> Outcome:
-        """Write whole lines. For each series and time, the last value counts.
+        """Parse and write line protocol, and return which lines were refused. `data` must consist of whole lines.
 
-        Raises `RequestError` if the user may write nowhere in the database, or if the lines should be sent again. That
-        is harmless even if some were written.
+        For each series and timestamp, the last value counts. Raises `RequestError` if the user may write nowhere in the
+        database, or if the lines should be sent again. Sending them again is harmless even if some were written.
         """
         path = self.paths.database_path(session, database, policy)
         outcome = Outcome()
@@ -124,7 +133,10 @@ class LineWriter:
         return outcome
 
     def write_batch(self, session: Session, path: str, batch: Batch, outcome: Outcome) -> dict[int, RequestError]:
-        """Write rows to the database at `path`, and add them to `outcome`. Returns the errors of whole rows."""
+        """Write a batch of parsed lines to the database at `path`, and add the counts and refusals to `outcome`.
+
+        Returns the errors of the rows that were refused as a whole, by their position in the batch.
+        """
         rows, places, errors, refused = self._send(session, path, batch, outcome)
         if not errors and not refused:
             outcome.points += int(rows.shapes.widths[rows.shape_of].sum())
@@ -153,7 +165,7 @@ class LineWriter:
         return errors
 
     def _send(self, session: Session, path: str, batch: Batch, outcome: Outcome) -> _Sent:
-        """Find the devices of the rows, and send those that have one."""
+        """Find the device path for each row's measurement and tags, and send the rows that got one."""
         heads = batch.rows.devices
         places = np.arange(len(heads))
         if cached := self.paths.cached_devices(path, heads):
@@ -179,7 +191,11 @@ class LineWriter:
     def _write_values(
         self, session: Session, path: str, values: MixedRows, origins: Sequence[int], batch: Batch, outcome: Outcome
     ) -> None:
-        """Write rows of one value each. `origins` are their rows in the batch."""
+        """Write rows that each have a single value, so that a refused value does not affect the rest of its line.
+
+        `origins` has the position in `batch` of the row that each value comes from. A value whose path is taken is
+        tried again at the next possible device path.
+        """
         refused = _refused(session, values)
         failed = {batch.line_numbers[origins[row]]: error for row, error in refused.items() if self._may_pass(error)}
         outcome.note_failures(failed)
@@ -202,7 +218,7 @@ class LineWriter:
 
 
 def _refused(session: Session, rows: MixedRows, tag_keys_version: int | None = None) -> dict[int, RequestError]:
-    """Write rows, and return the errors of the refused ones in their order."""
+    """Write rows, and return the errors of the refused ones by position, in ascending order."""
     try:
         session.insert_columns(rows, tag_keys_version=tag_keys_version)
     except RowsRefused as refusal:

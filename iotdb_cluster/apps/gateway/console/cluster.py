@@ -45,10 +45,10 @@ def overview(surveyor: Surveyor, call: Call) -> Response:
 
 
 def _with_names(report: Report, visible: Report) -> Report:
-    """Return a node's report with the names added that the logged-in user may see.
+    """Add the database names and paths that the logged-in user may see to a node's report, which lacks them.
 
-    `visible` is the report from the node of the user's session. Its crowded paths (those with the most series) apply to
-    every node that is in the same groups.
+    `visible` is the report from the node of the user's session. Its crowded paths (those with the most series) are
+    copied only if both nodes are in the same groups.
     """
     series = report.series
     if {group.header for group in report.groups} == {group.header for group in visible.groups}:
@@ -63,7 +63,10 @@ def _state(problems: Sequence[Problem]) -> str:
 
 
 def _members(survey: HealthSurvey) -> dict[str, Sequence[NodeId]]:
-    """Return the members of each Raft group, including those that do not respond, even if no member responds."""
+    """Return the members of each Raft group, by the group's name.
+
+    Members that do not respond are included, and so are groups of which no member responds.
+    """
     reports = survey.reports.values()
     recorded = {group_name(header): members for header, members in survey.newest.group_members.items()}
     # The view of the member that has applied the most comes last, and wins.

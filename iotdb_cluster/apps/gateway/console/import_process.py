@@ -21,7 +21,7 @@ log = structlog.get_logger()
 
 COMMAND = command_for("iotdb_cluster.apps.gateway.console.import_worker")
 PROGRESS_S = 0.25
-"""The longest interval between two lines to the client.
+"""The longest interval in seconds between two progress lines of an import to the HTTP client.
 
 Between two lines, the gateway notices whether the client has disconnected.
 """

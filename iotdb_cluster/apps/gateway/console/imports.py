@@ -28,7 +28,7 @@ IMPORTS_AT_ONCE = 3
 An ordinary import takes about 200 MB of memory.
 """
 MACHINE_MB_PER_IMPORT = 2_048
-"""The memory that the machine must have for each concurrent import, so that a small machine runs fewer at once."""
+"""The memory in MB that the machine must have for each concurrent import. A small machine runs fewer at once."""
 IMPORTS_OF_USER_AT_ONCE = 2
 REQUESTS_OF_USER_MAX_COUNT = 4
 """The maximum number of running and waiting imports of one user. Each occupies a thread of the gateway."""
@@ -38,7 +38,7 @@ MEMORY_MAX_MB = 1_024
 MEMORY_LEAST_MB = 512
 CPU_BASE_S = 60
 CPU_S_PER_MB = 20
-"""The CPU time that an import gets for each MB of its file.
+"""The CPU time in seconds that an import gets for each MB of its file.
 
 The slowest files are workbooks and archives, which unpack to ten times their size or more.
 """
@@ -56,7 +56,7 @@ class ImportQueue:
 
     @contextmanager
     def request_of(self, user: str) -> Iterator[None]:
-        """Count a request while it waits or runs; raises `Busy` if the user has too many."""
+        """Count an import request of this user while it waits or runs. Raises `Busy` if the user has too many."""
         with self._changed:
             if self._requests[user] >= REQUESTS_OF_USER_MAX_COUNT:
                 raise Busy(f"{user} has {REQUESTS_OF_USER_MAX_COUNT} other imports, which is the limit: wait for one")

@@ -1,4 +1,4 @@
-"""Serves the tree of series to the console, one level and one page at a time, and searches the tree."""
+"""Serves the tree of series paths to the console, a level at a time and in pages, and searches the tree."""
 
 import json
 import re

@@ -21,7 +21,7 @@ PIECE_BYTES = 4 * MIB
 UPLOADS_MAX_COUNT = 32
 UPLOADS_OF_USER_MAX_COUNT = 8
 IDLE_S = 3_600
-"""The time after which an unused upload expires. Each new upload removes the expired ones."""
+"""The time in seconds after which an unused upload expires. Each new upload removes the expired ones."""
 FREE_SPACE_PARTS = 4
 """The divisor that limits uploads to a fraction of the free disk space, because the node may use the same disk."""
 WRITE_PRIVILEGES = frozenset({"WRITE_DATA", "INSERT_TIMESERIES", "ALL"})
@@ -49,7 +49,8 @@ class Uploads:
     def create(self, call: Call) -> Response:
         """Handle POST `/api/uploads?name=&size=`, which reserves disk space for a new upload.
 
-        The response has the `id` of the upload and the size of a piece.
+        The response has the `id` of the upload and `piece_bytes`, the size of the pieces in which the client should
+        send the file.
         """
         settings = call.gateway.settings
         require_write_privilege(call)

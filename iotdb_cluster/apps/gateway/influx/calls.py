@@ -142,7 +142,7 @@ def _first_refusals(outcome: Outcome) -> dict[int, str]:
 
 
 def _report(session: PooledSession, outcome: Outcome) -> None:
-    """Add a request with refused lines to SHOW REFUSED WRITES."""
+    """Report a request's refused lines, if it has any, to the node, which lists them in SHOW REFUSED WRITES."""
     if outcome.refused:
         causes = [f"line {number}: {reason}" for number, reason in _first_refusals(outcome).items()]
         session.report_refusal(causes, outcome.code)
@@ -164,7 +164,7 @@ def _response_to(outcome: Outcome, api: WriteApi) -> Response:
 def _joined_response(call: Call, result: Outcome | RequestError, api: WriteApi) -> Response:
     """Return the response to one request that was written together with others, and report any refusal to the node.
 
-    The report uses a session of that request, because it names the address of the client.
+    The report uses a session of this request, so that it names the address of the right client.
     """
     if isinstance(result, Outcome):
         if result.refused:
@@ -198,7 +198,11 @@ class Collectors:
         return _response_to(outcome, api)
 
     def _write_joined(self, api: WriteApi, calls: Sequence[Call]) -> list[Response | None]:
-        """Write several requests together, which must all have the same `_key_of`."""
+        """Write the lines of several requests together, and return the response to each.
+
+        All must have the same account, database, retention policy and precision. The result is None for a request that
+        had no effect, and must be written alone.
+        """
         database, policy, precision = api.target_of(calls[0])
         bodies = [Body(call.received, call.arrival_ns) for call in calls]
         with calls[0].session_for_rows() as session:

@@ -116,7 +116,8 @@ class InfluxQL:
     def _policies(self, database: str, names: list[str]) -> dict[str, str]:
         """Return the name of the database that holds each retention policy of `database`.
 
-        A database that an earlier release created never counts as a policy, whatever its name is.
+        The result is keyed by policy. A database named `DATABASE@POLICY` counts as a policy, unless an earlier release
+        has created it.
         """
         prefix = database + POLICY_SIGN
         own = [name for name in names if name.startswith(prefix)]

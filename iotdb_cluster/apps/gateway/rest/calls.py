@@ -29,7 +29,7 @@ from iotdb_cluster.types.paths import stored_node
 ROW_LIMIT = 10_000
 SUCCESS = {"code": 200, "message": "SUCCESS_STATUS"}
 LISTING = frozenset({"SHOW", "COUNT", "LIST"})
-"""The first words of the statements whose columns are not series."""
+"""The first words of the SQL statements whose result columns are not series."""
 
 CODES = {
     StatusCode.SQL_PARSE_ERROR: 700,

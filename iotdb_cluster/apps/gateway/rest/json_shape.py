@@ -13,10 +13,13 @@ from iotdb_cluster.types.helpers.sizes import MIB
 DEPTH_MAX = 32
 VALUES_MAX_COUNT = 4_000_000
 LISTS_MAX_COUNT = 1_000_000
-"""The maximum number of lists in a body. Each record of `insertRecords` has three."""
+"""The maximum number of JSON lists in a request body. Each record of `insertRecords` has three."""
 OBJECTS_MAX_COUNT = 100_000
 COUNTS_FOR_BYTES = 32 * MIB
-"""The body size for which the counts above apply. A gateway that accepts larger bodies raises them in proportion."""
+"""The body size limit for which the maximum numbers of values, lists and objects are chosen.
+
+A gateway that accepts larger bodies raises these numbers in proportion.
+"""
 
 _PIECE_BYTES = 1 * MIB
 _QUOTE = ord('"')

@@ -1,4 +1,4 @@
-"""Converts the JSON values of tablets and records to rows."""
+"""Converts the JSON values of the REST calls `insertTablet` and `insertRecords` to rows."""
 
 import json
 import struct
@@ -19,9 +19,9 @@ _KINDS: dict[str, DataType | LogicalType] = {**DataType.__members__, **LogicalTy
 
 
 class _Column(NamedTuple):
-    """The field and the converter for one measurement and its type.
+    """A measurement with its type, and the function that converts its JSON values.
 
-    Rows with different sets of measurements share it.
+    All rows of a request that have this measurement and type share the object.
     """
 
     field: Field
@@ -39,7 +39,7 @@ class _Form(NamedTuple):
 
 
 class JsonRows:
-    """Collects the rows of one request."""
+    """Collects the rows of one REST insert request, and converts their JSON values to the stated types."""
 
     def __init__(self, precision: Precision, *, is_aligned: bool) -> None:
         self._precision = precision
