@@ -47,7 +47,8 @@ class BackupGeneration:
     """One generation of a backup: the cluster's metadata and the lists of files that one run of `backup` has saved.
 
     The metadata in `state` may name databases whose data the run did not find, and which `databases` therefore
-    lacks."""
+    lacks.
+    """
 
     name: str
     state: MetaState
@@ -156,7 +157,8 @@ def _with_recent_deletions(part: BackupPart, text: str) -> BackupPart:
 def _check(state: MetaState, databases: Mapping[str, Sequence[BackupPart]]) -> None:
     """Raise `RequestError` unless the saved data of each database is consistent with the saved cluster metadata.
 
-    A correct checksum of the generation's file does not prove this consistency."""
+    A correct checksum of the generation's file does not prove this consistency.
+    """
     if state.table is None or not state.is_bootstrapped:
         raise MalformedInput("it has no cluster")
     for path, parts in databases.items():
@@ -195,7 +197,8 @@ def number_of(name: str) -> int:
 def archived(content: MoveContent) -> MoveContent:
     """Return a list of data files (`content`) with each file renamed after its digest, as in a backup.
 
-    Equal files get equal names."""
+    Equal files get equal names.
+    """
     groups = [
         replace(group, files=tuple(replace(file, name=f"{file.digest.hex()}.parquet") for file in group.files))
         for group in content.databases
@@ -252,7 +255,8 @@ class Archive:
     def add_marker(self, name: str, token: str) -> bool:
         """Create the marker file that keeps a backup generation from being pruned during a restore.
 
-        `token` identifies the restore. Returns False if the generation had this marker already."""
+        `token` identifies the restore. Returns False if the generation had this marker already.
+        """
         if _marker(name, token) in self.place.sizes(GENERATIONS):
             return False
         self.place.add_marker(f"{GENERATIONS}/{_marker(name, token)}")

@@ -74,7 +74,8 @@ class _DatabaseCopy:
     """Copies the files of one database into the backup.
 
     `copy` is called for each part, which is one data group's share of the database. If a replica fails, `copy` is
-    called again with the files of another replica."""
+    called again with the files of another replica.
+    """
 
     def __init__(
         self,
@@ -162,7 +163,8 @@ def damage_in(archive: Archive, progress: Progress) -> Iterator[tuple[Corruption
 def check_sizes(archive: Archive, generation: BackupGeneration) -> None:
     """Raise `CommandRefused` if restoring the generation would exceed the memory limit.
 
-    Call `damage_in` first, because it measures the decoded size of the files."""
+    Call `damage_in` first, because it measures the decoded size of the files.
+    """
     for part in chain.from_iterable(generation.databases.values()):
         for files in files_by_period(part.content.files):
             archive.files.check_size(files)
@@ -174,7 +176,8 @@ def without_unreadable(
     """Return the generation without the unreadable files of the given databases, and a list of these files.
 
     The returned generation records these files as lost. So after a restore, continuous queries keep their results for
-    the time ranges of the files, and pipes keep the points that they have already replicated."""
+    the time ranges of the files, and pipes keep the points that they have already replicated.
+    """
     files = [file for path in databases for part in generation.databases[path] for file in part.content.files]
     progress.begin("verifying", sum(file.size for file in files))
     lost: list[DataFile] = []

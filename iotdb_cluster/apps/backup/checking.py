@@ -27,13 +27,15 @@ class CheckPlan:
     outgoing: dict[str, set[tuple[DataFile, Buckets]]] = field(default_factory=dict)
     """By database, the files that `--keep` will remove unless the new generation has them.
 
-    Each file comes with the buckets (hash partitions of the database) for which it was saved."""
+    Each file comes with the buckets (hash partitions of the database) for which it was saved.
+    """
 
     @classmethod
     def of(cls, archive: Archive, every: int, keep: int | None) -> "CheckPlan":
         """Choose the files that the next backup run checks for damage.
 
-        Each file is checked once in `every` runs. After the run, all but `keep` generations may be removed."""
+        Each file is checked once in `every` runs. After the run, all but `keep` generations may be removed.
+        """
         names = archive.names()
         if every == 1 or not names:
             return cls()
@@ -47,7 +49,8 @@ class CheckPlan:
     def due_files(self, database: str, part: BackupPart) -> list[DataFile]:
         """Return the files that this backup run must check for damage, among one data group's share of a database.
 
-                The part's files must already have their names in the backup."""
+        The part's files must already have their names in the backup.
+        """
         staying = {file.name for file in part.content.files}
         removed = _Times(
             file
@@ -65,7 +68,8 @@ def damaged_successors(archive: Archive, old: Sequence[str]) -> Iterator[tuple[s
 
     An old generation is kept if the next newer generation that stays has an unusable file which the old one lacks. So
     the last generation whose files are all usable is never removed. Files that both generations have need no test,
-    because damage to a shared file is no reason to prefer the older generation."""
+    because damage to a shared file is no reason to prefer the older generation.
+    """
     if not old:
         return
     next_files: list[DataFile] = []
@@ -88,7 +92,8 @@ def _outgoing_files(archive: Archive, keep: int) -> dict[str, set[tuple[DataFile
     """Return, by database, the files of older generations that none of the newest `keep - 1` generations has.
 
     The generation that is about to be made is the last of the `keep` that stay. Each file comes with the buckets (hash
-    partitions of the database) for which it was saved."""
+    partitions of the database) for which it was saved.
+    """
     generations = map(archive.load, reversed(archive.names()))
     staying = {file.name for generation in islice(generations, keep - 1) for file in generation.files}
     outgoing: dict[str, set[tuple[DataFile, Buckets]]] = {}

@@ -22,7 +22,8 @@ def shared_columns(
 
     A `ColumnKey` is a measurement's name and a data type. `keys` has those of the series, and `published` those of the
     columns in the last run of `publish`. Numeric series of one name share a column, unless their key is in `apart`, or
-    they were published in separate columns before."""
+    they were published in separate columns before.
+    """
     published_types = _numbers_by_name(published)
     columns: dict[ColumnKey, list[DataType]] = {}
     sharing: list[ColumnKey] = []
@@ -79,7 +80,8 @@ def free_name(wanted: str, taken: set[str]) -> str:
 def _inherited_names(columns: Collection[ColumnKey], published: Mapping[ColumnKey, str]) -> dict[ColumnKey, str]:
     """Return the name under which each column was published before. New columns are left out.
 
-    If a measurement had only one numeric column, that name is kept even if the column's type has changed."""
+    If a measurement had only one numeric column, that name is kept even if the column's type has changed.
+    """
     names = {key: published[key] for key in columns if key in published}
     present_types = _numbers_by_name(columns)
     for node, (old, *others) in _numbers_by_name(published).items():

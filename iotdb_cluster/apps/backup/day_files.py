@@ -71,13 +71,14 @@ class DayFormat:
     usually share a column. The optional arguments adjust the columns:
 
     `earlier` is the schema of published files whose expired rows are kept (`--keep-expired`). Its columns stay, even if
-    the cluster no longer has their series. The exception are the columns in `widened`, whose series have got a wider
+    the cluster no longer has their series. The exceptions are the columns in `widened`, whose series have got a wider
     type: their values go into the columns of the wider types.
 
     `published` is the schema of the last run. Columns keep the names that they had there.
 
     `exact` names measurements whose INT64 series get a column of their own, because a shared DOUBLE column would round
-    one of their values."""
+    one of their values.
+    """
 
     def __init__(
         self,
@@ -148,7 +149,8 @@ class DayFormat:
     def tables_of(self, rows: DeviceRows) -> Iterator[Any]:
         """Convert rows to Arrow tables that have all columns of the database.
 
-        The rows are divided into batches first, because the added empty columns may need much memory."""
+        The rows are divided into batches first, because the added empty columns may need much memory.
+        """
         for low in range(0, len(rows), self.rows_in_memory):
             yield self._table_of(rows.slice(low, min(low + self.rows_in_memory, len(rows))))
 
@@ -166,7 +168,8 @@ class DayFormat:
         Raises `IntegerRounded` if the column's type cannot hold an integer exactly.
 
         A row that was published before may have two values for the measurement, in different types. The value in the
-        column's own type is the newer one, and wins."""
+        column's own type is the newer one, and wins.
+        """
         name, common = key
         kind = self._types[key]
         parts = [
@@ -181,7 +184,8 @@ class DayFormat:
     def write(self, day: int, tables: Iterable[Any], file: BinaryIO) -> int:
         """Write the Arrow tables of a day as one Parquet file, and return the number of rows.
 
-        Equal rows give equal bytes, however they are divided into tables."""
+        Equal rows give equal bytes, however they are divided into tables.
+        """
         schema, size, rows = self.schema, min(ROW_GROUP_ROWS, self.rows_in_memory), 0
         if day in OUTSIDE_CALENDAR:
             # Readers fail on timestamps that they cannot convert.
@@ -205,7 +209,8 @@ class DayFormat:
     def rows_of(self, table: Any) -> DeviceRows:
         """Convert a non-empty Arrow table in the published format back to rows, and remember the tags of its devices.
 
-        The table may have the schema of an earlier run of `publish`."""
+        The table may have the schema of an earlier run of `publish`.
+        """
         encoded = table["device"].combine_chunks().dictionary_encode()
         devices, ends = encoded.dictionary.to_pylist(), np.bincount(encoded.indices.to_numpy()).cumsum()
         for key, name in _tags_in(table.schema).items():
@@ -226,7 +231,8 @@ class DayFormat:
         """Return the names of the columns in the published schema `earlier` that a change of type has made obsolete.
 
         A column is obsolete if no series has its measurement and type any more, and such a series now has a wider
-        type."""
+        type.
+        """
         return {
             key: name
             for key, name in self._measurements_in(earlier).items()
@@ -273,7 +279,8 @@ def by_day(rows: Iterable[DeviceRows], form: DayFormat, spill: Path) -> Iterator
     """Group rows by UTC day, and yield each day's number with its rows as Arrow tables.
 
     The days ascend, and the rows of a day keep their order. The rows are buffered in the temporary file `spill`, so
-    that the input is read only once."""
+    that the input is read only once.
+    """
     batches: dict[int, list[int]] = {}
     numbers = count()
     with pa.ipc.new_file(spill, form.schema, options=pa.ipc.IpcWriteOptions(compression="lz4")) as writer:

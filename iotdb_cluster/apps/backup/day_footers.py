@@ -29,7 +29,8 @@ class DayFooters:
     def remember(self, earlier: SeriesFooter) -> None:
         """Add the tag keys and series types from the footer of a published file whose expired rows are kept.
 
-        The cluster may no longer have the series of these rows."""
+        The cluster may no longer have the series of these rows.
+        """
         self._tag_keys = self._tag_keys.after_claims(sorted(earlier.tag_keys))
         for (device, measurement), kind in earlier.types.items():
             self._add_type(device, measurement, kind)
@@ -38,7 +39,8 @@ class DayFooters:
         """Return the footer for an Arrow table: its devices' tag keys, and the series whose type the column hides.
 
         `columns` maps each column name to its measurement, and to the type that a reader would infer from the
-        column."""
+        column.
+        """
         footer = SeriesFooter(self._tag_keys.entries_for(table["device"].unique().to_pylist()))
         for name, (measurement, apparent) in columns.items():
             if self._distinct_types.get(measurement, set()) <= {apparent}:

@@ -22,7 +22,8 @@ _VALUE_BYTES = 8
 _STRING_ENCODINGS = frozenset({"PLAIN", "PLAIN_DICTIONARY", "RLE", "RLE_DICTIONARY", "BIT_PACKED"})
 """The Parquet encodings that are accepted for strings. Nodes write no others.
 
-With an encoding that shares prefixes between strings, their size would not be known before they are decoded."""
+With an encoding that shares prefixes between strings, their size would not be known before they are decoded.
+"""
 
 
 def decoded_bytes(path: Path, limit_bytes: int) -> int:

@@ -12,7 +12,8 @@ class DeviceTags:
     """Provides the tags that the published rows of each device get.
 
     A row has all measurements of a device. So it gets the tags whose values are levels of the device's path, and the
-    tags that all series of the device share."""
+    tags that all series of the device share.
+    """
 
     def __init__(self, runs: Iterable[SeriesRun], tag_keys: TagKeys) -> None:
         self.tag_keys = tag_keys

@@ -32,7 +32,8 @@ def published_schema(place: Place, path: str) -> Any:
 def readable_schema(place: Place, paths: Iterable[str]) -> Any:
     """Return the schema of the first readable Parquet file among `paths`, or None.
 
-    Damaged files are skipped without an error, because `publish` replaces them."""
+    Damaged files are skipped without an error, because `publish` replaces them.
+    """
     for path in paths:
         place.fetch(path)
         try:
@@ -48,7 +49,8 @@ def rounded_measurements(place: Place, paths: Sequence[str], form: DayFormat) ->
     """Return the measurements for which the published files have an integer that the new columns (`form`) would round.
 
     The integers of expired rows exist only in these files, so the cluster has not checked them. All files are checked
-    before any is replaced, because the oldest file tells the next run which columns exist."""
+    before any is replaced, because the oldest file tells the next run which columns exist.
+    """
     unchecked = {node for node, _ in form.integers_among_doubles(published_schema(place, paths[0]))}
     rounded: set[str] = set()
     for path in paths:
@@ -72,7 +74,8 @@ def with_expired_rows(
     """Merge the expired rows of the published file at `path` into the cluster's current rows of that day (`tables`).
 
     `expired` has the last expired timestamp, by device or pattern. Where both have a value, the cluster's value
-    wins."""
+    wins.
+    """
     new_rows = (form.rows_of(table) for table in tables if len(table))
     for rows in interleaved([_expired_rows(place, path, expired, form), new_rows], form.rows_in_memory):
         yield from form.tables_of(rows)

@@ -13,7 +13,8 @@ from iotdb_cluster.types.lost_files import FileLoss
 class LastCopy(NamedTuple):
     """The newest backup generation from before a database lost a data file.
 
-    The generation may have the last copy of the points in that file."""
+    The generation may have the last copy of the points in that file.
+    """
 
     name: str
     database: str

@@ -54,13 +54,15 @@ class LiveDatabase:
     def check_access(self) -> None:
         """Raise `RequestError` unless the logged-in user may merge a backup into this database.
 
-        A user without these rights may be unable to read some points, and the merge would take them for missing."""
+        A user without these rights may be unable to read some points, and the merge would take them for missing.
+        """
         self._calls.call("mergeSchema", self.path, [], None, True)
 
     def create(self, group_limit: int | None, tag_keys: Sequence[PathKeys]) -> None:
         """Create the database if it is missing, and add the tag keys that it lacks.
 
-        `group_limit` is the most data groups over which a new database may be sharded. None lets the cluster decide."""
+        `group_limit` is the most data groups over which a new database may be sharded. None lets the cluster decide.
+        """
         self._calls.call("mergeSchema", self.path, [], group_limit, False)
         if claims := [structs.PathKeys(path=path, keys=keys) for path, keys in tag_keys]:
             check(self._calls.call("claimTagKeys", self.path, claims, 0, False).status)
@@ -73,7 +75,8 @@ class LiveDatabase:
     def create_series(self, series: Iterable[tuple[str, Measurement]]) -> list[str]:
         """Create the given series, as pairs of a device and a measurement, unless their paths are already taken.
 
-        Return the paths of the new series that got no alias because another series has that alias."""
+        Return the paths of the new series that got no alias because another series has that alias.
+        """
         without_alias: list[str] = []
         for plans in series_calls(self.path, series, state_of(self._calls).format):
             without_alias += self._calls.call("mergeSchema", self.path, plans, None, False)
@@ -82,7 +85,8 @@ class LiveDatabase:
     def record_expiry(self, times: Mapping[str, int]) -> None:
         """Tell continuous queries and pipes that points up to these timestamps, by device or pattern, may be missing.
 
-        No point is deleted."""
+        No point is deleted.
+        """
         step = RulesAdded(expired=tuple(times.items()), is_restore=True)
         self._calls.call("backupStep", step.encode(), None)
 
@@ -161,7 +165,8 @@ def _scanned_together(device_count: int) -> list[tuple[int, int]]:
     """Divide the devices of a batch of rows into up to three scans: the first device, the middle ones, and the last.
 
     Each scan is a range of indexes that excludes its end. The rows of the first and the last device may continue in the
-    neighbouring batches, so these two often need a scan of a much shorter time range."""
+    neighbouring batches, so these two often need a scan of a much shorter time range.
+    """
     borders = sorted({0, 1, device_count - 1, device_count})
     return list(pairwise(borders))
 

@@ -85,7 +85,8 @@ def chosen_series(generation: BackupGeneration, path: str, patterns: Sequence[Pa
 def check_tag_keys(generation: BackupGeneration, path: str, devices: Iterable[str], live: LiveDatabase) -> None:
     """Raise `CommandRefused` if the backup and the live cluster have different tag keys for any of these devices.
 
-    `path` names the database in the backup. A merge would give the points of such a device the wrong tags."""
+    `path` names the database in the backup. A merge would give the points of such a device the wrong tags.
+    """
     renamed = partial(renamed_path, path, live.path)
     tag_keys = generation.state.tag_keys
     saved = [(renamed(measurement), keys) for measurement, keys in tag_keys.below(path)]
@@ -136,7 +137,8 @@ class Merger:
         """True if the cluster has refused points as expired during the merge.
 
         It is unknown which points were refused. So the merge must not report that it has restored the points of any
-        lost data file."""
+        lost data file.
+        """
 
     def run(self) -> MergeCounts:
         self._create_missing_series()
@@ -191,7 +193,8 @@ class Merger:
     def _stored_types(self, device: str) -> dict[str, int]:
         """Return the live database's storage type for each chosen measurement of a device.
 
-        The type is `_NO_PLACE` if the live series is missing, or its type cannot take the saved values."""
+        The type is `_NO_PLACE` if the live series is missing, or its type cannot take the saved values.
+        """
         live, found = self._live_types.get(device, {}), dict[str, int]()
         for each in self._measurements_of(device):
             saved = each.sql_type
@@ -208,7 +211,8 @@ class Merger:
     def _with_live_types(self, rows: DeviceRows) -> DeviceRows:
         """Return the chosen, unexpired points, converted to the types of their series in the live database.
 
-        The points that have expired, or that their live series cannot take, are counted in `_counts`."""
+        The points that have expired, or that their live series cannot take, are counted in `_counts`.
+        """
         types = self._types_by_device(rows.devices)
         expiry = np.array([expired_for(device, self._expiry) for device in rows.devices]).repeat(rows.counts)
         is_expired = (rows.times <= expiry) & (expiry != LEAST_TIME)

@@ -32,16 +32,18 @@ PATTERNS_MAX = 256
 """The most series for which incomplete time ranges are recorded one by one.
 
 There is a limit because the cluster's metadata keeps the records forever. If there are more series, the records name
-their devices, or the paths above the devices."""
+their devices, or the paths above the devices.
+"""
 
 
 class MissingPoints:
     """Records in the cluster which time ranges still lack points after a merge, and which are complete again.
 
-        `parts` is the backup of the database `path`, one part for each data group, and `saved` is the backup's metadata.
+    `parts` is the backup of the database `path`, one part for each data group, and `saved` is the backup's metadata.
     `chosen` has the names of the merged series, by their devices in the live database. `skipped` has the timestamps up
     to which the merge leaves points out, by TTL rule. The cluster may not have deleted its own points of that age
-    yet."""
+    yet.
+    """
 
     def __init__(
         self,
@@ -76,7 +78,8 @@ class MissingPoints:
 
         Call it once all chosen points are written. Only the time range that the backup covers counts. That range ends
         at `saved_at`, when the backup was made, because a later point comes from a wrong clock and proves nothing about
-        other points."""
+        other points.
+        """
         files = [file for part in self._parts for file in files_within(part, span)]
         if not (files and self._has_ranges):
             return
@@ -93,7 +96,8 @@ class MissingPoints:
 
         If the live database has no older points at all, it takes over the expiry of the backup, as in a restore.
         Otherwise, the merged series are recorded as incomplete up to that time, if the cluster's format supports such
-        records."""
+        records.
+        """
         live_types = self._live.types_below(self._live.path)
         recorded = dict(self._state.continuous_queries.expired)
         devices_by_rule: dict[str, list[str]] = {}
@@ -116,7 +120,8 @@ class MissingPoints:
         """Record that each merged series may lack points up to `expired`, the time up to which the backup had expired.
 
         If a live series has a point within a day before that time and another within a day after it, its history counts
-        as unbroken. Such a series is recorded as incomplete only before its first point."""
+        as unbroken. Such a series is recorded as incomplete only before its first point.
+        """
         live = self._live
         before = live.first_times(types, max(LEAST_TIME, expired - self._day), expired)
         after = live.first_times(types, min(GREATEST_TIME, expired + 1), min(GREATEST_TIME, expired + self._day))
@@ -135,7 +140,8 @@ class MissingPoints:
         """Return the widest path patterns that match only series which the merge has covered.
 
         At most `MENDED_MAX` patterns are returned, those with the fewest levels first. So some series may be left
-        out."""
+        out.
+        """
         # These paths have a series below them that the merge has not covered.
         mixed: set[str] = set()
         for device, types in live_types.items():
@@ -158,7 +164,8 @@ def _bounded(lasts: Mapping[str, int], *, is_cut: bool) -> list[SeriesTimes]:
     """Return time ranges that cover each series from the earliest possible time to its timestamp in `lasts`.
 
     With more than `PATTERNS_MAX` series, the ranges name path patterns instead, each with the latest timestamp of its
-    series."""
+    series.
+    """
     if len(lasts) <= PATTERNS_MAX:
         return [SeriesTimes(path, LEAST_TIME, last, is_cut) for path, last in sorted(lasts.items())]
     by_rule = dict.fromkeys(covering_rules({split_series(path)[0] for path in lasts}, PATTERNS_MAX), LEAST_TIME)

@@ -2,7 +2,8 @@
 
 A database is divided into 120 *buckets* (hash partitions of its devices), and a *part* has the buckets that one data
 group holds. The parts are not combined, because the numbers of deletions and the versions of files are valid in one
-store only. A *period* is a time range of data files that has a checksum of its own."""
+store only. A *period* is a time range of data files that has a checksum of its own.
+"""
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -41,7 +42,8 @@ class BackupPart:
 
     It shows these buckets as they were after one entry of the group's log. Its files may have rows of other buckets,
     too. `node` is the replica that has most of these files. A database that is not sharded has one part with all
-    buckets."""
+    buckets.
+    """
 
     node: int
     content: MoveContent
@@ -49,11 +51,13 @@ class BackupPart:
     checksums: Mapping[int, Checksum] = field(default_factory=dict)
     """The checksums that the replica knew for time ranges of its files, by the first timestamp of each range.
 
-    They cover all rows of the files, including those outside `buckets`."""
+    They cover all rows of the files, including those outside `buckets`.
+    """
     recent_deletions: tuple[Deletion, ...] = ()
     """The recent deletions in the replica's manifest.
 
-    They are not applied to the saved files. They only tell the next backup which deletions are new."""
+    They are not applied to the saved files. They only tell the next backup which deletions are new.
+    """
 
     def periods(self) -> list[PeriodSummary]:
         return [period.summary(self.checksums.get(period.first)) for period in periods_of(self.content.files, ())]
@@ -74,7 +78,8 @@ class OfferedPart(BackupPart):
     def renew(self) -> None:
         """Send a small request to the node, so that it keeps the files that it has offered for copying.
 
-        Raises `RequestError`."""
+        Raises `RequestError`.
+        """
         if self.history is not None and self.content.files:
             drive(self.history.periods(self.content.files[0].database, LEAST_TIME, LEAST_TIME), MonotonicClock())
 
@@ -92,7 +97,8 @@ class OfferedPart(BackupPart):
 def content_in(manifest: Manifest, state: MetaState, database: str, buckets: Buckets) -> MoveContent:
     """Return a store's files, series and deletions for some buckets (hash partitions) of a database.
 
-            The result is empty if the store has another generation (incarnation) of the database than `state`."""
+    The result is empty if the store has another generation (incarnation) of the database than `state`.
+    """
     if not has_database(manifest, state, database):
         return MoveContent(manifest.covered)
     return content_of_buckets(manifest, database, buckets)
@@ -130,7 +136,8 @@ def incomplete_records(
     """Return the records of the time ranges that a saved database was known to lack, renamed for its copy at `target`.
 
     The lost data files that the replicas have recorded in `parts` are included, because the meta group may not have
-    heard of every loss."""
+    heard of every loss.
+    """
     records = {loss.id: IncompleteRecord.of_loss(path, loss) for loss in sorted(losses_in(parts))}
     records |= {record.id: record for record in state.continuous_queries.incomplete if record.database == path}
     return tuple(record.moved_to(target) for record in records.values())

@@ -36,7 +36,8 @@ class Place:
     """A directory that holds a backup or a published copy, and the base class of the S3 variant `Bucket`.
 
     Files are read and written through `disk`. Call `fetch` before reading and `store` after writing, because the `disk`
-    of an S3 bucket is only temporary."""
+    of an S3 bucket is only temporary.
+    """
 
     checks_itself = False
     """True if the storage notices and repairs corruption by itself, so that a backup need not reread its old files."""
@@ -142,7 +143,8 @@ class Bucket(Place):
         """Upload a file under a temporary name that readers ignore, and then rename it.
 
         The detour is needed because Arrow cannot abort an upload: it completes an abandoned one with the bytes that it
-        has got. A file that is too large for S3 to rename is uploaded directly."""
+        has got. A file that is too large for S3 to rename is uploaded directly.
+        """
         target, upload = f"{self._root}/{path}", f"{self._root}/{_UPLOAD_PREFIX}{uuid4().hex}"
         with self._errors():
             if self.disk.size(path) > _RENAME_MAX_BYTES:
@@ -241,7 +243,8 @@ def open_place(
     backup"). Raises `CommandRefused` otherwise.
 
     A directory to write to is created and locked. If it `is_private`, only the owner may enter the subdirectories
-    `marks`. The directory itself keeps its permissions unless it is new, because it may be a mount point."""
+    `marks`. The directory itself keeps its permissions unless it is new, because it may be a mount point.
+    """
     if name.startswith("s3://"):
         with scratch_disk() as disk:
             bucket = Bucket(name, disk)

@@ -67,7 +67,8 @@ def prune(archive: Archive, keep: int, state: MetaState, on_damage: Callable[[Co
 
     `state` is the cluster's metadata, which lists unfinished restores even if they could not write a marker file. A
     damaged generation may name any data file, and that file may be the only copy of some points. So no data file is
-    removed while a damaged generation is left."""
+    removed while a damaged generation is left.
+    """
     oldest = min((number_of(each.name) for each in islice(archive.readable(on_damage), keep)), default=0)
     old = [name for name in archive.names() if number_of(name) < oldest]
     reasons = _reasons_of_damage(archive, old) | _reasons_of_losses(archive) | _reasons_of_restores(archive, state)
@@ -118,7 +119,8 @@ def _reasons_of_losses(archive: Archive) -> dict[str, str]:
 def _damaged_before_a_loss(archive: Archive) -> Iterator[str]:
     """Yield the names of the unreadable generations that are older than a generation which records a lost data file.
 
-    They may be the last ones that have the points of that file."""
+    They may be the last ones that have the points of that file.
+    """
     has_later_loss = False
     for name in reversed(archive.names()):
         try:

@@ -46,7 +46,8 @@ No database path ends like this, because its levels are never empty.
 class Record:
     """The record of the data files from which a database's published day files were made.
 
-    The next run of `publish` compares it with the cluster to find the days that have changed."""
+    The next run of `publish` compares it with the cluster to find the days that have changed.
+    """
 
     cluster: str = ""
     nodes: list[tuple[int, int]] = field(default_factory=list)
@@ -83,7 +84,8 @@ class PublishedCopy:
     def set_keeps_expired(self, *, keeps: bool) -> None:
         """Store in the published copy whether it keeps expired points (`--keep-expired`).
 
-        If the choice were not stored, one run without the option would delete points that no cluster has any more."""
+        If the choice were not stored, one run without the option would delete points that no cluster has any more.
+        """
         if keeps and not self.keeps_expired:
             self.place.write(f"{RECORDS}/{_KEEP_EXPIRED}", b"")
         if self.keeps_expired and not keeps:
@@ -134,7 +136,8 @@ class PublishedCopy:
         """Copy the published files of these days to a directory that no later run changes, and return its path.
 
         The cluster has lost a data file (`loss`), so these files may be the last copy of its points. No published day
-        may change until this call has finished."""
+        may change until this call has finished.
+        """
         directory = f"{_BEFORE_LOSS}/{loss.id.hex()}"
         for day in days:
             path = self.path_of(database, day)
@@ -184,7 +187,8 @@ def _folded(name: str) -> str:
 def _decoded_record(data: bytes) -> Record:
     """Decode the record of what a published database was made from.
 
-    Damaged data gives an empty record, so that all days are written again."""
+    Damaged data gives an empty record, so that all days are written again.
+    """
     try:
         found = dict(json.loads(data))
         found.pop("node", None)  # Earlier releases named one replica.

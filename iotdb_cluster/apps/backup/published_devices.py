@@ -17,7 +17,8 @@ class PublishedDevice(NamedTuple):
     """What `publish` remembers of a device, to find the days that must be written again when the device changes.
 
     It has a digest of the device's tags and of its series with a widened type, and a range of days that has all its
-    published rows."""
+    published rows.
+    """
 
     digest: str
     first_day: int
@@ -64,7 +65,8 @@ class PublishedDevices:
         """Return the digest and the range of days of each device, to be saved for the next run of `publish`.
 
         With `keeps_deleted`, deleted devices are included. A copy that keeps expired rows needs them, because such a
-        device can return with other tags."""
+        device can return with other tags.
+        """
         found = {}
         for device, days in self._days.items():
             if device in self._digests or keeps_deleted:

@@ -13,7 +13,8 @@ from iotdb_cluster.types.spans import Span, pair_up
 class PublishedPeriod(NamedTuple):
     """A time range of a replica with its checksum, as `publish` last saw it.
 
-    `points` and `total` are the two numbers of the checksum. They are None if the checksum was unknown."""
+    `points` and `total` are the two numbers of the checksum. They are None if the checksum was unknown.
+    """
 
     first: int
     last: int
@@ -28,7 +29,8 @@ class PublishedPeriod(NamedTuple):
 PublishedPeriods = Mapping[str, Sequence[PublishedPeriod]]
 """The time ranges and checksums of each data group's share of a database.
 
-The key is a digest of the buckets (hash partitions) in that share."""
+The key is a digest of the buckets (hash partitions) in that share.
+"""
 
 
 def periods_in(parts: Sequence[BackupPart]) -> PublishedPeriods:
@@ -44,7 +46,8 @@ def periods_in(parts: Sequence[BackupPart]) -> PublishedPeriods:
 def times_that_may_differ(before: PublishedPeriods, now: PublishedPeriods) -> list[Span]:
     """Return the time ranges whose checksums differ between two runs of `publish`, or are unknown.
 
-    If the database is divided differently among the data groups now, the result covers all times."""
+    If the database is divided differently among the data groups now, the result covers all times.
+    """
     if before.keys() != now.keys():
         return [(LEAST_TIME, GREATEST_TIME)]
     spans: list[Span] = []

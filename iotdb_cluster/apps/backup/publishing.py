@@ -61,7 +61,8 @@ A record may have megabytes.
 RENEW_S = 30
 """The interval in seconds at which `publish` asks the nodes to keep the data files that they offer for download.
 
-An offer ends if nobody uses it for some time, and writing the days of the downloaded files may take longer."""
+An offer ends if nobody uses it for some time, and writing the days of the downloaded files may take longer.
+"""
 _Input = tuple[OfferedPart, DataFile]
 _Window = tuple[list[Span], list[_Input]]
 """Ascending ranges of days that are written together, and all data files that overlap them."""
@@ -136,7 +137,8 @@ class Publisher:
         """Write the outdated day files of a database, and add the days whose content has changed to `changed`.
 
         Integers are checked while they are written. If a shared DOUBLE column would round one, writing starts again
-        with a separate column for the INT64 series of that measurement."""
+        with a separate column for the INT64 series of that measurement.
+        """
         update, new_form = self._prepare(path, parts, self.copy.records.get(path, Record()))
         update.changed = changed
         while True:
@@ -205,7 +207,8 @@ class Publisher:
         """Save the database's record with the progress so far, so that an interrupted run can be continued.
 
         `unread` has the outdated days after the last day that was written. An earlier day also stays outdated if it has
-        a file but the cluster had no rows for it, because such days are handled last."""
+        a file but the cluster had no rows for it, because such days are handled last.
+        """
         begun_at_s = time.monotonic()
         stale = union([*unread, *((day, day) for day in update.unmade)])
         devices = update.devices.to_record(keeps_deleted=self.copy.keeps_expired)
@@ -217,7 +220,8 @@ class Publisher:
     ) -> Iterator[tuple[int, Iterator[Any]]]:
         """Yield the days on which the cluster has rows, in ascending order, each with its rows as Arrow tables.
 
-        Only the days of `windows` are read. A window is a group of days whose data files are downloaded together."""
+        Only the days of `windows` are read. A window is a group of days whose data files are downloaded together.
+        """
         path, form = update.path, update.form
         self.progress.begin(path, sum(file.rows for _, files in windows for _, file in files))
         self.scratch.remove_directory("files")  # another replica has other files under the same names
@@ -234,7 +238,8 @@ class Publisher:
     ) -> tuple[_Update, Callable[..., DayFormat]]:
         """Return the initial state for publishing a database, and a function that rebuilds its column format.
 
-        The function takes `exact`: the measurements whose INT64 series need a column of their own."""
+        The function takes `exact`: the measurements whose INT64 series need a column of their own.
+        """
         copy, state = self.copy, self.source.state
         series = [one.schema for part in parts for database in part.content.databases for one in database.series]
         tags = DeviceTags(runs_in(parts), state.tag_keys)
@@ -293,7 +298,8 @@ class Publisher:
     ) -> Iterator[DeviceRows]:
         """Download the data files in `inputs` of one replica (`part`), and return their rows within `times`.
 
-                Earlier downloads from this replica are removed if they are not among these files."""
+        Earlier downloads from this replica are removed if they are not among these files.
+        """
         directory, files = f"{root}/{path}", [file for owner, file in inputs if owner is part]
         for name in set(self.scratch.list_directory(directory)) - {file.name for file in files}:
             self.scratch.remove(f"{directory}/{name}")
@@ -327,7 +333,8 @@ class Publisher:
 def _only_within(pieces: Iterable[DeviceRows], times: list[Span]) -> Iterator[DeviceRows]:
     """Yield only the rows within the time ranges `times`.
 
-    The days between these ranges must not be written, because some of their data files may not have been downloaded."""
+    The days between these ranges must not be written, because some of their data files may not have been downloaded.
+    """
     for rows in pieces:
         is_wanted = times_within(rows.times, times)
         if is_wanted is None:
@@ -362,7 +369,8 @@ def _input_digest(part: BackupPart, file: DataFile) -> str:
 
     It covers the file's content and version, the buckets (hash partitions) that are read from it, and the deletions
     that affect it. The version counts because a newer file may have the same bytes as an older one, and yet overwrite
-    the points of the files between them."""
+    the points of the files between them.
+    """
     hiding = [
         (each.path, each.since, each.until, sorted(each.buckets or ()), *sorted(each.exceptions))
         for each in part.content.deletions
@@ -375,7 +383,8 @@ def _windows(stale: Sequence[Span], days_of: dict[_Input, Span]) -> list[_Window
     """Divide the outdated days into windows: groups of days whose data files total about `WINDOW_BYTES`.
 
     Each window comes with the files that it needs. A gap between outdated days does not end a window, because one data
-    file may span many days."""
+    file may span many days.
+    """
     files = sorted((file for file, days in days_of.items() if meets(days, stale)), key=days_of.__getitem__)
     starts = [BEFORE_CALENDAR]
     size = 0

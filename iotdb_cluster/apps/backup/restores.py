@@ -51,12 +51,14 @@ class Restorer:
     attempt: str
     """An id that differs for each run of `restore`.
 
-    A run stops when a later run has taken over the restore, because the database may have been dropped in between."""
+    A run stops when a later run has taken over the restore, because the database may have been dropped in between.
+    """
 
     def check(self) -> list[str]:
         """Return the databases that still have to be restored.
 
-        Raises `CommandRefused` if the cluster cannot restore one of them, for example because it already exists."""
+        Raises `CommandRefused` if the cluster cannot restore one of them, for example because it already exists.
+        """
         state = state_of(self.calls)
         check_precision(self.generation, state)
         return [path for path in self.targets if self._is_to_do(state, path)]
@@ -111,7 +113,8 @@ class Restorer:
     def _expiry_after_restore(self, path: str, now_ms: int, *, with_ttl: bool) -> dict[str, int]:
         """Return the timestamp up to which points may expire right after the restore.
 
-        The keys are devices or patterns in the restored database."""
+        The keys are devices or patterns in the restored database.
+        """
         target = self.targets[path]
         renamed = partial(renamed_path, path, target)
         saved = self.generation.state
@@ -184,7 +187,8 @@ class Restorer:
         """Add the saved continuous queries that the cluster lacks, and the TTL rules for paths above the databases.
 
         The rules are added only `with_ttl`. A rule is skipped with a message if it would also apply to databases that
-        are not being restored."""
+        are not being restored.
+        """
         state, saved, ttls = state_of(self.calls), self.generation.state, []
         wanted_ttls = saved.ttls.entries if with_ttl else ()
         for rule, ttl_ms in wanted_ttls:
@@ -238,7 +242,8 @@ def _twins(parts: Sequence[BackupPart]) -> Iterator[tuple[str, str]]:
     """Yield the paths of each saved series and each saved device that lies at or below the path of that series.
 
     An example is the series `root.a.b.c` with the device `root.a.b.c.d`. Deleting the series would delete the device
-    too, unless they are in different buckets (hash partitions) of a sharded database."""
+    too, unless they are in different buckets (hash partitions) of a sharded database.
+    """
     names_by_device: dict[str, list[set[str]]] = {}
     for run in runs_in(parts):
         names = {each.name for each in run.measurements}

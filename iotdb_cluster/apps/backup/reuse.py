@@ -7,7 +7,8 @@ The files are chosen as for any copy of a replica (`cluster/transfer/copy_plan.p
 time range with a checksum of its own, are kept only if the checksum equals the replica's. A generation saves the
 checksums that its replica knew. A backup reads its own files only where tiles have replaced them, or where a deletion
 or the widening of a type has changed their points. An *offer* is the list of files that a replica provides for
-copying."""
+copying.
+"""
 
 from collections.abc import Container, Iterable
 from dataclasses import replace
@@ -28,7 +29,8 @@ from iotdb_cluster.types.spans import Pair, pair_up
 _LARGER_MAX = 2
 """The factor by which saved files may be larger than the replica's and still be kept.
 
-If they are larger still, most of their points have been deleted in the cluster."""
+If they are larger still, most of their points have been deleted in the cluster.
+"""
 
 
 def part_to_save(
@@ -36,11 +38,12 @@ def part_to_save(
 ) -> BackupPart:
     """Choose the files to save for one data group's share (part) of a database, given a replica's offer.
 
-        Files of the last generation are reused where they have the same points. The files in the result have the names that
+    Files of the last generation are reused where they have the same points. The files in the result have the names that
     they get in the backup.
 
-        `earlier` are the parts of the last generation. `unusable` has the `directory_path` of files that must not be
-    kept."""
+    `earlier` are the parts of the last generation. `unusable` has the `directory_path` of files that must not be
+    kept.
+    """
     as_offered = BackupPart(offered.node, archived(offered.content), offered.buckets, offered.checksums)
     if offered.history is None:
         return as_offered
@@ -76,7 +79,8 @@ def _is_comparable(part: BackupPart, offered: BackupPart) -> bool:
     """Tell whether a saved and an offered share of a database have the same buckets and the same incarnation of it.
 
     Otherwise their files cannot be mixed, because the deletions of each share apply only to its own buckets (hash
-    partitions)."""
+    partitions).
+    """
     generations = [each.generation for each in part.content.databases]
     return part.buckets == offered.buckets and generations == [each.generation for each in offered.content.databases]
 
@@ -84,7 +88,8 @@ def _is_comparable(part: BackupPart, offered: BackupPart) -> bool:
 class _CandidatePeriods:
     """The time ranges of the last backup whose files are worth keeping instead of copying the replica's files.
 
-    They are only candidates: their files are kept if a checksum shows that they have the same points."""
+    They are only candidates: their files are kept if a checksum shows that they have the same points.
+    """
 
     def __init__(self, database: str, before: BackupPart, offered: BackupPart, reader: SavedChecksums) -> None:
         self.periods: dict[int, Period] = {}
@@ -120,7 +125,8 @@ class _CandidatePeriods:
 
         Returns None if the checksum is unknown and not worth computing, or cannot be computed.
 
-                This implements `Holding.checksum_of`. The copy plan may have added deletions to `wanted`."""
+        This implements `Holding.checksum_of`. The copy plan may have added deletions to `wanted`.
+        """
         saved = self.periods.get(wanted.first)
         if saved is None:
             return None
@@ -140,7 +146,8 @@ def _may_have_become_tiles(pair: Pair[Period, PeriodSummary], tile_starts: Conta
     """Tell whether the replica may have rewritten the saved points of a time range as tiles (series-sorted files).
 
     `pair` has the saved files as `own`, and the replica's files as `other`. The result is False if the replica's files
-    reach beyond the saved time range, because reading the saved files could then only show a difference."""
+    reach beyond the saved time range, because reading the saved files could then only show a difference.
+    """
     is_covered = (pair.own[0].first, pair.own[-1].last) == (pair.first, pair.last)
     had_tiles = any(file.is_tile for period in pair.own for file in period.files)
     return is_covered and not had_tiles and any(each.first in tile_starts for each in pair.other)

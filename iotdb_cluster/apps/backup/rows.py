@@ -25,7 +25,8 @@ from iotdb_cluster.types.spans import Span, overlapping_sets
 PIECE_TEXT_BYTES = 4 * MIB
 """The most bytes of strings in a batch of several rows.
 
-There is a limit because each step of `restore` or `publish` copies the strings."""
+There is a limit because each step of `restore` or `publish` copies the strings.
+"""
 
 
 def files_by_period(files: Iterable[DataFile]) -> list[list[DataFile]]:
@@ -47,7 +48,8 @@ def final_rows(
     """Yield the rows of verified files, sorted by device and time, with overwrites and deletions applied.
 
     The result is limited to the time range `span`, to the devices in `buckets` (hash partitions), and to the devices in
-    `only`, if that is given. Each column of a batch has at least one value."""
+    `only`, if that is given. Each column of a batch has at least one value.
+    """
     opened = OpenedFiles(disk, directory, 0, FileHealth())
     sources = [(file, load_index(disk, directory, file)) for file in sorted(files, key=lambda file: file.version)]
     widest = len({name for _, index in sources for name in index.columns})

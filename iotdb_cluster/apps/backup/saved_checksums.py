@@ -22,7 +22,8 @@ from iotdb_cluster.types.periods import Checksum
 class TypeChanges:
     """The series whose type was widened, both in a saved backup generation and in the node's current files.
 
-    A series that was deleted since the backup is only in `saved`, not in `present`."""
+    A series that was deleted since the backup is only in `saved`, not in `present`.
+    """
 
     def __init__(self, saved: WidenedSeries, present: WidenedSeries) -> None:
         self.saved = saved
@@ -38,7 +39,8 @@ class SavedChecksums:
     """Computes the checksums of the saved time ranges of one database.
 
     It caches the results, because the comparison with a replica begins again if its node stops offering its files
-    meanwhile."""
+    meanwhile.
+    """
 
     def __init__(self, archive: Archive, database: str, progress: Progress) -> None:
         self._archive = archive
@@ -57,7 +59,8 @@ class SavedChecksums:
         """Return the checksum of a saved time range as it would be now, or None if its files cannot be read.
 
         `wanted` is the range `saved`, perhaps with additional deletions, and values count in their present types.
-        `known` is the checksum that the backup has recorded for `saved`."""
+        `known` is the checksum that the backup has recorded for `saved`.
+        """
         key = wanted.key(b""), known, types.key
         if key in self._results:
             return self._results[key]
@@ -77,7 +80,8 @@ class SavedChecksums:
     def _read(self, saved: Period, known: Checksum | None, wanted: Period, types: TypeChanges) -> Checksum:
         """Compute the checksum of the time range `wanted`, which is `saved` with the deletions made since the backup.
 
-                If the earlier checksum is `known`, only the series that may have changed are decoded."""
+        If the earlier checksum is `known`, only the series that may have changed are decoded.
+        """
         place = StoreDirectory(self._archive.place.disk, FILES, StoreSettings())
         before = VisibleFiles(place, saved.deletions, types.saved, lambda: None)
         after = VisibleFiles(place, wanted.deletions, types.present, lambda: None)
@@ -94,7 +98,8 @@ def _newly_deleted(saved: Period, wanted: Period, files: list[Indexed]) -> Selec
     """Select the series in a saved time range that deletions since the backup may affect.
 
     `wanted` is the range `saved` with these deletions. A new TTL deletion selects nothing if an earlier one had already
-    passed the whole range."""
+    passed the whole range.
+    """
     key = saved.key(b"")
     further = [each for each in wanted.deletions if each not in saved.deletions]
     effective = [each for each in further if replace(saved, deletions=(*saved.deletions, each)).key(b"") != key]

@@ -74,7 +74,8 @@ class SavedFiles:
         """Test the content of a local data file whose checksums were just verified, and remember the result.
 
         Without `tests_rows`, it only estimates the decoded size of the rows and tests the footer. The file does not
-        count as tested then. The rows are not decoded either if they would exceed the memory limit."""
+        count as tested then. The rows are not decoded either if they would exceed the memory limit.
+        """
         path = path_of(file)
         disk = self._place.disk
         limit_bytes = self._decoded_max_mb * MIB
@@ -93,7 +94,8 @@ class SavedFiles:
         """Raise `CommandRefused` if reading these tested, overlapping files together would exceed the memory limit.
 
         The reader holds one row group of each open file. It proceeds by device and time, so files that have different
-        ranges of devices (tiles) are usually not open at the same time."""
+        ranges of devices (tiles) are usually not open at the same time.
+        """
         large = [file for file in files if self._decoded_bytes.get(path_of(file), 0) > USUAL_BYTES]
         begun: list[tuple[Key | None, int]] = []
         for file in sorted(large, key=lambda file: self._keys_of(file)[0]):
@@ -121,7 +123,8 @@ class SavedFiles:
         """Keep overlapping files available on the local disk while the block decodes them. Raises `Corruption`.
 
         The block may try a file that has invalid content despite correct checksums, because `restore --merge` of some
-        series or time ranges needs only a part of it. `tests_rows` is as in `check_copy`."""
+        series or time ranges needs only a part of it. `tests_rows` is as in `check_copy`.
+        """
         for file in files:
             self._fetch(file, tests_rows=tests_rows)
         for damage in self.known_damage([file for file in files if path_of(file) not in self._decoded_bytes]):

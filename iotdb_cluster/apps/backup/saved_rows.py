@@ -31,7 +31,8 @@ def runs_in(parts: Sequence[BackupPart]) -> Iterator[SeriesRun]:
     """Yield the saved series of a database, for each data group in the order of their creation.
 
     They come as runs: a run is the same measurements for several devices. So one small run can stand for millions of
-    series."""
+    series.
+    """
     for part in parts:
         runs = [run for database in part.content.databases for run in database.runs]
         yield from sorted(runs, key=lambda run: run.created)

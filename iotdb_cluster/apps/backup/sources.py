@@ -47,11 +47,13 @@ CHECKSUM_RETRIES = 10
 ATTEMPTS = 8
 """The most attempts to copy one data group's share of a database.
 
-The copy starts again if a node fails, or if the data moves to another group."""
+The copy starts again if a node fails, or if the data moves to another group.
+"""
 REPAIR_WAIT_S = 15
 """The pause in seconds before a retry, if no replica has undamaged files for a time range.
 
-The replicas may be rebuilding these files from each other."""
+The replicas may be rebuilding these files from each other.
+"""
 
 
 class Source(Protocol):
@@ -63,7 +65,8 @@ class Source(Protocol):
 
         If a replica fails meanwhile, `work` is called again with the files of another replica. Returns the parts for
         which `work` succeeded. They have no bucket (hash partition) in common, and may not cover the whole database if
-        the source lacks some buckets."""
+        the source lacks some buckets.
+        """
 
     def lost_to_drops(self) -> set[str]:
         """Return the databases of `state` that were dropped during the backup, so that their copy may be incomplete."""
@@ -142,7 +145,8 @@ class RunningCluster:
         self._silent: set[int] = set()
         """The nodes that were asked to supply files in place of another replica, but made no offer.
 
-        They are asked last, because the offers of other nodes may expire while the backup waits for a silent node."""
+        They are asked last, because the offers of other nodes may expire while the backup waits for a silent node.
+        """
         self._withdrawals: list[tuple[int, PeriodsRequest]] = []
         """The node of each offer so far, and the request that ends it."""
 
@@ -150,7 +154,8 @@ class RunningCluster:
         """Withdraw all offers of files.
 
         While a node has an offer open, it keeps the files that compactions have replaced, and does not rewrite old data
-        sorted by series."""
+        sorted by series.
+        """
         self._offers = []
         while self._withdrawals:
             node, request = self._withdrawals.pop()
@@ -210,7 +215,8 @@ class RunningCluster:
     def _part(self, path: str, left: Buckets) -> OfferedPart:
         """Return one data group's share of a database that has some of the buckets (hash partitions) in `left`.
 
-        A replica is asked for a new offer of its files if no current offer has any of these buckets."""
+        A replica is asked for a new offer of its files if no current offer has any of these buckets.
+        """
         self._in_use = None
         offer = next((each for each in self._offers if self._served(each, path) & left), None)
         offer = offer or self._new_offer(path, min(left))
@@ -233,7 +239,8 @@ class RunningCluster:
     def _served(self, offer: _Offer, path: str) -> Buckets:
         """Return the buckets (hash partitions) of a database for which a replica's offer of files has the current data.
 
-        The offer decides, because the database may have been sharded or moved since `state` was read."""
+        The offer decides, because the database may have been sharded or moved since `state` was read.
+        """
         slots = offer.slots.served(path)
         if (buckets := offer.slots.slot_map.buckets_in(path, slots)) is not None:
             return buckets
@@ -265,7 +272,8 @@ class RunningCluster:
     def _history_of(self, node: int, snapshot: bytes) -> RemoteHistory:
         """Decode a node's offer of files, and remember the request with which `close` withdraws it.
 
-        An offer from before format 9 has no number by which to withdraw it, so it can only expire."""
+        An offer from before format 9 has no number by which to withdraw it, so it can only expire.
+        """
         history = RemoteHistory.of(snapshot, self._ask)
         if history.number and history.manifest.databases:
             self._withdrawals.append((node, history.withdrawal(history.manifest.databases[0].path)))

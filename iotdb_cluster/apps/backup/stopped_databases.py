@@ -46,7 +46,8 @@ def with_databases_of_groups(
 def with_all_databases(state: MetaState, held: Iterable[DatabaseContent]) -> MetaState:
     """Add the databases in `held`, from the data groups' stores, to a meta state whose log has lost entries.
 
-    If such a state lacks a database, that does not prove that the database was dropped."""
+    If such a state lacks a database, that does not prove that the database was dropped.
+    """
     for generation, path in sorted({(each.generation, each.path) for each in held}):
         if path not in state.databases or generation > (state.generation_of(path) or OLD_GENERATION):
             state = _with_newer(state, Dropped(path, generation))
@@ -57,7 +58,8 @@ def _purges_in(log: RaftLog) -> Iterator[Dropped]:
     """Yield the dropped databases whose purge, the deletion of their data, is in a data group's log.
 
     A leader appends a purge only after the DROP is committed, so even an entry that was never applied proves the
-    DROP."""
+    DROP.
+    """
     for entry in log.entries(log.snapshot.index + 1, log.last_index):
         names_generations = supports(PLAN_FORMATS.get(entry.kind, 0), Feature.DATABASE_GENERATIONS)
         change = decode_entry(entry) if names_generations else None
@@ -69,14 +71,16 @@ def _purges_in(log: RaftLog) -> Iterator[Dropped]:
 def _has_seen_creation(state: MetaState, database: Dropped) -> bool:
     """Tell whether the meta state is from after the creation of this database.
 
-    If such a state lacks the database, the database has been dropped."""
+    If such a state lacks the database, the database has been dropped.
+    """
     return supports(state.format, Feature.DATABASE_GENERATIONS) and database.generation <= state.applied
 
 
 def _with_newer(state: MetaState, database: Dropped) -> MetaState:
     """Add a database that was created after the meta state was saved.
 
-    The databases at, above or below its path are removed, because they must have been dropped before."""
+    The databases at, above or below its path are removed, because they must have been dropped before.
+    """
     path, generation = database
     for older in filter(None, (state.claimed_database_of(path), *state.databases_below(path))):
         state = state.without_database(older)

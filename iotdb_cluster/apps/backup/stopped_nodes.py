@@ -39,7 +39,8 @@ from iotdb_cluster.types.identity import BEFORE_FIRST, META_GROUP, GroupId, Node
 _UNCERTAIN = -2
 """The first element of the rank of a damaged replica whose hash slots are uncertain.
 
-If several data groups hold the same data, the highest rank is saved. Any replica with known slots ranks higher."""
+If several data groups hold the same data, the highest rank is saved. Any replica with known slots ranks higher.
+"""
 
 
 class StoppedNodes:
@@ -103,8 +104,9 @@ class StoppedNodes:
     def use(self, path: str, work: Work) -> list[OfferedPart]:
         """Call `work` with each data group's share (part) of a database in the directories, and return these parts.
 
-                While a bucket (hash partition) moves, two groups hold it. The group in which the move has come further has the
-        newest points, and supplies the bucket."""
+        While a bucket (hash partition) moves, two groups hold it. The group in which the move has come further has the
+        newest points, and supplies the bucket.
+        """
         holders = self._holders(path, self._newest.items())
         if len(holders) < BUCKETS:
             # The directories may be copies from different moments: one after a release, and one before its install.
@@ -145,7 +147,8 @@ class StoppedNodes:
     def _use_region(self, path: str, group: GroupId, region: frozenset[int], work: Work) -> list[OfferedPart]:
         """Save the buckets (hash partitions) in `region` from the newest replica of a data group that has their points.
 
-        The other replicas supply what is damaged in that replica."""
+        The other replicas supply what is damaged in that replica.
+        """
         newest = self._newest[group]
         if len(self._replicas.get(group, ())) > 1 and newest is not self._rescued.get(group):
             holders = [each for each in self._readable(group) if self._holds_all(group, each, path, region)]
@@ -162,7 +165,8 @@ class StoppedNodes:
         """Save one data group's share of a database from the undamaged time ranges of several replicas, and return it.
 
         Each replica is tried in turn as the basis that the others repair. If rows are lost with every basis, the newest
-        replica is taken."""
+        replica is taken.
+        """
         rescue = RangeRescue(path, NodeId(group), replicas, self._scratch, self.findings)
         taken = next((each for each in replicas if not rescue.combined(each).lost), replicas[0])
         combined = rescue.combined(taken)
@@ -179,8 +183,9 @@ class StoppedNodes:
     def _use_replicas(self, path: str, group: GroupId, region: frozenset[int], work: Work) -> list[OfferedPart]:
         """Save each bucket (hash partition) in `region` from the newest replica with undamaged files.
 
-                The files of different replicas are not combined. If no undamaged replica has a bucket, a damaged one is
-        rescued."""
+        The files of different replicas are not combined. If no undamaged replica has a bucket, a damaged one is
+        rescued.
+        """
         parts: list[OfferedPart] = []
         has_met_damage = group in self._rescued
 
@@ -213,7 +218,8 @@ class StoppedNodes:
         """Return the manifest of a replica.
 
         A damaged replica may have lost the generations (incarnation numbers) of its databases. They count as at least
-        those of the meta state."""
+        those of the meta state.
+        """
         if replica.slots is not None:
             return replica.manifest
         databases = [
@@ -225,7 +231,8 @@ class StoppedNodes:
     def _holders(self, path: str, replicas: Iterable[tuple[GroupId, ReplayedGroup]]) -> dict[int, GroupId]:
         """Return the data group from which to save each bucket (hash partition) of a database that these replicas hold.
 
-        If several groups hold a bucket, the one in which its move has come furthest is chosen."""
+        If several groups hold a bucket, the one in which its move has come furthest is chosen.
+        """
         held = [
             (rank, group, bucket) for group, each in replicas for bucket, rank in self._ranks(group, each, path).items()
         ]
@@ -235,7 +242,8 @@ class StoppedNodes:
         """Return the buckets (hash partitions) of a database that a replica holds, each with a rank.
 
         The rank says how far the bucket's moves between groups have come. The holder with the highest rank has the
-        newest points."""
+        newest points.
+        """
         slots = replica.slots
         if slots is None:
             return self._uncertain_ranks(group, replica, path)
@@ -252,7 +260,8 @@ class StoppedNodes:
         """Return the buckets (hash partitions) of a database that a damaged replica may hold, each with a low rank.
 
         The replica's hash slots are unknown. So the result has the buckets in which the replica has series, and the
-        buckets that the meta state assigns to its group. Having series ranks higher."""
+        buckets that the meta state assigns to its group. Having series ranks higher.
+        """
         runs = [run for each in replica.manifest.databases if each.path == path for run in each.runs]
         filled = {bucket_of(device) for run in runs for device in run.devices}
         owned = {bucket for bucket in range(BUCKETS) if self.state.group_of_bucket(path, bucket) == group}
@@ -279,7 +288,8 @@ class StoppedNodes:
         """Apply a replica's log to a copy of its store.
 
         Return None if the replica is damaged, or if it is unknown which hash slots its group had at the beginning of
-        the log."""
+        the log.
+        """
         if replica.covered == BEFORE_FIRST and not self._meta.has_first_table:
             return None
         entries = replica.unapplied_beside(self._replicas[GroupId(header)][0])

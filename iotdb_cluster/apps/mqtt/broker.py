@@ -29,7 +29,8 @@ HELD_MAX_COUNT = 5_000
 HELD_MAX_BYTES = 4 * 1024 * 1024
 """The limits on the number and the size of unacknowledged messages.
 
-At either limit, the subscriber stops reading, and the broker keeps the remaining messages."""
+At either limit, the subscriber stops reading, and the broker keeps the remaining messages.
+"""
 
 KEEPALIVE_S = 60
 """The MQTT keep-alive interval in seconds. It is longer than a write to the cluster can block this thread."""
@@ -73,7 +74,8 @@ class Loss(NamedTuple):
     needs_earlier_run: bool = False
     """True if messages were lost only in case the subscriber has run before.
 
-    The first connection of this run has found no session at the broker, which is normal for the very first run."""
+    The first connection of this run has found no session at the broker, which is normal for the very first run.
+    """
 
 
 class Broker:
@@ -139,7 +141,8 @@ class Broker:
         """Wait up to `wait_s` for a message, then add the arrived messages to `held`, until `held` is full.
 
         Raises `CommandRefused` if the broker refuses the first login or subscription. A later refusal may be temporary,
-        so it is only logged, and the connection is tried again."""
+        so it is only logged, and the connection is tried again.
+        """
         if self._is_full:
             # If this lasts, the broker closes the silent connection. It then keeps the messages in the session.
             time.sleep(wait_s)

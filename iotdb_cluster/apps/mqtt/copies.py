@@ -2,7 +2,8 @@
 
 It is not possible to accept the messages of just one filter. The session may still have filters of earlier runs, and
 queued messages that only those filters have matched. Instead, a message counts as a copy if it equals the previous
-message on its topic, and comes for another subscription."""
+message on its topic, and comes for another subscription.
+"""
 
 import zlib
 
@@ -16,7 +17,8 @@ def identifier_of(topic_filter: str) -> int:
     """Return the MQTT subscription identifier for a topic filter.
 
     It is a hash of the filter, so it is the same in each run, and differs from the identifiers of other filters that
-    the session still has from earlier runs."""
+    the session still has from earlier runs.
+    """
     return zlib.crc32(topic_filter.encode()) % _IDENTIFIER_MAX + 1
 
 

@@ -27,7 +27,8 @@ _NO_TIME_NS = -(2**62)
 class Decoded:
     """The rows that a batch of MQTT messages was converted to, with the errors and hints for the user.
 
-        In each `Batch`, the line number of a row is the position of its message in the list of messages."""
+    In each `Batch`, the line number of a row is the position of its message in the list of messages.
+    """
 
     records: list[Batch] = field(default_factory=list)
     """The rows from JSON and plain payloads, with the paths of their devices."""
@@ -148,7 +149,8 @@ class Decoder:
     ) -> Mask:
         """Return a mask of the rows whose message states a timestamp that can be stored.
 
-        Doubtful timestamps get a notice in `remarks`. Those that are clearly wrong are left out of the mask."""
+        Doubtful timestamps get a notice in `remarks`. Those that are clearly wrong are left out of the mask.
+        """
         is_kept = is_stated.copy()
         for row, about, text in self._time_check.doubts(times, arrivals, is_stated):
             remarks.note(positions[row], about, messages[positions[row]].topic, text)
@@ -159,7 +161,8 @@ class Decoder:
 def _parsed_together(lines: list[tuple[int, bytes]]) -> list[list[tuple[int, bytes]]]:
     """Divide line protocol messages into groups of consecutive messages that one call can parse together.
 
-    A message with a quote ends its group, because an unclosed string would swallow the next message."""
+    A message with a quote ends its group, because an unclosed string would swallow the next message.
+    """
     groups: list[list[tuple[int, bytes]]] = [[]]
     for position, data in lines:
         groups[-1].append((position, data))

@@ -50,7 +50,8 @@ def printing_sink(new_session: Callable[[], Session], mapping: Mapping, say: Cal
 def _existing_series(session: Session, prefix: str) -> dict[str, DataType]:
     """Return the types of up to `SERIES_MAX_COUNT` series below `prefix` that the user may see, by path.
 
-        The session must use the 2020 dialect. Raises `RequestError`."""
+    The session must use the 2020 dialect. Raises `RequestError`.
+    """
     try:
         with session.query(f"SHOW TIMESERIES {path_text(prefix)} LIMIT {SERIES_MAX_COUNT}") as result:
             path, name = result.columns.index("timeseries"), result.columns.index("dataType")
@@ -64,7 +65,8 @@ def _existing_series(session: Session, prefix: str) -> dict[str, DataType]:
 class PrintingSink:
     """The destination of messages in a dry run, which prints the points of each message instead of writing them.
 
-        It models the schema: the `existing` series, and those that earlier messages would have created."""
+    It models the schema: the `existing` series, and those that earlier messages would have created.
+    """
 
     def __init__(
         self,

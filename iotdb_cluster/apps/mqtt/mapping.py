@@ -30,7 +30,8 @@ class Mapping:
     """The JSON keys that may hold the timestamp.
 
     The first one that an object has is used. None stands for the default keys `TIME_KEYS`, and an object without any of
-    them then gets no notice about a missing key."""
+    them then gets no notice about a missing key.
+    """
     time_format: str = ""
     zone: tzinfo = UTC
     takes_any_time: bool = False

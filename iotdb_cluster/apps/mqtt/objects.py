@@ -52,7 +52,8 @@ class ObjectReader:
     def rows(self, position: int, topic: str, record: dict[str, Any], outer: Row | None = None) -> Iterator[Row]:
         """Yield the row of a JSON object, and then the rows of the objects under the keys of `--rows`.
 
-        An inner row inherits the timestamp and the device keys that it lacks from the `outer` row."""
+        An inner row inherits the timestamp and the device keys that it lacks from the `outer` row.
+        """
         outer = outer or self._no_outer_row
         inner: _Objects = []
         values = self.flattened(position, record, inner)
@@ -89,7 +90,8 @@ class ObjectReader:
         """Parse a string that holds several values, such as JSON or `temp=21.5 hum=40`, into objects.
 
         Returns None if the string has no such form. Without `--split-strings`, it always returns None, and only adds a
-        hint about that option."""
+        hint about that option.
+        """
         found = objects_in(text, (*self._time_names, "time")[0])
         if found is None or self._mapping.splits_strings:
             return found
@@ -117,7 +119,8 @@ class ObjectReader:
     def _open(self, position: int, name: str, value: Any, values: dict[str, Any], inner: _Objects | None) -> object:
         """Flatten a JSON value that is an object or a list into `values`, or add its objects to `inner` as rows.
 
-        Return None if that was done. Return the value itself if it is not split, and so is stored as a single value."""
+        Return None if that was done. Return the value itself if it is not split, and so is stored as a single value.
+        """
         if _may_be_json(value):
             value = self._unwrapped(position, name, value)
         if type(value) is not dict and type(value) is not list:
@@ -176,7 +179,8 @@ def _may_be_json(value: object) -> bool:
 def _names_of(keys: Sequence[str]) -> tuple[str, ...]:
     """Return the names that JSON keys from the options can have in a flattened object.
 
-    `a.b` gives both `a.b` and `a_b`, because the dot may be a part of a key, or may mean a nested key."""
+    `a.b` gives both `a.b` and `a_b`, because the dot may be a part of a key, or may mean a nested key.
+    """
     return tuple(dict.fromkeys(name for key in keys if key for name in (key, key.replace(".", "_"))))
 
 

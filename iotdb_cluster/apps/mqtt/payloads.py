@@ -17,7 +17,8 @@ _LINE_WITHOUT_TAGS = rf"{_NAME} ++{_NAME}=(?:\"|{_PLAIN_VALUE}(?:,{_NAME}=|(?: +
 _LINE = re.compile(f"{_COMMENTS}(?:{_LINE_WITH_TAGS}|{_LINE_WITHOUT_TAGS})")
 """Matches the beginning of line protocol.
 
-A line without tags is easily confused with ordinary text, so its first value must be valid, too."""
+A line without tags is easily confused with ordinary text, so its first value must be valid, too.
+"""
 
 _PAIR = re.compile(r'([^\W\d][\w.-]*+)=("[^"]*+"|(?:[^\s,;&="]|(?<=\d),(?=\d))+)(?:[\s,;&]++|$)')
 _TIME_AND_VALUES = re.compile(r"[0-9]{10}(?:\.[0-9]+)?(?::(?:-?[0-9][-+.0-9e]*|-?nan|U))+")
@@ -134,7 +135,8 @@ def _mended(found: re.Match[str]) -> str:
     """Return the readable form of a matched `nan`, `inf` or `5.`, and leave a matched string as it is.
 
     Small devices write such numbers, although JSON lacks them. Rejecting them would also lose the other values of the
-    message."""
+    message.
+    """
     text = found[0]
     return text if text.startswith('"') else _MENDED.get(text, f"{text}0")
 
@@ -209,5 +211,6 @@ def _iotdb_value(value: object) -> object:
     """Mark a string as `Untyped`, so that it may be read as a number.
 
     Apache IoTDB reads every value as a string without a type, so programs that publish for it often send numbers in
-    quotes."""
+    quotes.
+    """
     return Untyped(value) if type(value) is str else value

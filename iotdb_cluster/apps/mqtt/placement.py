@@ -7,7 +7,8 @@ is a string such as `n/a`. It stands for a missing value, unless its series is T
 
 The subscriber's account may lack the right to read the schema, so the refusals of the cluster decide. Nothing is
 remembered between batches. So several subscribers choose the same series, also after a restart, and a repair by the
-user takes effect at once."""
+user takes effect at once.
+"""
 
 from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
 from itertools import islice
@@ -31,7 +32,8 @@ _Attempts = Generator[Point, RequestError | None, RequestError | None]
 """A generator that tries to store one refused value in other forms or series.
 
 It yields each point to write, and receives the error of that write, or None. It returns an error if the value was
-stored nowhere."""
+stored nowhere.
+"""
 
 _SUFFIXES = {
     DataType.DOUBLE: second_series.NUMBER,
@@ -44,20 +46,23 @@ _GUESSES_MAX_COUNT = 50_000
 """The most alternative series that are tested for the type TEXT, for the strings such as `n/a` in one batch.
 
 Such a string is stored only if its own series, or a series to which earlier strings were diverted, is TEXT. The limit
-bounds the work. Beyond it, a string whose own series is not TEXT counts as a missing value."""
+bounds the work. Beyond it, a string whose own series is not TEXT counts as a missing value.
+"""
 
 
 class FindTexts(Protocol):
     def __call__(self, points: Sequence[Point], *, is_guess: bool) -> list[tuple[str, str]]:
         """Return the device and name of each point whose series exists and is TEXT.
 
-        With `is_guess`, the series are only candidates, so it is no error if the user may not write to them."""
+        With `is_guess`, the series are only candidates, so it is no error if the user may not write to them.
+        """
 
 
 class Placement:
     """Stores the values of one batch that the cluster has refused, in another form or in another series.
 
-    A value may need several attempts. Each write request has the next attempt of all values that are left."""
+    A value may need several attempts. Each write request has the next attempt of all values that are left.
+    """
 
     def __init__(self, prefix: str, write: Write, remarks: Remarks) -> None:
         self._prefix_levels = len(nodes_of(prefix))
@@ -67,7 +72,8 @@ class Placement:
     def place(self, refused: Sequence[tuple[Point, RequestError]]) -> list[Point]:
         """Try to store each refused value elsewhere, and return the points that were written.
 
-        A value that fits nowhere is reported to the user as refused."""
+        A value that fits nowhere is reported to the user as refused.
+        """
         written: list[Point] = []
         running: list[tuple[_Attempts, RequestError | None]] = [(self._attempts(*each), None) for each in refused]
         while True:
@@ -108,7 +114,8 @@ class Placement:
         """Write the points whose paths are legal, and return the errors of all refused points by position.
 
         The suffix of an alternative series can make a path too long. Only that one value must be lost then, not the
-        whole request."""
+        whole request.
+        """
         errors: dict[int, RequestError] = {at: error for at, each in enumerate(points) if (error := _fault_of(each))}
         places = [at for at in range(len(points)) if at not in errors]
         if places:
@@ -141,7 +148,8 @@ class Placement:
         """Try to store a refused value as another type, and then in a series whose name has a suffix for its type.
 
         Both attempts stay at the same device. For example, a number is written as a string, in case its series is
-        TEXT."""
+        TEXT.
+        """
         if not _is_wrong_type(refusal) and not _has_series_below(refusal):
             return refusal
         is_kept = False
@@ -167,7 +175,8 @@ class Placement:
         """Return another path for a device that the cluster has refused because it lies below a series.
 
         The level that is the series gets the suffix `_`, so `root.a.b.c` becomes `root.a.b_.c` if `root.a.b` is a
-        series. Returns None if `error` has another cause, or if that level belongs to the prefix."""
+        series. Returns None if `error` has another cause, or if that level belongs to the prefix.
+        """
         if error.kind is not ErrorKind.BELOW_SERIES:
             return None
         nodes = nodes_of(device)

@@ -61,7 +61,8 @@ class Devices:
 class RecordReader:
     """Collects the records and the line protocol of one batch of messages.
 
-    A record is the values of one device at one time. The timestamps are parsed later, all at once."""
+    A record is the values of one device at one time. The timestamps are parsed later, all at once.
+    """
 
     def __init__(
         self, mapping: Mapping, precision: Precision, devices: Devices, remarks: Remarks, spellings: Spellings

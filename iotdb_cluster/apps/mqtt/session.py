@@ -31,7 +31,8 @@ class SubscriberSession(TransferSession):
 
         Return the refusal of each point, by its position. The write sends a word without quotes, which no series
         accepts, and for which no series is created. Only a TEXT series refuses it with the kind `NEEDS_QUOTES`. The
-        points must be of different series."""
+        points must be of different series.
+        """
         positions_by_name: defaultdict[str, list[int]] = defaultdict(list)
         for position in sorted(range(len(points)), key=lambda at: points[at].device):
             positions_by_name[points[position].name].append(position)
@@ -45,7 +46,8 @@ class SubscriberSession(TransferSession):
 def _block_of_words(name: str, points: Sequence[Point]) -> Block:
     """Build a write that every series refuses: an unquoted word for each point, in a column without a type.
 
-    The write has the form of a `Block`, because only the refusals of blocks have an `ErrorKind`."""
+    The write has the form of a `Block`, because only the refusals of blocks have an `ErrorKind`.
+    """
     row_ends = np.arange(1, len(points) + 1, dtype="<i4")
     words = BlockColumn(name, None, (row_ends * len(_WORD)).tobytes() + _WORD * len(points))
     times = np.array([point.time for point in points], "<i8")

@@ -37,7 +37,8 @@ BACKLOG_MIN_MESSAGES = 500
 """The least number of messages for which a batch is written directly to the leaders of the data groups.
 
 Smaller batches go to one node. They would gain nothing, and messages that arrive during the search for the leaders
-would get a late arrival timestamp."""
+would get a late arrival timestamp.
+"""
 
 
 class Stored(NamedTuple):
@@ -53,7 +54,8 @@ class Sink(Protocol):
     def store(self, messages: Sequence[Message], decoded: Decoded) -> Stored:
         """Store the points of the messages, and return once they are durable.
 
-        Raises `RequestError` if the whole batch must be stored again."""
+        Raises `RequestError` if the whole batch must be stored again.
+        """
 
 
 def _may_pass(error: RequestError) -> bool:

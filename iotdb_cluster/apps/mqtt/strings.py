@@ -19,7 +19,8 @@ They apply only with `--numeric`, because a thermometer that is "off" does not m
 class StringReader:
     """Converts the strings of one batch of messages to the values that they stand for.
 
-    It adds hints for the user to `remarks`, and the original text of each converted string to `spellings`."""
+    It adds hints for the user to `remarks`, and the original text of each converted string to `spellings`.
+    """
 
     def __init__(self, mapping: Mapping, remarks: Remarks, spellings: Spellings) -> None:
         self._numeric_names = mapping.numeric_names
@@ -30,7 +31,8 @@ class StringReader:
     def convert(self, position: int, device: str, values: dict[str, Any]) -> dict[str, str]:
         """Convert in place the strings in `values` that stand for numbers or booleans.
 
-        Strings that stand for a missing value, such as `n/a`, are removed from `values`, and returned by name."""
+        Strings that stand for a missing value, such as `n/a`, are removed from `values`, and returned by name.
+        """
         marks = {}
         for name, text in [each for each in values.items() if isinstance(each[1], str)]:
             value = value_of_text(text) if type(text) is Untyped else text

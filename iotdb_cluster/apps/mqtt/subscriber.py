@@ -1,7 +1,8 @@
 """Passes MQTT messages from the broker to their destination (sink), and acknowledges them once they are durable.
 
 One thread both receives and writes. The messages that arrive during a write become the next batch, so batches grow with
-the load."""
+the load.
+"""
 
 import time
 from collections.abc import Callable, Sequence

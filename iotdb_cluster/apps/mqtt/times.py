@@ -45,7 +45,8 @@ Forecasts and prices are for the next few days, and a wrong time zone shifts a t
 _BRIDGED_STEP_S = 10
 """The largest backward step of this machine's clock, in seconds, after which arrival timestamps still rise.
 
-After a larger step, they go back with the clock."""
+After a larger step, they go back with the clock.
+"""
 _GETS_ARRIVAL = "so the values get the time of their arrival"
 _OTHER_ZONE = timezone(timedelta(hours=1))
 _ANY_MOMENT = datetime(2001, 2, 3, 4, 5, 6, tzinfo=UTC)
@@ -70,7 +71,8 @@ def _is_valid_pattern(pattern: str) -> bool:
 def form_of(time: object) -> str | None:
     """Guess the format of a timestamp in JSON, as the `form` of a `TimeReader`.
 
-    Return None if the value looks like neither a date nor a Unix timestamp."""
+    Return None if the value looks like neither a date nor a Unix timestamp.
+    """
     if isinstance(time, str):
         if _ISO_DATE.match(time):
             return "ymd"
@@ -96,7 +98,8 @@ class StatedTimes:
         """Parse the collected timestamps. Return each row's time, a mask of the readable ones, and hints by row.
 
         `arrivals` has the arrival time of each row. A row gets a hint if its time cannot be read, or is a local time
-        that does not exist."""
+        that does not exist.
+        """
         times, is_read, notices = arrivals.copy(), np.zeros(len(arrivals), np.bool_), {}
         for form, texts in self._by_form.items():
             rows = np.fromiter(texts, np.intp, len(texts))
@@ -118,7 +121,8 @@ class StatedTimes:
         """Parse timestamps of one format, and return them with a mask of the unreadable ones.
 
         The third result lists the local times that do not exist because summer time begins, by position. Each has the
-        UTC offset of winter time, for a hint to the user."""
+        UTC offset of winter time, for a hint to the user.
+        """
         column = pa.array(texts, pa.string())
         reader = TimeReader(UTC, form, self._precision)
         times, is_bad = reader.read(column)
@@ -138,7 +142,8 @@ class StatedTimes:
     def _from_local(self, local: int, arrival: int) -> int:
         """Convert a local time to UTC. If it occurs twice in autumn, choose the one nearer to the message's arrival.
 
-        The order of the messages cannot decide between the two, because the broker may deliver old messages again."""
+        The order of the messages cannot decide between the two, because the broker may deliver old messages again.
+        """
         per_second = self._precision.per_second
         moment = _NAIVE_1970 + timedelta(seconds=local // per_second)
         offsets = [self._zone.utcoffset(moment.replace(fold=fold)) or timedelta() for fold in (0, 1)]
@@ -156,7 +161,8 @@ class TimeCheck:
     def doubts(self, times: Times, arrivals: Times, is_stated: Mask) -> Iterator[tuple[int, About, str]]:
         """Yield each row with a doubtful timestamp, with the kind and text of a notice.
 
-        A timestamp with the kind `WRONG_TIME` must not be stored. One that is only a little in the future may be."""
+        A timestamp with the kind `WRONG_TIME` must not be stored. One that is only a little in the future may be.
+        """
         if self._takes_any_time:
             return
         per_second = self._precision.per_second
@@ -201,7 +207,8 @@ class OwnClockCheck:
 class ArrivalTimes:
     """Gives timestamps to values whose message has none, based on the time of their arrival.
 
-    The timestamps of each series rise strictly, so that no point overwrites the one before it."""
+    The timestamps of each series rise strictly, so that no point overwrites the one before it.
+    """
 
     def __init__(self, precision: Precision) -> None:
         self._bridged_step = _BRIDGED_STEP_S * precision.per_second
@@ -213,7 +220,8 @@ class ArrivalTimes:
         """Return the timestamp for a row with values of these series, whose message arrived at `arrival`.
 
         It is the arrival time, raised if needed to lie after the last timestamp given to any of these series. Rows must
-        come in the order of their arrival."""
+        come in the order of their arrival.
+        """
         if arrival < self._now - self._bridged_step:
             self._now = arrival
             self._last.clear()
@@ -227,5 +235,6 @@ class ArrivalTimes:
     def forget_past(self) -> None:
         """Forget the last timestamp given to each series if it lies before the latest arrival, to free memory.
 
-        Such a timestamp is no longer needed, because the next value of the series gets a later one anyway."""
+        Such a timestamp is no longer needed, because the next value of the series gets a later one anyway.
+        """
         self._last = {series: time for series, time in self._last.items() if time >= self._now}

@@ -60,7 +60,8 @@ def without_share(text: str) -> str:
 def without_covered(filters: Sequence[str]) -> list[str]:
     """Return the MQTT topic filters, without those whose topics another filter in the list also matches.
 
-    With overlapping filters, a broker may send a copy of a message for each of them."""
+    With overlapping filters, a broker may send a copy of a message for each of them.
+    """
     distinct = list(dict.fromkeys(filters))
     kept: list[str] = []
     for at, each in enumerate(distinct):

@@ -32,7 +32,8 @@ Value = bool | int | float | str
 Spellings = dict[tuple[int, str, object], str]
 """The original text of converted values, such as `007` for 7.
 
-The key is the message's position in its batch, the measurement's name as the cluster stores it, and the value."""
+The key is the message's position in its batch, the measurement's name as the cluster stores it, and the value.
+"""
 
 
 class Untyped(str):
@@ -44,7 +45,8 @@ class Untyped(str):
 class Point(NamedTuple):
     """One value from the MQTT message at `position` in its batch.
 
-    `device` and `name` are spelled as the cluster stores them."""
+    `device` and `name` are spelled as the cluster stores them.
+    """
 
     position: int
     device: str
@@ -168,17 +170,20 @@ class RowCollector(RowBuilder):
         self._mixed_shapes: dict[tuple[tuple[str, ...], tuple[DataType, ...]], tuple[int, str]] = {}
         """A cache of row shapes (lists of fields), by the names and types of the fields.
 
-        Each value is the shape's number, and the `struct` format that packs its values."""
+        Each value is the shape's number, and the `struct` format that packs its values.
+        """
         self._fields: dict[tuple[str, DataType], Field] = {}
         """A cache of the fields by name and type.
 
         It helps with devices that report only changed values. They have few fields, but nearly every message has
-        another combination, so the caches of whole row shapes miss."""
+        another combination, so the caches of whole row shapes miss.
+        """
 
     def row_of(self, record: Mapping[str, Any]) -> PackedRow:
         """Pack a non-empty mapping of measurement names to values as a binary row, without adding it to the batch.
 
-                Raises `BadMessage` or `PathIllegal`."""
+        Raises `BadMessage` or `PathIllegal`.
+        """
         values = record.values()
         is_numeric = NUMBER_TYPES.issuperset(map(type, values))
         if not (values and is_numeric and min(values) >= -EXACT_IN_DOUBLE and max(values) <= EXACT_IN_DOUBLE):

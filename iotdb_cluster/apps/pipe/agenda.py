@@ -49,7 +49,8 @@ class Finished:
     """The progress that a pipe's sender has yet to record at the edge (source).
 
     It has the finished time ranges, and the losses to add or withdraw. A loss is a time range in which the two sides
-    may stay different."""
+    may stay different.
+    """
 
     sent: list[MarkedSpan] = field(default_factory=list)
     checked: list[MarkedSpan] = field(default_factory=list)
@@ -72,7 +73,8 @@ def next_task(pipe: Pipe, finished: Finished, fresh: Iterable[MarkedSpan], near:
 
     The `fresh` (most recently changed) time ranges come first, so that the centre stays current while a backlog drains.
     Deletes, older writes and checks follow. Ranges of writes or checks that are within `near` time units of each other
-    are merged, because each range costs a request for checksums on both sides."""
+    are merged, because each range costs a request for checksums on both sides.
+    """
     if writes := _together(subtracted(fresh, finished.sent), near):
         return Task(Work.CHANGES, writes[::-1], is_fresh=True)
     changes = subtracted(pipe.changes.taken, finished.sent)

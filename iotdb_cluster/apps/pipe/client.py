@@ -77,12 +77,14 @@ class PipeClient(InternalSession):
         """True if the cluster can widen the type of a series.
 
         This is inferred from whether its last response said that it stores notes for pipes, because both features came
-        with the same cluster format."""
+        with the same cluster format.
+        """
         self.deleted = ExpiredTimes()
         self.refused = ExpiredTimes()
         """The TTL cutoffs of the cluster, as of the last request for checksums.
 
-        It has deleted the points up to `deleted`, and refuses new points up to `refused`."""
+        It has deleted the points up to `deleted`, and refuses new points up to `refused`.
+        """
         self.ca_flag = _CA_FLAG
         """The flag that our error messages name instead of `--ca-file` when a node requires TLS."""
         self.only_reads = False
@@ -128,7 +130,8 @@ class PipeClient(InternalSession):
         """Return the point count and checksum of each device in `scope`, and whether the result is complete.
 
         The scope is a time range, and optionally some devices. The result is incomplete if the scope has more points
-        than `max_points` allows."""
+        than `max_points` allows.
+        """
         response = self._count(DigestRequest(self.database, (scope,), max_points=max_points))
         return response.by_scope[0], response.is_complete
 
@@ -136,7 +139,8 @@ class PipeClient(InternalSession):
         """Fetch the digests (point counts and checksums) of each scope, in as few calls as possible.
 
         A scope is a time range, and optionally some devices. There is a digest for each device, or with `by_series` for
-        each series."""
+        each series.
+        """
         totals = [DigestTable() for _ in scopes]
         waiting = list(enumerate(scopes))
         while waiting := [(place, scope) for place, scope in waiting if scope.first <= scope.last]:
@@ -157,7 +161,8 @@ class PipeClient(InternalSession):
     def confirm(self) -> None:
         """Raise an error if the database is gone, or the user may not read it.
 
-        This call also refreshes the cluster's TTL cutoffs in `deleted` and `refused`."""
+        This call also refreshes the cluster's TTL cutoffs in `deleted` and `refused`.
+        """
         self.count(Scope(0, -1), 1)
 
     def rows(
@@ -222,7 +227,8 @@ class PipeClient(InternalSession):
         """Call a Thrift method, and retry after an unknown outcome only if `only_reads` is set.
 
         The retries of `Failover` are not used, because they would give up a slow request for checksums after 5 s, and
-        start the same work again while the first is still running."""
+        start the same work again while the first is still running.
+        """
         failover = route or self.default_route
         for _ in range(_REPETITIONS if self.only_reads else 0):
             with suppress(OutcomeUnknown):  # The last attempt raises it.

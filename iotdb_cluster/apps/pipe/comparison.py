@@ -3,7 +3,8 @@
 A *digest* is the point count and checksum of a device or series in a time range. The digests of whole devices are
 compared first, because they are few and nearly always equal. For a device that differs, those of its series follow.
 Times in which a series still differs are halved, until so few points are left that they can be sent, or read from the
-centre. Each call to the centre asks about many such ranges, because a round trip may be long."""
+centre. Each call to the centre asks about many such ranges, because a round trip may be long.
+"""
 
 from collections.abc import Generator, Iterable, Iterator, Sequence
 from enum import Enum
@@ -34,14 +35,16 @@ class DifferenceKind(Enum):
     UNEQUAL = "unequal"
     """Both sides have points, but these differ.
 
-    If the comparison went down to single points, both sides have the same timestamps with different values."""
+    If the comparison went down to single points, both sides have the same timestamps with different values.
+    """
 
 
 class Difference(NamedTuple):
     """A time range in which a series differs between the edge (source) and the centre (target).
 
     If `name` is `WHOLE_DEVICE`, it stands for all series of the device. The range begins and ends with a point, unless
-    it was cut afterwards."""
+    it was cut afterwards.
+    """
 
     kind: DifferenceKind
     device: str
@@ -65,7 +68,8 @@ class Difference(NamedTuple):
     def outside(self, times: Iterable[MarkedSpan]) -> list["Difference"]:
         """Return the parts of this difference that lie outside `times`.
 
-        Each part keeps the whole difference's number of `points`, which is then only an upper bound."""
+        Each part keeps the whole difference's number of `points`, which is then only an upper bound.
+        """
         return [self._replace(first=part.first, last=part.last) for part in subtracted([self.span], times)]
 
 
@@ -84,14 +88,15 @@ class _SuspectRange(NamedTuple):
 class Comparison:
     """Finds the differences between the points of the edge (source) and the centre (target) in given time ranges.
 
-        With `with_surplus`, it also looks for points that only the centre has.
+    With `with_surplus`, it also looks for points that only the centre has.
 
-        With `unequal_points`, the comparison is not exact: it stops at series or devices that have at most that many points
+    With `unequal_points`, the comparison is not exact: it stops at series or devices that have at most that many points
     at the edge, because sending them costs less than a closer look.
 
     A point that only the centre has is not reported if it has expired at the edge. But the edge accepts points at
     expired times again after its TTL or its clock was corrected. `with_reopened` compares the whole history of the
-    devices to which that has happened."""
+    devices to which that has happened.
+    """
 
     def __init__(
         self,
@@ -110,12 +115,14 @@ class Comparison:
         self.may_have_surplus = False
         """True once the centre (target) was found to have points of a device whose checksum differs from the edge's.
 
-        Some of these points may exist only at the centre."""
+        Some of these points may exist only at the centre.
+        """
 
     def differences(self, pieces: Sequence[SpanPiece]) -> Iterator[list[Difference]]:
         """Yield the differences within the given time ranges (`pieces`), in batches.
 
-        A batch concerns either only whole devices or only series."""
+        A batch concerns either only whole devices or only series.
+        """
         scopes = [Scope(*self._compared_times(piece), piece.selection.devices) for piece in pieces]
         suspects: list[_SuspectRange] = []
         for piece, scope, at_centre in zip(pieces, scopes, self._centre.digests(scopes), strict=True):
@@ -134,7 +141,8 @@ class Comparison:
         """Return the first and last timestamp of the part of a time range (`piece`) that must be compared.
 
         The centre (target) may have years of data that have expired at the edge (source), and should not compute their
-        checksums needlessly."""
+        checksums needlessly.
+        """
         first, last, _ = piece.span
         begin, end = times_of(list(piece.digests.values())) if piece.digests else (last + 1, last)
         if not self._with_surplus:
@@ -155,7 +163,8 @@ class Comparison:
     ) -> Generator[list[Difference], None, list[_SuspectRange]]:
         """Compare the point counts and checksums of whole devices in one time range.
 
-                Yield the differences that need no closer look, and return the ranges that do."""
+        Yield the differences that need no closer look, and return the ranges that do.
+        """
         missing, surplus, mixed = _sorted_out(piece.digests, at_centre, piece.digests.keys() | at_centre.keys())
         self.may_have_surplus |= bool(surplus or mixed)
         is_small = sum(mine.points for mine, _ in mixed) <= self._unequal_points
@@ -174,7 +183,8 @@ class Comparison:
         """Compare the point counts and checksums of single series in a time range that may differ.
 
         Yield the differences found. If too many points are left to compare them one by one, return the two halves of
-        their time range for a closer look."""
+        their time range for a closer look.
+        """
         keys = [key for key in at_edge.keys() | at_centre.keys() if suspect.selection.includes(*key)]
         missing, surplus, mixed = _sorted_out(at_edge, at_centre, keys)
         differences = [Difference.of(DifferenceKind.MISSING, digest) for digest in missing]
@@ -199,7 +209,8 @@ class Comparison:
         """Filter out surplus (points that only the centre has) if it is not asked for, or has expired at the edge.
 
         This uses the TTL cutoffs that the edge (source) has reported after its points were read, so that points which
-        expired during the comparison do not count."""
+        expired during the comparison do not count.
+        """
         deleted = self._expired_times()
         wanted = []
         for difference in differences:
@@ -223,7 +234,8 @@ def _sorted_out(
 ) -> tuple[list[RangeDigest], list[RangeDigest], list[tuple[RangeDigest, RangeDigest]]]:
     """Compare the digests (point counts and checksums) of both sides of a pipe, for the series or devices in `keys`.
 
-    Return those that only the edge (source) has, those that only the centre (target) has, and the pairs that differ."""
+    Return those that only the edge (source) has, those that only the centre (target) has, and the pairs that differ.
+    """
     missing = []
     surplus = []
     mixed = []

@@ -1,7 +1,8 @@
 """Decides which side of a pipe wins where both have a value or a label (docs/internals/pipes.md, "Conflicts").
 
 A *label* is a tag, an attribute or an alias. The *protection* lists the time ranges and series in which the centre
-(target) may have values or labels of its own, which the edge (source) must not overwrite."""
+(target) may have values or labels of its own, which the edge (source) must not overwrite.
+"""
 
 from collections.abc import Collection, Iterable, Sequence
 
@@ -37,7 +38,8 @@ class Conflicts:
     def need_exact_comparison(self, times: MarkedSpan) -> bool:
         """Tell whether the centre (target) may have values of its own in this time range that must be kept or saved.
 
-        If so, the points must be compared one by one. Otherwise, the edge's rows may simply overwrite them."""
+        If so, the points must be compared one by one. Otherwise, the edge's rows may simply overwrite them.
+        """
         if self.saved is not None or self.protects_all:
             return True
         protection = self._lease.protection
@@ -53,7 +55,8 @@ class Conflicts:
         """Update where the centre's (target's) own values are protected from being overwritten.
 
         Call it after all series in the time ranges `compared` were compared point by point. `kept` has the ranges in
-        which the centre's values differ and were left as they were. These stay protected."""
+        which the centre's values differ and were left as they were. These stay protected.
+        """
         protection = self._lease.protection
         values = protection.values.without_times(compared) if self._renews else protection.values
         self._lease.protection = protection._replace(
@@ -72,7 +75,8 @@ class Conflicts:
         """Return the centre's series `theirs` with the labels (tags, attributes and alias) that it should have.
 
         These are the labels of the edge's series `mine`. But if the centre's own labels are protected, the series keeps
-        them, and only gets those that it lacks."""
+        them, and only gets those that it lacks.
+        """
         if self.saved is None and self._protects_labels((device, mine.name)):
             return with_labels(theirs, labels_of(mine) | labels_of(theirs))
         if self.saved is not None and has_other_labels(theirs, mine):
@@ -84,7 +88,8 @@ class Conflicts:
 
         Labels are tags, attributes and aliases. A series stays protected only if it has a label that differs from the
         edge's (source's). A labelled series that the edge lacks stays protected, too, because an insert may create it
-        there without any label."""
+        there without any label.
+        """
         if not (self.protects_all or self._lease.protection.labels):
             return
         protected: list[SeriesKey] = []

@@ -3,7 +3,8 @@
 The *edge* is the source cluster, and the *centre* is the target. Each method takes time ranges (*spans*) in the order
 of their urgency, and handles as much of them as the network link carries in some seconds. It divides them into
 *pieces*, which are compared and finished as a whole. A *loss* is a record, shown to the user, of a time range in which
-the sides may stay different."""
+the sides may stay different.
+"""
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from contextlib import contextmanager
@@ -38,14 +39,16 @@ from iotdb_cluster.types.widening import NARROWER
 _GROWTH_OF_EQUAL_PIECES = 8
 """The factor by which the next compared time range may have more points if the last one was equal on both sides.
 
-For an equal range, only checksums cross the network."""
+For an equal range, only checksums cross the network.
+"""
 
 
 class Copier:
     """Compares time ranges of both sides, and sends the rows or removals that the centre needs.
 
     It calls `after_request` after each request, so that the sender can renew its lease while a large time range is
-    copied."""
+    copied.
+    """
 
     def __init__(
         self,
@@ -70,7 +73,8 @@ class Copier:
         """Send the points of the changed time ranges that the centre lacks or has with other values.
 
         Values of the centre (target) that are protected from being overwritten stay so, because the ranges do not say
-        which series were written at the edge (source)."""
+        which series were written at the edge (source).
+        """
         pieces = self._next_pieces(spans)
         outcome = Outcome.of(pieces)
         if self._may_conflict(pieces):
@@ -102,7 +106,8 @@ class Copier:
 
         A DELETE statement itself is never repeated. A time range in `spans` may be merged from several statements, and
         so cover more than they did. `deletes` says what the statements named. It is None if the edge cannot tell,
-        because it lacks format 9."""
+        because it lacks format 9.
+        """
         if self._conflicts.protects_all:
             link = link._replace(protected_ranges=(ALL_TIMES,))
         pieces = self._next_pieces(spans)
@@ -117,7 +122,8 @@ class Copier:
         """Return the time ranges before and after the centre's points of the series that the edge has just dropped.
 
         The centre (target) may now have the only copy of these points. So if the edge (source) creates such a series
-        again, a DELETE is replicated only within the returned ranges."""
+        again, a DELETE is replicated only within the returned ranges.
+        """
         database = self._edge.database.path
         free: list[MarkedSpan] = []
         for dropped in deletes:
@@ -141,7 +147,8 @@ class Copier:
     def _next_pieces(self, spans: Sequence[MarkedSpan]) -> list[SpanPiece]:
         """Return the next time ranges (pieces) to compare, from the beginning of `spans`.
 
-        Together they have about as many points as the network link carries in some seconds."""
+        Together they have about as many points as the network link carries in some seconds.
+        """
         growth = _GROWTH_OF_EQUAL_PIECES if self._may_grow else 1
         max_points = min(growth * self._centre.pace.piece_points, DIGEST_MAX_POINTS // 2)
         pieces: list[SpanPiece] = []
@@ -196,7 +203,8 @@ class Copier:
     def _left_out_at_centre(self, pieces: Sequence[SpanPiece]) -> list[tuple[SeriesKey, MarkedSpan]]:
         """Return the time ranges in which the centre (target) has points of series that the pipe leaves out.
 
-        A series is left out if it cannot be replicated, for example because it has another type at the centre."""
+        A series is left out if it cannot be replicated, for example because it has another type at the centre.
+        """
         keys = {series.key for series in self._schemas.left_out}
         digests = self._series_at_centre(pieces, tuple(sorted({device for device, _ in keys})))
         return [(digest.key, MarkedSpan(digest.first, digest.last)) for digest in digests if digest.key in keys]
@@ -234,7 +242,8 @@ class Copier:
         """Yield, in batches, the points that only the centre (target) has within the time ranges of deletes.
 
         Some points are added to `outcome` as losses instead: those that may have expired at the edge (source) rather
-        than been deleted, and those of series that the pipe cannot replicate."""
+        than been deleted, and those of series that the pipe cannot replicate.
+        """
         database = self._edge.database.path
         for piece in pieces:
             pattern = Pattern.parse(piece.span.deleted)
@@ -279,7 +288,8 @@ class Copier:
         """Compare point by point, and send the missing and differing points, except over the centre's protected values.
 
         Return the time ranges in which the centre (target) keeps conflicting values and, `with_surplus`, those in which
-        it has points that the edge (source) lacks."""
+        it has points that the edge (source) lacks.
+        """
         centre_only: tuple[MarkedSpan, ...] = ()
         # The values of a left-out series cannot be compared yet. They stay protected for the day when they can.
         kept = SeriesRanges().with_ranges(
@@ -304,7 +314,8 @@ class Copier:
     def _resolve(self, unequal: list[Difference]) -> tuple[list[Difference], list[tuple[SeriesKey, MarkedSpan]]]:
         """Divide differing values into those that the edge (source) overwrites, and those that the centre keeps.
 
-        With `--overwrite`, the centre's values are saved to files, and all are overwritten."""
+        With `--overwrite`, the centre's values are saved to files, and all are overwritten.
+        """
         if unequal and self._conflicts.saved is not None:
             for rows in self._rows_of(self._centre, unequal):
                 self._conflicts.saved.add_rows(rows)
@@ -350,7 +361,8 @@ class Copier:
 
         Only replicated series are selected. The points of a series that was created after the schema was last read are
         skipped but not lost, because the edge still lists their time ranges as changed. That is not true of a series
-        whose type was widened meanwhile, so this raises `TypeChanged` for it."""
+        whose type was widened meanwhile, so this raises `TypeChanged` for it.
+        """
         numbers: dict[frozenset[ColumnKey], int] = {}
         carried = [self._schemas.carried.get(device, frozenset()) for device in rows.devices]
         kind_of = np.array([numbers.setdefault(keys, len(numbers)) for keys in carried]).repeat(rows.counts)

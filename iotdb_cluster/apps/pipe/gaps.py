@@ -1,7 +1,8 @@
 """Notices when a pipe's centre (target) may lack points that count as sent.
 
 It then schedules a *check*, a new comparison of the time range. If the points cannot be sent again, it records a *loss*
-for the user."""
+for the user.
+"""
 
 from collections.abc import Callable, Collection, Sequence
 
@@ -16,14 +17,16 @@ from iotdb_cluster.types.spans import ALL_TIMES, MarkedSpan, subtracted
 _TTL_RULES_MAX = 256
 """The most TTL rules of the centre (target) whose cutoff times the pipe tracks, to notice corrected TTLs.
 
-The daily comparison covers the devices of the other rules."""
+The daily comparison covers the devices of the other rules.
+"""
 
 
 class Gaps:
     """Detects events that may have left gaps in the centre's data, and schedules comparisons of those time ranges.
 
     Each method stores the request for a comparison at the edge (source) before the evidence of the gap disappears. So
-    nothing is missed if the sender dies at any moment."""
+    nothing is missed if the sender dies at any moment.
+    """
 
     def __init__(self, edge: PipeClient, centre: PipeClient, lease: PipeLease, keep_alive: Callable[[], None]) -> None:
         self._edge = edge
@@ -33,12 +36,14 @@ class Gaps:
         self._left_out: set[SeriesKey] | None = None
         """The series that the pipe cannot replicate, or None before the first call of `follow_left_out`.
 
-        The list that is stored at the edge (source) has a size limit, and may have only some of them."""
+        The list that is stored at the edge (source) has a size limit, and may have only some of them.
+        """
 
     def before_creating(self, keys: Collection[SeriesKey]) -> None:
         """Schedule a new comparison of the history of series that are about to be created at the centre (target).
 
-                The centre may have had them before, and then their older points must be sent again."""
+        The centre may have had them before, and then their older points must be sent again.
+        """
         missing = set(keys) - {series.key for series in self._lease.notes.left_out or ()}
         if not missing:
             return
@@ -49,7 +54,8 @@ class Gaps:
     def follow_left_out(self, left_out: Sequence[LeftOutSeries]) -> None:
         """Record which series the pipe cannot replicate, for example because their type differs at the centre (target).
 
-        If a series is no longer among them, all times are compared again, because its history must still be sent."""
+        If a series is no longer among them, all times are compared again, because its history must still be sent.
+        """
         stored = self._lease.notes.left_out or ()
         keys = {series.key for series in left_out}
         before = {series.key for series in stored}.union(self._left_out or ())
@@ -72,7 +78,8 @@ class Gaps:
         """Schedule a comparison of all times after the centre (target) was restored or replaced.
 
         The edge (source) cannot resend the points that have expired there, and nobody knows how many of them the centre
-        has lost. So their time range is recorded as a loss."""
+        has lost. So their time range is recorded as a loss.
+        """
         self._lease.check_again([ALL_TIMES])
         self._edge.confirm()
         self._centre.confirm()
@@ -86,7 +93,8 @@ class Gaps:
         """Schedule a comparison of all times for a repair, and withdraw the recorded losses that it may fix.
 
         These are conflicting values, and points that were too old for the centre (target). The comparison records the
-        conflicts again that it still finds."""
+        conflicts again that it still finds.
+        """
         self._lease.check_again([ALL_TIMES])
         self._withdraw_too_old([ALL_TIMES])
         self._lease.withdraw_losses(LossCause.VALUES_KEPT, MarkedSpan(self._edge.deleted.latest + 1, GREATEST_TIME))
@@ -95,7 +103,8 @@ class Gaps:
         """Withdraw the records of points that were too old for the centre (target), where these can now be sent.
 
         They can if they lie in the time ranges `checked`, which will be compared again, if the centre now accepts them,
-        and if the edge (source) still has them."""
+        and if the edge (source) still has them.
+        """
         self._edge.confirm()
         self._centre.confirm()
         first = max(self._edge.deleted.latest, self._centre.refused.latest) + 1

@@ -1,6 +1,7 @@
 """Holds a sender's lease on its pipe at the edge (source cluster), and records the sender's progress there.
 
-Each *step* is one entry in the edge's meta log, which also renews the lease."""
+Each *step* is one entry in the edge's meta log, which also renews the lease.
+"""
 
 from collections.abc import Callable, Iterable, Sequence
 
@@ -25,7 +26,8 @@ class PipeLease:
     progress, and `notes` is what the sender has learned about the centre (target), such as its TTL cutoffs. An edge
     (source) with cluster format 6 stores no notes, and no losses with a cause that is newer than that format. The notes
     then stay only in this process, and the next `open` resets their `protection`. `on_unlisted` is called with each
-    loss that cannot be stored."""
+    loss that cannot be stored.
+    """
 
     def __init__(
         self, edge: PipeClient, options: PipeOptions, lease_id: bytes, on_unlisted: Callable[[Loss], None]
@@ -127,7 +129,8 @@ class PipeLease:
 
         There is no request for this. So the ranges are first recorded as finished, and then everything since the last
         checkpoint is declared unconfirmed, which makes it pending again. An edge (source) of any release supports these
-        two steps."""
+        two steps.
+        """
         if spans and self.finished.checked:
             self.advance()
         if new := joined(subtracted(spans, self.pipe.checks.taken)):

@@ -22,7 +22,8 @@ from iotdb_cluster.types.spans import MarkedSpan
 _ROWS_MAX_BYTES = 16 * MIB
 """The most bytes that the rows of a request may have before compression.
 
-A limit on the compressed size is not enough, because long, repetitive strings compress to almost nothing."""
+A limit on the compressed size is not enough, because long, repetitive strings compress to almost nothing.
+"""
 _REMOVALS_OF_CALL = 500
 
 
@@ -41,7 +42,8 @@ class Outbox:
 
     Nothing is certain to be sent before `flush`. It calls `after_request` after each request. `saved` has the centre's
     values that will be overwritten. It is flushed before any rows are sent, so no value is replaced before its copy is
-    durable."""
+    durable.
+    """
 
     def __init__(
         self,
@@ -128,7 +130,8 @@ class Outbox:
     def _largest_row_text(self, rows: DeviceRows) -> str | None:
         """Describe the row with the most bytes of strings, for an error message.
 
-        Return None if no row is large enough to exceed the centre's limit on the size of a request."""
+        Return None if no row is large enough to exceed the centre's limit on the size of a request.
+        """
         lengths = {
             name: np.array([len(value or b"") for value in column.values.tolist()])
             for (name, data_type), column in rows.columns.items()

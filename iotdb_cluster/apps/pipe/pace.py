@@ -45,7 +45,8 @@ class Pace:
         """The number of points that a piece, a time range that is compared and finished as a whole, should have.
 
         A piece should be small, because new changes have to wait for it. On a fast link, a piece still grows beyond a
-        few requests, because the edge decodes whole row groups for each piece."""
+        few requests, because the edge decodes whole row groups for each piece.
+        """
         return REQUESTS_OF_PIECE * self._fitting_points
 
     def is_worth_routing(self, points: int) -> bool:
@@ -66,7 +67,8 @@ class Pace:
     def after_write(self, points: int, begun_s: float) -> None:
         """Adjust the size of requests to the duration of a finished write.
 
-        The size grows to at most four times that of the write. A small write reduces it only if that write was slow."""
+        The size grows to at most four times that of the write. A small write reduces it only if that write was slow.
+        """
         took_s = max(1e-3, self.timer.now_s() - begun_s)
         fitting = points * (REQUEST_S + 2 * self._round_trip_s) / took_s
         if fitting < points or (points >= MOST_POINTS // 2 and fitting < self._fitting_points):

@@ -12,7 +12,8 @@ _MOST_CHANGE = 8
 """The largest factor by which the length of the next time range grows after its points were counted.
 
 A range without points lifts the limit on the length. After a range with too many points, the length is the extent of
-the points that were seen, divided by this factor."""
+the points that were seen, divided by this factor.
+"""
 
 
 class Selection(NamedTuple):
@@ -38,7 +39,8 @@ class SpanPiece(NamedTuple):
 class Pieces:
     """Divides time ranges into pieces that each have about a given number of points.
 
-    The points are counted only at the edge (source), so years without data cause no traffic to the centre (target)."""
+    The points are counted only at the edge (source), so years without data cause no traffic to the centre (target).
+    """
 
     def __init__(self, edge: PipeClient) -> None:
         self._edge = edge
@@ -48,7 +50,8 @@ class Pieces:
     def first_of(self, span: MarkedSpan, max_points: int, selection: Selection) -> SpanPiece:
         """Return the beginning of a time range as a piece to compare, with the checksums of its devices.
 
-        The piece has more than half of `max_points`, unless it is the whole range."""
+        The piece has more than half of `max_points`, unless it is the whole range.
+        """
         digests = DigestTable()
         points = 0
         start = span.first
@@ -62,7 +65,8 @@ class Pieces:
     def _count_first_part(self, scope: Scope, max_points: int) -> tuple[int, tuple[RangeDigest, ...]]:
         """Count the points in ever shorter beginnings of the scope's time range, until one has few enough points.
 
-        Return the last timestamp of that beginning, and the point count and checksum of each device in it."""
+        Return the last timestamp of that beginning, and the point count and checksum of each device in it.
+        """
         gap_last: int | None = None
         while True:
             last = min(scope.last, scope.first + self._length - 1) if gap_last is None else gap_last

@@ -2,7 +2,8 @@
 
 The *edge* is the source cluster, and the *centre* is the target. A *checkpoint* is a rising number that both sides
 store, so a side with a lower number has gone back in time. To *adopt* a target means to take it over although it may
-have points from elsewhere."""
+have points from elsewhere.
+"""
 
 from iotdb_cluster.apps.pipe.client import PipeClient
 from iotdb_cluster.cluster.metagroup.derived.pipe import Pipe, PipeView
@@ -28,7 +29,8 @@ def highest_checkpoint(pipe: Pipe, centre: PipeView) -> int:
     """Return the highest checkpoint number that either side has stored for the target.
 
     The checkpoint numbers of a target database must only rise. Otherwise, an old copy of the edge (source) could have a
-    higher number than the centre (target), and conclude that it is the centre that has gone back in time."""
+    higher number than the centre (target), and conclude that it is the centre that has gone back in time.
+    """
     at_edge = pipe.link.checkpoint if pipe.link.target_id == centre.database.id else 0
     return at_edge if centre.incoming is None else max(at_edge, centre.incoming.checkpoint)
 
@@ -83,7 +85,8 @@ def check_no_takeover(edge: PipeClient, centre: PipeClient, pipe: Pipe, now_ms: 
 
     A restore erases the records of a failover, but the newer points remain as its sign. Points from before the pipe
     last fetched the edge's changes, or far in the future, are no sign: the pipe may have sent them, and the edge may
-    have deleted them since."""
+    have deleted them since.
+    """
     precision = edge.precision
     now = now_ms * precision.per_ms
     first = max(now - _RECENT_DAYS * precision.per_day, pipe.taken_at_ms * precision.per_ms)

@@ -50,7 +50,8 @@ class SavedValues:
     def check_directory(self) -> None:
         """Create the directory for the saved values, or raise `PipeRefused` if that fails.
 
-        It is also refused if it has unrelated files, because `import` of the directory would read them, too."""
+        It is also refused if it has unrelated files, because `import` of the directory would read them, too.
+        """
         with self._refusing():
             make_directories(self.directory)
             for path in self.directory.iterdir():

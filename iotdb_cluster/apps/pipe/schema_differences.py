@@ -30,7 +30,8 @@ class DeviceDifference:
     unfit: tuple[tuple[Measurement, Measurement], ...]
     """`unfit` has the series whose types differ, and `other_labels` those whose tags, attributes or alias differ.
 
-    Each pair is (series at the edge, series at the centre)."""
+    Each pair is (series at the edge, series at the centre).
+    """
 
 
 def device_differences(edge: PipeSchema, centre: PipeSchema) -> dict[str, DeviceDifference]:
@@ -64,7 +65,8 @@ def _fits(mine: Measurement, theirs: Measurement) -> bool:
     """Return True if two series have the same type, or both have string types.
 
     Not even a wider numeric type fits. The same value would have other bits in it, so the checksums of the sides could
-    never agree."""
+    never agree.
+    """
     return mine.sql_type is theirs.sql_type or {mine.sql_type, theirs.sql_type} <= STRING_TYPES
 
 
@@ -80,7 +82,8 @@ def with_labels(series: Measurement, labels: Mapping[str, str]) -> Measurement:
 def has_other_labels(theirs: Measurement, mine: Measurement | None) -> bool:
     """Tell whether the centre's series `theirs` has a tag, attribute or alias that the edge's series `mine` lacks.
 
-    The same key with another value counts, too."""
+    The same key with another value counts, too.
+    """
     return any(_is_label(pair[0]) and (mine is None or pair not in mine.props) for pair in theirs.props)
 
 

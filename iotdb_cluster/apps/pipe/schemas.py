@@ -23,7 +23,8 @@ from iotdb_cluster.types.widening import as_copy, former_types, widened_to
 POLL_S = 60.0
 """The shortest interval in seconds between comparisons of the whole schema.
 
-Polling is needed because the schema's version number does not change with tags, attributes and aliases."""
+Polling is needed because the schema's version number does not change with tags, attributes and aliases.
+"""
 _POLL_SHARE = 0.02
 """The largest share of its time that the sender spends on polling the schema.
 
@@ -34,7 +35,8 @@ ASK_AGAIN_S = 600.0
 """The seconds after which the sender repeats a schema change that the centre has declined.
 
 A centre that could not widen a series may be able to later: after an upgrade, or once a value that the wider type would
-round has been deleted."""
+round has been deleted.
+"""
 
 _DEVICES_OF_CALL = 2_000
 _MEASUREMENTS_OF_CALL = 4_000
@@ -87,7 +89,8 @@ class SchemaCopy:
         """Copy the edge's schema changes to the centre.
 
         Afterwards, each series that the edge had before the call is either in `carried` (replicated) or in `left_out`
-        (cannot be replicated)."""
+        (cannot be replicated).
+        """
         now_s = self._edge.pace.timer.now_s
         version = self._edge.version()
         begun_s = now_s()

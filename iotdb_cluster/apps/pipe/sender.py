@@ -42,7 +42,8 @@ log = structlog.get_logger()
 CHECKPOINT_S = 60.0
 """The interval in seconds between checkpoints, at which both sides store a rising number to reveal rollbacks.
 
-Each is an entry in the meta log of the centre, which may serve hundreds of pipes."""
+Each is an entry in the meta log of the centre, which may serve hundreds of pipes.
+"""
 FIRST_PAUSE_S = 0.5
 LONGEST_PAUSE_S = 10.0
 PROGRESS_S = 10.0
@@ -57,7 +58,8 @@ class PipeSender:
 
     With `once`, it ends when all that was acknowledged before its start is at the centre. With `repairs`, it compares
     all times. With `saved`, it also overwrites the conflicting values, tags, attributes and aliases of the centre
-    (target), after saving a copy of them to files."""
+    (target), after saving a copy of them to files.
+    """
 
     def __init__(
         self,
@@ -115,7 +117,8 @@ class PipeSender:
         """The records of time ranges that the pipe could not replicate.
 
         They are those that the edge (source) stores, and those of this run that an edge with cluster format 6 cannot
-        store."""
+        store.
+        """
         return [*self.pipe.losses, *self._lease.unlisted_losses]
 
     def run(self) -> None:
@@ -250,7 +253,8 @@ class PipeSender:
     def _round(self) -> bool:
         """Fetch the changed time ranges from the edge (source), and replicate until the next fetch is due.
 
-        Return False if a sender with `once` is done."""
+        Return False if a sender with `once` is done.
+        """
         interval_s = self._options.interval_ms / 1_000
         ends_at_s = self._timer.now_s() + (STEP_S if self.once else interval_s)
         if not (self.once and self._has_taken):
@@ -276,7 +280,8 @@ class PipeSender:
         """Record at the edge in which time ranges the centre has no points of the series that were just dropped.
 
         This happens before any row is sent, because the series may have been created again. The rows of the new series
-        are not affected by this drop, and may belong to a later one."""
+        are not affected by this drop, and may belong to a later one.
+        """
         if self._options.carries_deletes and (
             free := self._copier.times_without_dropped_series(self.pipe.deletes or ())
         ):
@@ -287,7 +292,8 @@ class PipeSender:
         """Carry out tasks until the deadline, and return True if none is left.
 
         The most recent changes come first. But each call also does some of the older pending work, even after the
-        deadline."""
+        deadline.
+        """
         has_done_backlog = False
         while True:
             self._end_sweep_if_done()
@@ -380,7 +386,8 @@ class PipeSender:
 
         The reporter for the centre (target) is left out while its link is down, because a report would hold the sender
         up. The centre notices the silence. It is also left out before the first checkpoint, because another edge
-        (source) may turn out to own the target, and this sender's report would replace that edge's."""
+        (source) may turn out to own the target, and this sender's report would replace that edge's.
+        """
         delivered_ms = self.pipe.delivered_ms
         for job in self._jobs:
             job.counts = {**asdict(self.counts), "link_bytes": self._centre.pace.link_bytes}

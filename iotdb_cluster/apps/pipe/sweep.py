@@ -10,7 +10,8 @@ RECENT_MS = 2 * EVERY_MS
 OLDER_POINTS = 20_000_000
 """The least number of points older than `RECENT_MS` that the daily comparison covers, if there are that many.
 
-It also compares at least twice as many older points as recent ones."""
+It also compares at least twice as many older points as recent ones.
+"""
 
 
 class DailySweep:

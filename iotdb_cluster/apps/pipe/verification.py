@@ -229,6 +229,7 @@ class Verification:
 def _divided_by(refused: ExpiredTimes) -> list[MarkedSpan]:
     """Divide all of time into ranges at the centre's TTL cutoffs.
 
-    In each range, the centre (target) then either refuses all points of a device as expired, or none."""
+    In each range, the centre (target) then either refuses all points of a device as expired, or none.
+    """
     ends = sorted({*refused.rules.values(), GREATEST_TIME} - {LEAST_TIME})
     return [MarkedSpan(before + 1, last) for before, last in pairwise([LEAST_TIME - 1, *ends])]

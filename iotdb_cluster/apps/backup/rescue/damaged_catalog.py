@@ -52,7 +52,8 @@ class MendedCatalog(NamedTuple):
     """The rebuilt catalog of a damaged store.
 
     `manifest` lists all usable files, and its `covered` is the last log entry whose effects the old manifest or these
-    files are known to include."""
+    files are known to include.
+    """
 
     manifest: Manifest
     root: RootState
@@ -74,7 +75,8 @@ class CatalogRescue:
         """Rebuild the catalog, and report the damage that is found.
 
         The log has dropped the entries up to `dropped`. `installs` has the log entries that add files which have moved
-        here from another data group, by the number of the move."""
+        here from another data group, by the number of the move.
+        """
         try:
             manifest, lost_pages = self._salvaged(dropped)
         except Corruption as damage:
@@ -108,9 +110,10 @@ class CatalogRescue:
     def _salvaged(self, dropped: EntryId) -> tuple[Manifest, list[LostPage]]:
         """Return what can be read of the manifest, and its lost pages (unreadable lists of data files).
 
-                Raises `Corruption` if the manifest is unreadable, or is missing although it must have existed. It must have
+        Raises `Corruption` if the manifest is unreadable, or is missing although it must have existed. It must have
         existed if the log has dropped entries or the store has data files. A damaged log alone may no longer show
-        that."""
+        that.
+        """
         salvaged = salvage_manifest(self._disk, self._directory)
         if salvaged is None and (self._present or last_dropped(dropped)):
             raise Corruption(f"{self._directory}/{MANIFEST_FILE}", 0, "the file is missing")
@@ -137,7 +140,8 @@ class CatalogRescue:
         """Return the manifest without its unusable data files, plus the files that lost catalog pages may have listed.
 
         The candidates are `unnamed`: the files on disk that the manifest does not list. Without a `schema`, none is
-        added."""
+        added.
+        """
         manifest = without_files(manifest, set(self._lost_files(manifest)))
         if schema is None:
             return manifest
@@ -214,10 +218,11 @@ def _last_covered(files: Iterable[FoundFile]) -> EntryId:
 def _with_newer(manifest: Manifest, newer: Sequence[FoundFile]) -> Manifest:
     """Add files that were written after the manifest and all its deletions.
 
-        The manifest's slots, database generations and expiry times are discarded, because they are out of date.
+    The manifest's slots, database generations and expiry times are discarded, because they are out of date.
 
     As in `manifest_of`, the files get ascending `clean` numbers (the last deletion that does not affect a file). So a
-    deletion that is added later can affect just the files up to a chosen one."""
+    deletion that is added later can affect just the files up to a chosen one.
+    """
     ordered = enumerate(sorted(newer, key=lambda found: found.order), manifest.next_deletion)
     manifest = _with_found(manifest, [found._replace(file=found.file.with_clean(clean)) for clean, found in ordered])
     return replace(
@@ -234,7 +239,8 @@ def _with_newer(manifest: Manifest, newer: Sequence[FoundFile]) -> Manifest:
 def _with_found(manifest: Manifest, added: Sequence[FoundFile]) -> Manifest:
     """Add data files that were found on disk to a manifest, with the versions that their footers name.
 
-    Files that have moved here from another data group get versions below all others, so they count as the oldest."""
+    Files that have moved here from another data group get versions below all others, so they count as the oldest.
+    """
     files = [*manifest.files, *(found.file for found in added if found.is_own)]
     oldest = min([1, *(file.version for file in files)])
     moved = sorted((found for found in added if not found.is_own), key=lambda found: found.order)

@@ -97,7 +97,8 @@ class GroupRescue:
         """Add the databases and series to a manifest that was rebuilt from the footers of data files.
 
         This is needed if the store's own manifest is lost, or is older than some files. The user is warned of the
-        effects."""
+        effects.
+        """
         self._is_exact = False
         tree = self._unverified_schema()
         known = {database.path: database for database in manifest.databases}
@@ -206,7 +207,8 @@ class GroupRescue:
         """Describe when the last write among these entries happened, or return None if they have no write.
 
         Log entries have no time of day. But most points are written at about their own timestamp, so the text names the
-        greatest timestamp of the write."""
+        greatest timestamp of the write.
+        """
         for time in written_times(reversed(entries)):
             return f"the write of the timestamp {timestamp_text(time, self._meta.state.precision)}"
         return None

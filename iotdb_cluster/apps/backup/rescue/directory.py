@@ -32,7 +32,8 @@ class NodeDirectory:
     def node(self) -> NodeId:
         """The id of the node, or 0 if its identity is lost.
 
-        A backup records the id only so that the next backup can ask the same replica."""
+        A backup records the id only so that the next backup can ask the same replica.
+        """
         return NodeId(0) if self.identity is None else self.identity.identifier
 
 

@@ -30,7 +30,8 @@ def with_series_of_files(disk: Disk, directory: str, manifest: Manifest, tree: S
 
     Returns the updated manifest. A series has one type, so the type in its newest file counts. Points of another type
     belonged to an earlier series of that path, and get a deletion, unless the series was widened. For a series that
-    `tree` lacked, two types of which one is wider count as a widening."""
+    `tree` lacked, two types of which one is wider count as a widening.
+    """
     known_deletions = DeletionList(manifest.deletions)
     opened = OpenedFiles(disk, directory, 0, FileHealth())
     of_other_types: dict[str, Deletion] = {}
@@ -71,7 +72,8 @@ def has_had_type(series: Measurement | None, data_type: DataType) -> bool:
 def is_hidden(opened: OpenedFiles, source: Indexed, deletions: DeletionList, device: str, key: ColumnKey) -> bool:
     """Tell whether deletions hide all points that a device has in one column of a data file.
 
-    Such points do not show that the series still exists, or which type it has."""
+    Such points do not show that the series still exists, or which type it has.
+    """
     file, _ = source
     hiding = hiding_in(file, deletions.for_series(series_path(device, key[0])))
     if not hiding:
@@ -85,7 +87,8 @@ def _with_both_types(series: Measurement, older: DataType) -> Measurement | None
     """Return the series as widened from the narrower to the wider of two types: its own type and `older`.
 
     Returns None if neither type widens to the other. Either type may be the wider one, because a compaction may have
-    converted only the older files of the series."""
+    converted only the older files of the series.
+    """
     if can_widen(older, series.data_type):
         return widened_to(replace(series, data_type=older), series.data_type)
     return widened_to(series, older) if can_widen(series.data_type, older) else None

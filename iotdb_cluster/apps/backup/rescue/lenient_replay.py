@@ -1,7 +1,8 @@
 """Applies log entries to a store that lacks the effects of some earlier ones.
 
 A node would refuse a write whose series, database or slot it does not know. Here, the entry that created the series,
-database or slot may be lost. So a write creates what it needs, and in case of doubt, points are kept."""
+database or slot may be lost. So a write creates what it needs, and in case of doubt, points are kept.
+"""
 
 from collections.abc import Sequence
 from contextlib import closing, suppress
@@ -59,7 +60,8 @@ class LenientReplay:
     """Applies log entries to a store that has missed earlier ones, creating the databases and series they need.
 
     `entries` has all entries that will be applied. If the generation (incarnation number) of a database is unknown, it
-    counts as `OLD_GENERATION`."""
+    counts as `OLD_GENERATION`.
+    """
 
     def __init__(self, copy: ScratchStore, entries: Sequence[Entry], state: MetaState) -> None:
         self._copy = copy
@@ -114,7 +116,8 @@ class LenientReplay:
     def _is_newer(self, database: str, generation: Generation) -> bool:
         """Tell whether the store may hold a later incarnation of a database than `generation`.
 
-        A deletion that was meant for a dropped database must not affect a new one with the same path."""
+        A deletion that was meant for a dropped database must not affect a new one with the same path.
+        """
         if self._last_creations.get(database, 0) > self._store.applied.index:
             return (self._store.schema.generation_of(database) or OLD_GENERATION) > generation
         known = (self._store.schema.generation_of(database), self._state.generation_of(database))
@@ -170,7 +173,8 @@ class LenientReplay:
     def _provide_series(self, device: str, measurement: Measurement) -> None:
         """Make sure that a series exists for a write. An existing one of another type may be widened, or replaced.
 
-        The existing series is changed only if the new type fits the last logged write to that series."""
+        The existing series is changed only if the new type fits the last logged write to that series.
+        """
         path = series_path(device, measurement.name)
         known = self._store.schema.find(path)
         if known is not None:
@@ -207,7 +211,8 @@ class LenientReplay:
     def _in_wider_types(self, block: Block) -> Block:
         """Convert a block's values to the wider types that their series already have, unless that would round one.
 
-        The rescued schema may be newer than this write, and already include a widening that comes later in the log."""
+        The rescued schema may be newer than this write, and already include a widening that comes later in the log.
+        """
         of_device: dict[str, WideKeys] = {}
         for device, column in filled_columns(block):
             known = self._store.schema.find(series_path(device, column.name))
@@ -236,7 +241,8 @@ class LenientReplay:
         """Return the database of a device or series, and create it if it is missing.
 
         If neither the store nor the meta group knows a database for the path, its first level below `root` becomes
-        one."""
+        one.
+        """
         database = self._copy.slots.owner(path) or self._state.claimed_database_of(path) or ".".join(nodes_of(path)[:2])
         self._create_database(database)
         return database
@@ -245,7 +251,8 @@ class LenientReplay:
         """Create a database if it is missing.
 
         If the meta group has this database, the store's databases above or below its path must have been dropped, and
-        are removed."""
+        are removed.
+        """
         if self._store.schema.has_database(path):
             return
         if path in self._state.databases:

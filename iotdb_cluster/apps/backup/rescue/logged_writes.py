@@ -31,7 +31,8 @@ def plan_in(entry: Entry) -> Change:
 def tables_in(plan: BlockPlan | BlockListPlan) -> list[Block]:
     """Return the rows of a write as dense blocks, with one column per measurement. Sparse blocks are converted.
 
-    The rows of each device keep their order."""
+    The rows of each device keep their order.
+    """
     return [table for block in plan.blocks for table, _ in as_tables(block)]
 
 
@@ -60,7 +61,8 @@ def last_types(entries: Iterable[Entry]) -> dict[SeriesKey, DataType | None]:
 def fitting_types(entries: Iterable[Entry]) -> dict[SeriesKey, DataType]:
     """Return for each series the first of INT64, DOUBLE, BOOLEAN and TEXT that fits all its logged text values.
 
-    Only the single-row inserts of IoTDB 0.10 count, which send their values as text."""
+    Only the single-row inserts of IoTDB 0.10 count, which send their values as text.
+    """
     fitting: dict[SeriesKey, list[DataType]] = {}
     for row in (plan for plan in map(plan_in, entries) if isinstance(plan, InsertPlan)):
         for name, text in zip(row.measurements, row.values, strict=False):
@@ -72,7 +74,8 @@ def fitting_types(entries: Iterable[Entry]) -> dict[SeriesKey, DataType]:
 def wider_type_for(text: str | None, data_type: DataType) -> DataType | None:
     """Return the wider type that a series of `data_type` needs to hold the value `text`.
 
-    Returns None if `data_type` can hold the value, or if no wider type can."""
+    Returns None if `data_type` can hold the value, or if no wider type can.
+    """
     if text is None or _fits(text, data_type):
         return None
     return next((wider for wider in wider_types(data_type) if _fits(text, wider)), None)

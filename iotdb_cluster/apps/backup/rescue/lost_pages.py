@@ -4,7 +4,8 @@ The result for a file is its `clean` number: only the deletions with higher numb
 
 A deletion affects only the files that were written before it. The page recorded this order, and the footer of a data
 file does not. Points may have been written again after a deletion, so a deletion is applied only to a file that is
-proved to be older."""
+proved to be older.
+"""
 
 from collections.abc import Iterator
 from dataclasses import replace
@@ -64,7 +65,8 @@ class LostPages:
 
         When files are copied from another replica or move between groups, the deletions are numbered anew, by database
         and ascending time. So the number of a file proves nothing if that file is in another database, ends at an
-        earlier time, or comes from another move."""
+        earlier time, or comes from another move.
+        """
         if not found.origin.group:
             return
         file = found.file
@@ -84,7 +86,8 @@ class LostPages:
     def _hiding_clean(self, source: Indexed, device: str, key: ColumnKey) -> int | None:
         """Return the greatest `clean` number that would let deletions hide all points of a device's column in a file.
 
-        Only deletions with a number above `clean` affect a file. Returns None if no number hides all the points."""
+        Only deletions with a number above `clean` affect a file. Returns None if no number hides all the points.
+        """
         file, index = source
         opened = OpenedFiles(self._disk, self._directory, 0, FileHealth())
         cleans = [deletion.number - 1 for deletion in self._deletions.for_series(series_path(device, key[0]))]

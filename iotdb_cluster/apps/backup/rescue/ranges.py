@@ -30,7 +30,8 @@ from iotdb_cluster.types.unknown_ranges import UnknownCause, UnknownRange
 class CombinedDatabase:
     """A database as one replica had it at its last log entry, repaired with files of other replicas.
 
-    These files replace the time ranges in which the replica's own files are unusable."""
+    These files replace the time ranges in which the replica's own files are unusable.
+    """
 
     manifest: Manifest
     paths: Mapping[str, str]

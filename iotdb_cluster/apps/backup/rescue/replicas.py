@@ -58,8 +58,9 @@ class StoppedReplica:
     def unapplied_beside(self, newest: "StoppedReplica") -> Sequence[Entry]:
         """Return this replica's unapplied log entries, before the first uncommitted one that `newest` contradicts.
 
-                A rescue takes a time range from another replica if no entry between the two replicas' log positions has changed
-        that range. This test is valid only if both replicas have applied the beginning of one and the same log."""
+        A rescue takes a time range from another replica if no entry between the two replicas' log positions has changed
+        that range. This test is valid only if both replicas have applied the beginning of one and the same log.
+        """
         commit_index, newest_history = self.committed.commit_index, newest.committed.history
 
         def is_common(entry: Entry) -> bool:
@@ -73,7 +74,8 @@ def replicas_in(directories: Sequence[NodeDirectory], findings: RescueFindings) 
     """Return the replicas with an undamaged log in these directories, by Raft group and newest first.
 
     Empty replicas are left out, and so are those whose manifest or meta snapshot is missing or damaged. Raises
-    `CommandRefused` if the directories belong to different clusters, or have committed different entries."""
+    `CommandRefused` if the directories belong to different clusters, or have committed different entries.
+    """
     clusters = {each.identity.cluster_id: each.disk.root for each in directories if each.identity is not None}
     clusters.pop(None, None)
     if len(clusters) > 1:
@@ -116,7 +118,8 @@ def _newest_first(group: GroupId, replicas: Sequence[StoppedReplica]) -> list[St
 def covered_entry(disk: RealDisk, group: GroupId, dropped: EntryId) -> EntryId:
     """Return the last log entry that a replica's files include.
 
-    Raises `Corruption` if the files lack entries that the replica's log has already dropped (those up to `dropped`)."""
+    Raises `Corruption` if the files lack entries that the replica's log has already dropped (those up to `dropped`).
+    """
     if group != META_GROUP:
         return current_manifest(disk, store_directory(NodeId(group)), last_dropped(dropped)).covered
     image = stored_image(MetaSnapshotFile(disk))
@@ -129,7 +132,8 @@ def covered_entry(disk: RealDisk, group: GroupId, dropped: EntryId) -> EntryId:
 def furthest_log(directories: Sequence[NodeDirectory], group: GroupId) -> tuple[NodeDirectory, EntryId]:
     """Return the directory, damaged or not, that has the latest log entry of a Raft group, and the id of that entry.
 
-        At least one directory must have the group."""
+    At least one directory must have the group.
+    """
 
     def last_entry(directory: NodeDirectory) -> EntryId:
         last = directory.salvaged[group].last

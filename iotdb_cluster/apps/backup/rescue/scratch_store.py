@@ -58,7 +58,8 @@ class ScratchStore:
 
     `link_files` must have made its directory.
 
-        Opening it may raise `Corruption`."""
+    Opening it may raise `Corruption`.
+    """
 
     def __init__(self, scratch: RealDisk, directory: str, header: NodeId, state: MetaState) -> None:
         settings = StoreSettings(precision=state.precision, format=state.format)
