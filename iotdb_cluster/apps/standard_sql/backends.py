@@ -63,9 +63,8 @@ class Backend:
     def note_statement(self, text: str) -> None:
         """Record that the connection is running this statement.
 
-        Each step of an extended query reports the same statement again. If the statement was stopped in the meantime,
-        the new step is stopped too.
-        """
+        In the extended query protocol, each message (such as Bind or Execute) reports the same statement again. If the
+        statement was canceled since the previous message, the work for the new message is canceled too."""
         statement = text[:STATEMENT_MAX_CHARACTERS]
         if (self.activity.state, self.activity.statement) != (ACTIVE, statement):
             now = datetime.now(UTC)
@@ -76,7 +75,8 @@ class Backend:
             self.stop_step(self._stopped[1])
 
     def stop_statement(self, reason: PgError) -> None:
-        """Stop the current statement, even between two of its steps. This has no effect on an idle connection."""
+        """Cancel the current statement, even between two of the protocol messages that run it. This has no effect on an
+        idle connection."""
         self._stopped = self.activity.query_id, reason
         self.stop_step(reason)
 
@@ -127,7 +127,8 @@ class Backends:
             return [backend for backend in self._by_pid.values() if user in ("", backend.user)]
 
     def running(self, request: QueryRequest) -> list[PortQuery]:
-        """Return the running queries that match a request from the node, and stop them if the request says so."""
+        """Return the running queries that match the user and query id of a request from the node. If `request.kill` is
+        set, also cancel these queries."""
         queries = []
         for backend in self.of_user(request.user):
             activity = backend.activity

@@ -92,7 +92,7 @@ def confine(rights: Rights, version: int) -> None:
 
 
 def pin(paths: Iterable[Path]) -> None:
-    """Keep the rights for these paths valid for as long as the process runs.
+    """Keep the Landlock (sandbox) access rights for these paths valid for as long as the process runs.
 
     A right belongs to an inode. The kernel drops unused entries of `/proc` when it needs memory, and later makes new
     inodes for them. It never drops an entry that is open, so these descriptors are not closed.

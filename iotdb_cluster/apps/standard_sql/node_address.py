@@ -11,8 +11,7 @@ class NodeAddress(NamedTuple):
     """The node's host name, IP addresses and client port. The process resolves the name once, before it is confined.
 
     A later look-up would need UDP and Unix sockets. It would also fail after `/etc/hosts` or `/etc/resolv.conf` was
-    replaced, because Landlock's right belongs to the old file.
-    """
+    replaced, because the Landlock sandbox grants access to the old file, not to its path."""
 
     name: str
     """The host name in the node's TLS certificate."""

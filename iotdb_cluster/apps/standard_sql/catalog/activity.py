@@ -87,10 +87,10 @@ class Signals:
         self._context = context
         self._defined: set[str] = set()
         self._may_maintain = False
-        """Whether the user has MAINTAIN.
+        """Whether the user has the privilege MAINTAIN.
 
-        It is fetched for each statement with such a call, so a REVOKE takes effect.
-        """
+        It is fetched again for each statement that cancels or terminates a connection, so that a REVOKE takes
+        effect."""
         self._wait_ms = 0
 
     def rewritten_call(self, node: exp.Expr) -> exp.Expr:
@@ -108,7 +108,8 @@ class Signals:
         return call(name, cast(node.expressions[0], "INTEGER"))
 
     def _refuse_limit(self, node: exp.Expr) -> None:
-        """Raise `PgError` if a LIMIT or OFFSET could drop rows of the query that contains the call.
+        """Raise `PgError` if a LIMIT or OFFSET could drop rows of the query that calls `pg_cancel_backend` or
+        `pg_terminate_backend`.
 
         DuckDB also computes the dropped rows, which would stop too many connections. A limit that covers all
         connections is accepted, because tools add large limits.
@@ -169,7 +170,8 @@ def _timeout_ms(node: exp.Expr) -> int:
 
 
 def _refuse_unused_result(node: exp.Expr) -> None:
-    """Raise `PgError` if the call is in a subquery and the outer query does not select its result.
+    """Raise `PgError` if a call of `pg_cancel_backend` or `pg_terminate_backend` is in a subquery, and the outer query
+    does not select the call's result.
 
     DuckDB does not compute an unused column of a subquery, so the call would have no effect. A star counts as a use,
     because tools wrap a query in `SELECT * FROM`.

@@ -92,7 +92,8 @@ def _relation_named(schema: str | None, name: str) -> Relation | None:
 
 
 def _finds_no_row(node: exp.Expr) -> bool:
-    """Tell whether a query or table is sure to be empty, because each row would need a row of an always-empty table."""
+    """Tell whether a query or table is sure to return no rows, because it requires a row from a catalog table that is
+    always empty here, such as `pg_index`."""
     if isinstance(node, exp.Subquery):
         return _finds_no_row(node.this)
     if isinstance(node, exp.Table):
@@ -109,10 +110,9 @@ def _finds_no_row(node: exp.Expr) -> bool:
 
 
 def _make_empty(query: exp.Select) -> None:
-    """Rewrite a query in place so that it returns no rows.
+    """Rewrite a query in place so that it selects nulls under the same column names, and returns no rows.
 
-    Only an outermost query is rewritten, because the columns lose their types.
-    """
+    A subquery stays unchanged, because the columns would lose their types. So does `SELECT *`."""
     outer = query.parent
     while isinstance(outer, exp.SetOperation):
         outer = outer.parent

@@ -21,9 +21,9 @@ from iotdb_cluster.apps.standard_sql.pg_types import TYPES, PgType, pg_type_of
 RELATION_NAMES = "pg_relation_names"
 """The name of our own lookup table for casts to `regclass`.
 
-The table has a row for each way to name a table, with the oid and the shortest name. A lookup in it contains an
-expression of the user, so its columns have a prefix that keeps them from hiding the user's columns.
-"""
+The table has a row for each way to name a table, with the oid and the shortest name. The subquery that searches this
+table contains an expression from the user's query. So the table's column names begin with `pg_`, which keeps them from
+hiding the columns in that expression."""
 KEYWORD_TABLE = "pg_keywords"
 """The name of our own table that stands in for the function `pg_get_keywords`."""
 FUNCTION_COLUMNS = ("typreceive", "typsend")

@@ -42,5 +42,6 @@ class Relation:
 
 
 def one_row(context: Context) -> list[Row]:
-    """Return a single empty row, for a table whose only row consists of the defaults."""
+    """Return a single row without values, for a catalog table whose only row consists of the default values of its
+    columns."""
     return [{}]

@@ -1,4 +1,7 @@
-"""Connects each table of a query to its data source. With pushdown, parts of the query may run in advance for this."""
+"""Connects each table of a query to its data source.
+
+With pushdown, the cluster's nodes do part of the filtering and aggregation. Small parts of the query, such as
+subqueries, may then run in advance, so that their results can narrow the scans of the tables."""
 
 from collections.abc import Callable, Mapping
 from contextlib import closing
@@ -23,7 +26,8 @@ _EARLY_SCHEMA = "\0"
 """The schema that holds the results of the query parts that ran in advance. No client can name it."""
 
 _EARLY_ROWS_MAX_BYTES = 32_000_000
-"""The limit on the total size of a statement's advance results. DuckDB's memory limit does not count them."""
+"""The limit on the total size of the results of the query parts that one statement runs in advance. DuckDB's memory
+limit does not count these results."""
 _EARLY_RUNS_MAX_COUNT = 200
 """The limit on a statement's attempts to run a part in advance.
 
@@ -32,7 +36,8 @@ Attempts add up, because a part that cannot run in advance is tried again with e
 
 
 class QueryBinder:
-    """Connects the tables of one statement to their sources. It also serves as the pushdown's `Runner`."""
+    """Connects the tables of one statement to their data sources. It also implements `Runner`, through which the
+    pushdown runs parts of the query in advance."""
 
     def __init__(
         self,
@@ -50,10 +55,9 @@ class QueryBinder:
         self._early_run_count = 0
 
     def bind_plain(self, tree: exp.Expr) -> pa.Schema:
-        """Bind a query without pushdown, and return its result schema.
+        """Connect a query's tables to full scans, and return the schema of the query's result.
 
-        DuckDB gets all rows and columns of each table.
-        """
+        Nothing is pushed down to the nodes: DuckDB gets all rows and columns of each table."""
         return self._bind(self._statement, tree, {})
 
     def bind_with_pushdown(self, tree: exp.Expr) -> pa.Schema:

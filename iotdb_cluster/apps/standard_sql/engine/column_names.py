@@ -27,10 +27,12 @@ _WRAPPERS = (exp.Paren, exp.Window, exp.Filter, exp.WithinGroup, exp.IgnoreNulls
 
 
 def name_columns(tree: exp.Expr, text: str) -> None:
-    """Give an alias to each selected expression of the tree that was parsed from `text`.
+    """Give PostgreSQL's column name, as an alias, to each computed expression without one in the SELECT lists of a
+    tree.
 
-    Subqueries get them too, because outer queries may use these names. Later rewrites cannot change a name.
-    """
+    `text` is the query from which the tree was parsed. Subqueries get aliases too, because outer queries may use these
+    names, and the columns of VALUES become `column1`, `column2` and so on. With its alias, a column keeps its name
+    through later rewrites."""
     for select in list(tree.find_all(exp.Select)):
         select.set("expressions", [_named(item, text) for item in select.expressions])
     for values in tree.find_all(exp.Values):

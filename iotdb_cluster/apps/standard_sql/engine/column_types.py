@@ -48,7 +48,8 @@ def stored_type(series_type: SeriesType) -> DataType:
 
 
 def column_type(series_types: Collection[SeriesType]) -> pa.DataType:
-    """Return the Arrow type of a column whose series have these types, which are all of one family."""
+    """Return the Arrow type of a column whose series have these types. The types must be able to share a column, as all
+    numeric types can."""
     common = common_type(series_types)
     series_type = next(iter(series_types)) if common is None else common
     return _FAMILIES[family_of(series_type)][series_type]
@@ -68,7 +69,10 @@ def converted(stored: pa.Array, target: pa.DataType, precision: Precision) -> pa
 
 
 def as_doubles(numbers: pa.Array, own: DataType, name: str) -> pa.Array:
-    """Convert the numbers of a measurement that shares a column of doubles with other types."""
+    """Convert the values of a series of the type `own` to doubles, for a column that series of several numeric types
+    share.
+
+    Raises `PgError` if an integer would be rounded."""
     try:
         column = in_common_type(column_from_arrow(pa.chunked_array([numbers]), own), own, DataType.DOUBLE, name)
     except IntegerRounded as rounded:

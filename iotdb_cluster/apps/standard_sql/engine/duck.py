@@ -111,10 +111,9 @@ class Limits:
     """
     spill_mb: int = 1024
     shares_memory: bool = False
-    """Whether connections share memory.
+    """Whether the connections draw on a common memory budget.
 
-    If so, `memory_mb` is only the initial limit, and `DuckMemory` can change it.
-    """
+    If so, `memory_mb` is only the initial limit, and `DuckMemory` can change it."""
 
 
 def _own_directory(parent: Path) -> tempfile.TemporaryDirectory[str] | None:
@@ -210,7 +209,7 @@ class Duck:
 
 
 def with_postgres_types(relation: duckdb.DuckDBPyRelation) -> duckdb.DuckDBPyRelation:
-    """Cast the columns whose types PostgreSQL lacks. The columns lose their names."""
+    """Cast those columns of a DuckDB result whose types PostgreSQL lacks. The columns may lose their names."""
     positions = [f"#{number}" for number in range(1, len(relation.types) + 1)]
     columns = list(map(_for_arrow, positions, relation.types))
     return relation if columns == positions else relation.project(", ".join(columns))
@@ -231,7 +230,8 @@ def _for_arrow(column: str, kind: DuckDBPyType) -> str:
 
 
 def arrow_type(kind: DuckDBPyType) -> pa.DataType:
-    """Return the Arrow type in which a column of `with_postgres_types` arrives."""
+    """Return the Arrow type in which DuckDB delivers a column of this type, after `with_postgres_types` has cast the
+    result."""
     if kind.id == "list":
         return pa.list_(arrow_type(_element_of(kind)))
     if kind.id == "decimal":

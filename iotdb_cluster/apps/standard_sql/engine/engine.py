@@ -53,7 +53,9 @@ class Description(NamedTuple):
 class _Prepared(NamedTuple):
     tree: exp.Expr
     is_resolved: bool
-    """Whether all names were resolved. If one is left to DuckDB, the pushdown cannot tell which columns are needed."""
+    """Whether all names in the query were resolved.
+
+    If a name is left for DuckDB to resolve, the pushdown cannot tell which columns are needed."""
 
 
 class Rows:
@@ -234,7 +236,8 @@ class Engine:
         return Statement(self._duck, self._time_zone, self._workspace.shapes, self._reader, self._list_tables)
 
     def _prepared(self, statement: Statement, query: Query, parameters: Sequence[Parameter]) -> _Prepared:
-        """Return a copy of the query with resolved names, and constants for all that depends on the session."""
+        """Return a copy of the query in which names are resolved, and constants replace the parameters, the current
+        time and the session functions."""
         tree = with_values(query.tree, parameters)
         if self.extension is not None:
             tree = self.extension.rewrite(tree)
@@ -282,7 +285,9 @@ class Engine:
         return None if (found := self._resolve_known(node)) is None else found.schema
 
     def _resolve_known(self, node: exp.Table) -> Table | pa.Table | None:
-        """Look up a table, and return None if it is unknown. The extension may still remove it from the query."""
+        """Look up a table, and return None if it does not exist.
+
+        That is not yet an error, because the extension may still remove the table from the query."""
         try:
             return self._resolve(node)
         except PgError as error:
@@ -292,7 +297,8 @@ class Engine:
 
     @contextmanager
     def _call(self, statement: Statement | None = None) -> Iterator[None]:
-        """Wrap a public call: make it interruptible, convert its errors to `PgError`, and forget the tables afterwards.
+        """Wrap a public call: make it interruptible, convert its errors to `PgError`, and afterwards forget the tables
+        that it looked up.
 
         A nested call does none of this, because the extension calls back into the engine and must see the same tables
         as its statement.

@@ -18,10 +18,8 @@ _TRANSLATED_FUNCTIONS = frozenset(
 )
 """Functions that count as pure without a lookup in DuckDB's list.
 
-Either DuckDB lacks them, or they are so common that a query should not wait for the list.
-
-DuckDB 2.0.1 counts `age` as changing for its form with one argument, which `with_fixed_now` replaces.
-"""
+Either DuckDB lacks them, or they are so common that a query should not wait for the list. DuckDB 2.0.1 does not list
+`age` as pure, because its form with one argument depends on the current date. `with_fixed_now` replaces that form."""
 
 _FUNCTIONS_OF_DUCKDB = (
     "SELECT DISTINCT function_name, len(parameters), function_type, stability FROM duckdb_functions()"

@@ -35,9 +35,8 @@ def without_instants(text: str) -> tuple[str, Mapping[str, str]]:
 def with_instants(tree: exp.Expr, instants: Mapping[str, str]) -> exp.Expr | None:
     """Return a copy of a tree with the timestamps in place of their placeholders.
 
-    Returns None unless each placeholder is a whole string under one of `_PLAIN_PLACES`. A placeholder may also have
-    ended up inside a name or a longer string.
-    """
+    Returns None unless each placeholder is a whole string constant in a comparison or a cast (`_PLAIN_PLACES`).
+    Anywhere else, such as inside a name or a longer string, the placeholder cannot safely be replaced."""
     tree = tree.copy()
     strings = [node for node in find_all(tree, exp.Literal) if node.name in instants]
     has_each_once = sorted(node.name for node in strings) == sorted(instants)

@@ -18,7 +18,10 @@ class Interruption:
         self._is_requested = False
 
     def request(self) -> None:
-        """Stop the running call, if any. Repeat the request, because DuckDB misses one between two of its steps."""
+        """Stop the engine's running call, if any.
+
+        The caller should repeat the request, because DuckDB misses an interrupt that arrives between two of its
+        steps."""
         with self._lock:
             self._is_requested = bool(self._stops)
             for stop in self._stops:

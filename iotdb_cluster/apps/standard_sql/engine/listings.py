@@ -1,4 +1,6 @@
-"""Shares the tables of a database among the connections of a user, because listing its devices is slow and large."""
+"""Caches the list of a database's tables for all connections of a user.
+
+The tables are derived from the list of the database's devices, which is large and slow to fetch."""
 
 from threading import Lock
 from typing import NamedTuple
@@ -11,7 +13,9 @@ from iotdb_cluster.types.helpers.sizes import MIB
 
 _DEVICE_BYTES = 400
 _SERIES_BYTES = 1_000
-"""The estimated memory of a series with its column, which similar devices share. `_DEVICE_BYTES` is per device."""
+"""The estimated memory of one series and its column in a cached list of tables.
+
+Devices with the same series share this memory. `_DEVICE_BYTES` is the additional memory per device."""
 
 
 class _Key(NamedTuple):

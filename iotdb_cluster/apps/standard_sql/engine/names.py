@@ -48,7 +48,7 @@ class Names:
     def __init__(self, entries: Sequence[Named], fold: Callable[[str], str]) -> None:
         self._entries = entries
         self._claims: dict[str, list[int]] = defaultdict(list)
-        """For each name in lower case, the positions of the entries that claim it."""
+        """For each name in lower case, the positions of the entries that have the name or may have had it earlier."""
         self._exact: dict[str, list[int]] = defaultdict(list)
         groups: dict[str, list[int]] = defaultdict(list)
         for at, entry in enumerate(entries):
@@ -76,7 +76,8 @@ class Names:
         """The name of each entry in the catalog and in `SELECT *`. No two collide."""
 
     def meanings(self, written: Written) -> list[int]:
-        """Return the positions of the entries that a name could mean."""
+        """Return the positions of the columns, tables or schemas that a name in a query could mean. More than one
+        position means that the name is ambiguous."""
         found = self._claims.get(written.text.lower(), [])
         exact = self._exact.get(written.text, []) if written.is_quoted else []
         if len(exact) == 1:
@@ -85,7 +86,10 @@ class Names:
 
     @cached_property
     def contested(self) -> dict[str, list[int]]:
-        """The claimants of each lower-case name, except the names that are the listed name of their only claimant."""
+        """The lower-case names that need special handling, each with the positions of the entries that it could mean.
+
+        These are the names that could mean several entries, and those that differ from the name under which the catalog
+        lists their only entry."""
         return {
             name: found
             for name, found in self._claims.items()
@@ -93,7 +97,11 @@ class Names:
         }
 
     def choice(self, at: int) -> str:
-        """Return the way in which a query should write an entry's name, so that it keeps meaning that entry."""
+        """Return the name, quoted if necessary, that a query should use for the column, table or schema at position
+        `at`.
+
+        Where possible, this is a name without a collision number, because those numbers change when entries are
+        added."""
         entry = self._entries[at]
         name = next(filter(self._means_only(at), [entry.spelling, *_lasting_names(entry)]), self.listed[at])
         is_plain = _PLAIN.fullmatch(name) and self.meanings(Written(name, is_quoted=False)) == [at]
@@ -114,8 +122,8 @@ class Names:
     def _with_spare_names(self, names: list[str], at: int) -> Iterator[str]:
         """Yield `names`, and then an endless series of fallback names for the entry at position `at`.
 
-        A fallback is only needed if somebody has given series all of the entry's other names.
-        """
+        A fallback is only needed if other entries, such as series that a user has named so, have taken all of
+        `names`."""
         yield from names
         for length in count(1):
             spare = _lasting_names(self._entries[at])[-1] + "_" * length
@@ -132,9 +140,8 @@ def ambiguous(what: str, written: Written, choices: Sequence[str], state: SqlSta
 
 
 def _lasting_names(entry: Named) -> list[str]:
-    """Return two names for an entry that do not depend on any other entry.
+    """Return two names for a column, table or schema that stay the same whichever others exist, such as `temp__number`.
 
-    The second name also distinguishes spellings that differ only in case.
-    """
+    The second name has a hash appended, which also distinguishes spellings that differ only in case."""
     name = f"{entry.spelling}__{entry.kind}"
     return [name, f"{name}_{blake2b(entry.spelling.encode(errors='surrogatepass'), digest_size=3).hexdigest()}"]

@@ -125,7 +125,8 @@ def _query_of(text: str) -> Query:
 
 
 def _unify_memberships(tree: exp.Expr) -> None:
-    """Give IN, ANY and ALL one form each: VALUES and SELECT go into a `Subquery`, and an array into parentheses."""
+    """Normalize the right side of IN, ANY and ALL in a tree: VALUES and SELECT go into a `Subquery`, and an array into
+    parentheses."""
     for function in find_all(tree, exp.Anonymous):
         # sqlglot takes `ALL(array)` and `SOME(array)` for the calls of functions.
         kind = {"all": exp.All, "some": exp.Any}.get(function_name(function))
@@ -194,7 +195,8 @@ def _read_prefixed_integers(tokens: Sequence[Token], text: str) -> None:
 
 
 def _with_enclosed_constants(tokens: Sequence[Token]) -> list[Token]:
-    """Put `timestamptz '...'` in parentheses if a cast follows. sqlglot would apply that cast first."""
+    """Put a typed constant such as `timestamptz '...'` in parentheses if a `::` cast follows. sqlglot would apply the
+    `::` cast to the bare string first."""
     enclosed: list[Token] = []
     for token, following in zip(tokens, [*tokens[1:], None], strict=True):
         is_cast = token.token_type in _STRINGS and following is not None and following.token_type is TokenType.DCOLON

@@ -48,7 +48,8 @@ class NodeReader:
             return [stored_path(row[0]) for row in self._session.query("SHOW DATABASES")]
 
     def schema_version(self, database: str) -> int:
-        """Return a number that changes whenever the result of `devices` changes."""
+        """Return a number that changes whenever the database's devices and series, as this user may see them,
+        change."""
         with self._request():
             return self._session.own_schema_version(f"{database}.**")
 
@@ -60,10 +61,9 @@ class NodeReader:
         return [Device(path, series[kind], found.kinds[kind].tag_keys) for path, kind in kinds]
 
     def takes_clauses(self) -> bool:
-        """Tell whether the nodes can filter by value, limit and aggregate.
+        """Tell whether the nodes can filter a scan by value, limit it and aggregate it.
 
-        They cannot until an upgrade has finished.
-        """
+        Nodes of an older release cannot, so the result is False until the cluster's upgrade has finished."""
         if not self._takes_clauses:
             probe = DeviceScan([_NO_DEVICE], frozenset(), 0, 0, RowChoice.ALL, limit=RowLimit(1, is_newest=True))
             try:

@@ -43,7 +43,8 @@ def cte_of(node: exp.Table) -> exp.CTE | None:
 
 
 def is_recursion(node: exp.Expr) -> bool:
-    """Tell whether a node is the UNION of a WITH query that reads itself. The first part of it decides the types."""
+    """Tell whether a node is the UNION of a recursive WITH query. The query before the UNION decides the column
+    types."""
     cte = node.parent
     is_recursive = isinstance(cte, exp.CTE) and isinstance(cte.parent, exp.With) and cte.parent.recursive
     return is_recursive and any(cte_of(table) is cte for table in node.expression.find_all(exp.Table))
@@ -95,7 +96,8 @@ def named_tables(tree: exp.Expr) -> list[exp.Table]:
 
 
 def point_to_source(node: exp.Table, source: str) -> None:
-    """Make a table node read a registered source. An alias keeps the original name valid for the rest of the query."""
+    """Make a table node read `source`, the name of a scan or of rows that are registered in DuckDB. An alias keeps the
+    original name valid for the rest of the query."""
     if not node.alias:
         node.set("alias", exp.TableAlias(this=node.this))
     node.set("this", exp.to_identifier(source, quoted=True))

@@ -17,7 +17,7 @@ ListTables = Callable[[str, str, NodeReader], Tables]
 class _Databases(NamedTuple):
     names: Names
     paths: Mapping[str, str]
-    """The database path of each schema, by the schema's listed name."""
+    """The database path of each schema, by the name that the catalog shows for the schema."""
 
 
 class Schemas:
@@ -37,7 +37,8 @@ class Schemas:
         return self._known().paths
 
     def tables(self, schema: str) -> Mapping[str, Table]:
-        """Return the tables of the schema with this listed name. An unknown schema has none."""
+        """Return the tables of a schema, given by the exact name that the catalog shows for it. An unknown schema has
+        no tables."""
         return self._tables_of(schema).by_name if schema in self.databases() else {}
 
     def find(self, schema: Written | None, name: Written, search_path: Sequence[str], *, has_order: bool) -> Table:
@@ -94,7 +95,8 @@ class Schemas:
 
 
 def _named(database: str) -> Named:
-    """Return the naming entry for the schema of a database, with a hash of the path as its kind.
+    """Return the `Named` entry from which the schema of a database gets its SQL name. Its `kind`, the label that tells
+    equal spellings apart, is a hash of the path.
 
     The hash is needed because two databases can have the same spelling if one has a dot in a name: ``root.`a.b` `` and
     `root.a.b`.

@@ -24,7 +24,7 @@ _VALUES_MAX_CHARACTERS = 200_000
 
 
 def shape_of(tree: exp.Expr) -> tuple[object, ...]:
-    """Return a cache key that only equal trees share.
+    """Return a cache key for a query's tree. Two trees have the same key only if they are equal.
 
     sqlglot's own equality compares hashes, and ignores the case of some names.
     """
@@ -93,7 +93,7 @@ class Shapes:
         self.values: BoundedCache[Hashable, list[tuple[Any, ...]]] = BoundedCache(_VALUES_MAX_CHARACTERS)
         """The values of constants, and the devices that meet conditions on tags."""
         self._idle: dict[Hashable, BoundQuery] = {}
-        """The bound queries that are not running, with the one that has been idle longest first."""
+        """The translated queries that are not running, with the one that has been idle longest first."""
 
     def keep_values(self, key: Hashable, values: list[tuple[Any, ...]]) -> None:
         size = len(repr((key, values)))
@@ -101,7 +101,7 @@ class Shapes:
             self.values.put(key, values, size)
 
     def take(self, key: Hashable) -> BoundQuery | None:
-        """Remove a bound query from the cache and return it, if there is one.
+        """Remove the translated query with this key from the cache and return it, if there is one.
 
         A cursor runs one query at a time, so the caller owns the query until it calls `keep`.
         """

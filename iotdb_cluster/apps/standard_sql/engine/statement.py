@@ -64,8 +64,8 @@ class Statement:
     def bind(self, tree: exp.Expr, *, marks_numerics: bool = False) -> pa.Schema:
         """Translate a query whose tables have their sources, and return its result schema. No data is read.
 
-        Set `marks_numerics` if another query will use the result, so that inexact numerics get `INEXACT_MARK`.
-        """
+        Set `marks_numerics` if another query will use the result, so that columns of doubles that stand in for numerics
+        get the metadata `INEXACT_MARK`."""
         schemas = [(name, schema.serialize().to_pybytes()) for name, schema in self._schemas.items()]
         self._key = self.zone, shape_of(tree), marks_numerics, *schemas
         self._bound = self._shapes.take(self._key) or self._translated(tree, marks_numerics=marks_numerics)
@@ -174,7 +174,8 @@ class Statement:
 
     @property
     def _cursor(self) -> duckdb.DuckDBPyConnection:
-        """The statement's own cursor, opened on first use. A statement with a cached shape usually needs none."""
+        """The statement's own cursor, opened on first use. A statement whose translation is cached usually needs
+        none."""
         if self._own_cursor is None:
             self._own_cursor = self._duck.cursor(self.zone)
         return self._own_cursor

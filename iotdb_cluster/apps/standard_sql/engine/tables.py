@@ -68,14 +68,14 @@ class Field:
 class ListedDatabase(NamedTuple):
     path: str
     schema_version: int
-    """The schema version before the devices were listed. Any change that the listing missed gives another version."""
+    """The database's schema version from just before its devices were listed. If the schema has changed since then, the
+    current version differs from this one."""
 
 
 class Table:
     """An SQL table over a set of devices, with one row per device and timestamp.
 
-    The columns are the time, then the `keys`, then the `fields`.
-    """
+    The columns are the time, then the `keys` (tags and `device`), then the `fields` (measurements)."""
 
     def __init__(
         self,
@@ -133,7 +133,7 @@ class Table:
 
     @cached_property
     def divided_measurements(self) -> frozenset[str]:
-        """The measurements that have several fields, such as one for numbers and one for strings."""
+        """The measurements that are split into several columns, such as one for numbers and one for strings."""
         fields = Counter(field.measurement for field in self.fields.values())
         return frozenset(measurement for measurement, number in fields.items() if number > 1)
 
@@ -167,7 +167,7 @@ class Table:
         return columns_of_schema(self.schema, self.names)
 
     def column_named(self, written: str) -> str | None:
-        """Return the listed name of the column that matches `written` regardless of case, or None."""
+        """Return the table's own spelling of the column name that matches `written` regardless of case, or None."""
         return self._names.get(written.lower())
 
     def is_time(self, name: str | None) -> bool:
@@ -183,7 +183,8 @@ class Table:
 
     @cached_property
     def _series_types(self) -> dict[tuple[str, int], set[SeriesType]]:
-        """The series types of each field, keyed by the field's measurement and type family."""
+        """The series types of each measurement column, keyed by the measurement and the number of its type family
+        (numbers, text and so on)."""
         types: dict[tuple[str, int], set[SeriesType]] = defaultdict(set)
         for series in {id(device.series): device.series for device in self.devices}.values():
             for measurement, series_type in series.items():
@@ -202,7 +203,7 @@ class Tables(NamedTuple):
 
     names: Names
     by_name: Mapping[str, Table]
-    """The tables by their listed names."""
+    """The tables by the names that the catalog shows for them."""
 
 
 def tables_of(schema_name: str, database: ListedDatabase, devices: Iterable[Device], precision: Precision) -> Tables:
@@ -234,9 +235,9 @@ def tables_of(schema_name: str, database: ListedDatabase, devices: Iterable[Devi
 def _table_and_keys(nodes: Sequence[str], tag_keys: tuple[str, ...]) -> tuple[str, tuple[str, ...]]:
     """Return the table name and the tag keys of a device whose path has these nodes below its database.
 
-    If the plain path is taken, line protocol appends the tag keys or a backslash to the name of its measurement. This
-    function removes them again.
-    """
+    The table name is the first node, which InfluxDB's line protocol fills with its measurement name. If the plain path
+    is already taken, line protocol appends the tag keys or a backslash to that name. This function removes them
+    again."""
     name = name_of(nodes[0])
     keyed = split_keyed_name(name, len(nodes) - 1)
     if keyed is not None and tag_keys in ((), keyed[1]):

@@ -118,7 +118,10 @@ def find_all(tree: exp.Expr, *kinds: type[Node]) -> list[Node]:
 
 
 def put(parent: exp.Expr, key: str, index: int | None, child: exp.Expr) -> None:
-    """Replace a child. sqlglot's `set` goes through its whole list, which may have thousands of values after IN."""
+    """Set the child of a node under `key`, at `index` if that holds a list.
+
+    This is faster than sqlglot's `set`, which goes through the whole list. After IN, a list may have thousands of
+    values."""
     if index is None:
         parent.set(key, child)
     else:

@@ -28,7 +28,10 @@ _GAP_MIN_US = HOUR_US // 6
 
 @dataclass(frozen=True, slots=True)
 class TimeBounds:
-    """The time range that a condition allows, in the cluster's time unit. Each bound is inclusive, or missing."""
+    """The time range that a condition allows. Each bound is inclusive, or missing.
+
+    The bounds are in the cluster's time unit, except where a caller says that they are microseconds, as for
+    `of_micros`."""
 
     first: int = LEAST_TIME
     last: int = GREATEST_TIME

@@ -10,7 +10,8 @@ from iotdb_cluster.apps.standard_sql.engine.duck import Duck, Limits
 from iotdb_cluster.apps.standard_sql.engine.shapes import Shapes
 
 IDLE_MAX_COUNT = 10
-"""The most idle workspaces for all users together. Each takes about as much memory as an idle connection."""
+"""The most DuckDB instances that are kept for reuse, for all users together. Each takes about as much memory as an idle
+connection."""
 
 
 class Workspace:
@@ -26,7 +27,8 @@ class Workspace:
 
 
 class Workspaces:
-    """A pool that lends each workspace to one engine at a time. Any thread may use it."""
+    """A pool of workspaces (DuckDB instances with their cached queries) that lends each to one engine at a time. Any
+    thread may use it."""
 
     def __init__(self, limits: Limits, idle_max_count: int = IDLE_MAX_COUNT) -> None:
         self._limits = limits

@@ -29,7 +29,8 @@ _OFFSETS = """
 
 
 def zones_in(tree: exp.Expr) -> set[str]:
-    """Return the time zones that the strings of a query name, either alone or after a timestamp."""
+    """Return the time zones with a slash in their name, such as Europe/Berlin, that the strings of a query name, either
+    alone or after a timestamp."""
     strings = [node.name for node in tree.find_all(exp.Literal) if "/" in node.name]
     return {zone for text in strings if (zone := known_zone(text.rpartition(" ")[2])) is not None}
 

@@ -14,10 +14,9 @@ from iotdb_cluster.zone_rules import named_zone, zone_names
 _REGULAR_SINCE_S = int(datetime(2012, 1, 1, tzinfo=UTC).timestamp())
 
 REGULAR_SINCE_US = _REGULAR_SINCE_S * SECOND_US
-"""The time since which all zones are regular.
+"""The start of 2012, since when all time zones have had offsets and clock changes at round times.
 
-Before it, some zones had offsets with seconds, or changed their clocks a minute after midnight.
-"""
+Before then, some zones had offsets with seconds, or changed their clocks a minute after midnight."""
 
 
 def zone_named(name: str) -> str:
@@ -44,8 +43,7 @@ def known_zone(name: str) -> str | None:
 def zone_step_us(name: str) -> int:
     """Return a length of time such that a zone's days begin, and its clocks change, only at multiples of it.
 
-    This holds since `REGULAR_SINCE_US`.
-    """
+    The length is in microseconds, and this holds since the start of 2012 (`REGULAR_SINCE_US`)."""
     if name == "UTC":
         return DAY_US
     changes = changes_of(fixed_zone(name) or named_zone(name))

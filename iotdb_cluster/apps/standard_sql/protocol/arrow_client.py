@@ -45,7 +45,8 @@ def _oid_of(value: str | float | None) -> int:
 
 
 class ArrowClient:
-    """A connection to the PostgreSQL port that gets results in Arrow's format. All methods raise `PgError`.
+    """A connection to the PostgreSQL port that gets results in Arrow's format. Its methods report every failure as a
+    `PgError`.
 
     Use it as a context manager. While it waits, it calls `is_abandoned` regularly, and gives up if that returns true.
     Closing the connection ends the query.

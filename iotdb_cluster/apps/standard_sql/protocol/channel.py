@@ -35,7 +35,7 @@ class Channel:
         self._is_waiting_to_send = False
 
     def wake_up(self) -> None:
-        """Interrupt every wait for the other side.
+        """Interrupt the current and all later waits for the other side of the connection.
 
         Any thread may call this. An error can still be sent afterwards, unless sending had stalled.
         """

@@ -88,10 +88,10 @@ class _Parser:
         return None
 
     def _transaction_modes(self) -> bool:
-        """Parse the modes of a transaction, and tell whether they ask for a snapshot.
+        """Parse the modes after BEGIN or SET TRANSACTION, and tell whether they ask for a snapshot (REPEATABLE READ or
+        SERIALIZABLE).
 
-        The other modes change nothing for a read-only port.
-        """
+        The other modes change nothing for a read-only port."""
         wants_snapshot = False
         while self._peek() is not None:
             if self._accept("isolation level repeatable read", "isolation level serializable"):

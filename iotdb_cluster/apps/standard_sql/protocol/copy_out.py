@@ -81,10 +81,10 @@ def _quoted(cells: pa.Array, form: CopyFormat) -> pa.Array:
 
 
 def _content_of(cells: pa.Array) -> bytes:
-    """Return a buffer that contains at least the bytes of all cells.
+    """Return the data buffer of a binary array, which contains at least the bytes of all its cells.
 
-    One search in it shows that most columns need no work per cell.
-    """
+    Most columns have no character that needs escaping. One search in this buffer shows that, and saves the work per
+    cell."""
     return bytes(cells.buffers()[-1] or b"")
 
 

@@ -1,4 +1,8 @@
-"""Bounds the queries of all connections: how many run at once, for how long, with how much memory and disk."""
+"""Limits the queries of all connections: how many run at once, for how long, and with how much memory and disk space.
+
+A *step* is one call of the engine, such as parsing a query or computing a batch of rows. Each step needs a *permit*,
+one of a limited number of slots. A *light* step is known to be quick, as for a catalog query, and may also use a few
+spare permits."""
 
 import os
 import threading
@@ -33,7 +37,8 @@ A query does not notice a stop request while it computes a single value.
 MEMORY_LENT_SHARE = 0.9
 """The fraction of the process's memory limit beyond which no query may borrow memory."""
 STOP_PATIENCE_S = 2.0
-"""How long a stopped query may keep running before it counts as stuck and loses its permit.
+"""How long a stopped query may keep running before it counts as stuck and loses its permit, so that another query can
+run.
 
 Some functions never check for a stop request.
 """
@@ -44,10 +49,9 @@ An exit drops all connections, so the query gets time to finish.
 """
 FAILED_CHECKS_MAX_COUNT = 20
 SPARE_PERMIT_COUNT = 3
-"""The number of extra permits that only light steps, such as catalog queries, can get.
+"""The number of extra permits (slots for running a query) that only quick work, such as catalog queries, can get.
 
-With them, a tool can still log in, and find and stop the queries that hold all other permits.
-"""
+With them, a tool can still log in, and find and stop the queries that hold all other permits."""
 
 
 def resident_bytes() -> int:
@@ -197,10 +201,10 @@ class QueryGuard:
         self._statement_count = 0
         self._statement_ends_at_s = inf
         self._step_ends_at_s: float | None = None
-        """The deadline of the running step, or None between steps."""
+        """The deadline of the running call of the engine, or None between calls."""
         self._permit: Permit | None = None
         self._interrupted_at_s = inf
-        """When the running step got its first interrupt."""
+        """The time at which the running call of the engine was first interrupted, or infinity if it has not been."""
 
     @property
     def has_permit(self) -> bool:
@@ -220,8 +224,9 @@ class QueryGuard:
     def step(self, *, is_light: bool = False) -> Iterator[None]:
         """Run one call of the engine under the limits. If the call is stopped, raise the reason as a `PgError`.
 
-        A query holds a permit only during its steps, so a client that reads slowly keeps nobody waiting.
-        """
+        The call first waits for a permit, one of the limited slots for running queries. With `is_light`, which is for
+        quick work, a spare permit will do. A query holds a permit only during such calls, so a client that reads slowly
+        keeps nobody waiting."""
         self._step_ends_at_s = time.monotonic() + self._watchdog.settings.query_timeout_ms / 1000
         try:
             with self._watchdog.watching(self), self._holding_permit(is_light=is_light):
@@ -234,7 +239,8 @@ class QueryGuard:
                 self._interrupted_at_s = inf
 
     def stop(self, reason: PgError) -> None:
-        """Make the running statement fail at the watchdog's next check, or when its next step begins."""
+        """Make the running statement fail with `reason`, at the watchdog's next check or when the statement next calls
+        the engine."""
         self._reason = self._reason or reason
 
     def stop_if_spilled(self, reason: PgError) -> None:
@@ -267,7 +273,8 @@ class QueryGuard:
                 self._free_permit()
 
     def stopped_for_s(self, now_s: float) -> float:
-        """Return for how long the running step has ignored its stop request."""
+        """Return for how many seconds the running call of the engine has continued since it was interrupted, or 0 if it
+        was not."""
         return max(0.0, now_s - self._interrupted_at_s)
 
     def _check_statement_timeout(self, now_s: float) -> None:
@@ -291,7 +298,10 @@ class QueryGuard:
         return self._watchdog.permits.take(self._user, gives_up=lambda: self._reason is not None)
 
     def _take_light_permit(self) -> Permit | None:
-        """Wait for a spare permit, but take a regular permit whenever one is free."""
+        """Get a permit (a slot for running a query) for quick work: a regular one if one is free, or else one of the
+        spare permits.
+
+        Waits until either is free. Returns None if the statement is stopped first."""
         usual, spare = self._watchdog.permits, self._watchdog.spare_permits
         permit = None
         while permit is None and self._reason is None:

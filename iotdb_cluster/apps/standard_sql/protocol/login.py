@@ -24,8 +24,8 @@ _DEFAULT_DATABASES = ("postgres", "root")
 _NO_VARIABLES = (ARROW_OPTION, *forwarded_for("", ""), "client_encoding")
 """The startup options that are not applied as session variables.
 
-A client that asks for another encoding is told UTF8 with the variables of its session, and switches to that.
-"""
+A `client_encoding` is ignored, because the port reports UTF8 to the client after the login, and the client then
+switches to that."""
 _NAMES_SHOWN = 10
 
 
@@ -53,7 +53,8 @@ def open_node_session(
 
 
 def refuse_unconfined(user: str, settings: Settings) -> None:
-    """Refuse everyone but the main account on a kernel without Landlock, unless `pg_allow_unconfined` is set.
+    """Raise `PgError` unless the user is the main account (`settings.username`) or `pg_allow_unconfined` is set. Call
+    this only on a kernel without the Landlock sandbox.
 
     Without Landlock, a flaw in the engine could give a user the node's files. The main account may read them all
     anyway.

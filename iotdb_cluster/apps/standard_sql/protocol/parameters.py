@@ -27,10 +27,9 @@ _YEAR_2000 = datetime(2000, 1, 1, tzinfo=UTC)
 
 
 def parameter_of(number: int, data: bytes | None, kind: PgType | None, *, is_binary: bool) -> Parameter:
-    """Decode the parameter `number`, counted from 1.
+    """Decode the value of the parameter `number` of a Bind message, counted from 1.
 
-    Without a `kind`, the engine treats it like a literal in quotes.
-    """
+    `kind` is the parameter's type. Without one, the engine treats the value like a literal in quotes."""
     arrow = None if kind is None else kind.arrow
     if data is None:
         return Parameter(None, arrow)

@@ -72,8 +72,8 @@ class Prepared:
     parameter_types: list[PgType | None]
     """The type of each parameter.
 
-    It is None if the client has named no type that we know, and has not asked for one.
-    """
+    An entry is None if the client has declared no type that we know, until a Describe message makes the engine infer
+    one."""
     text_bytes: int
     text: str = ""
     described: pa.Schema | None = None
@@ -144,7 +144,8 @@ class Registry(Generic[T]):
         return self._items[name]
 
     def add(self, name: str, item: T) -> None:
-        """Add an item.
+        """Add a prepared statement or a portal under a name. Raises `PgError` if the name is taken or a limit is
+        reached.
 
         A new unnamed item replaces the old one, but a named one must be closed before its name is reused.
         """
@@ -159,12 +160,13 @@ class Registry(Generic[T]):
         self._items[name] = item
 
     def close(self, name: str) -> None:
-        """Close and remove the item with this name, if there is one."""
+        """Close and remove the prepared statement or portal with this name, if there is one."""
         if (item := self._items.pop(name, None)) is not None:
             item.close()
 
     def close_named(self, name: str | None) -> None:
-        """Close an item for CLOSE or DEALLOCATE. The name must exist, and None stands for all items."""
+        """Close a portal for CLOSE, or a prepared statement for DEALLOCATE. Raises `PgError` if the name does not
+        exist. None stands for ALL."""
         if name is None:
             self.close_all()
         else:

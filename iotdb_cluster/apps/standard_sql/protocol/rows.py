@@ -63,7 +63,10 @@ def data_rows(
 
 
 def row_messages(kind: FromServer, sizes: np.ndarray, parts: Sequence[pa.Array | bytes]) -> bytes:
-    """Join the parts of each row into a message. Each of the `sizes` includes the four bytes of the size itself."""
+    """Build one protocol message of the given kind for each row, and return all messages concatenated.
+
+    The body of a message consists of the row's element of each array in `parts`, while an item of plain bytes is the
+    same for all rows. `sizes` has the length field of each message, which counts its own four bytes too."""
     rows = pc.binary_join_element_wise(kind.value, _big_endian(sizes.astype(np.int32)), *parts, b"")
     # The values of a new array lie one after the other in its last buffer. Each row has one byte for its kind.
     joined: bytes = rows.buffers()[-1][: int(sizes.sum()) + len(sizes)].to_pybytes()

@@ -52,9 +52,8 @@ IDLE_S = 300.0
 class SqlServer:
     """The server of the PostgreSQL port, with one thread per connection.
 
-    With the gateway `key`, it forwards the addresses of its clients to the node. A `landlock_version` of 0 confines
-    nothing.
-    """
+    `key` is the gateway key, a secret with which the server may tell the node the real addresses of its clients. With a
+    `landlock_version` of 0, the threads are not sandboxed."""
 
     def __init__(
         self,
@@ -221,8 +220,8 @@ class SqlServer:
     def _own_part_of_login(self) -> Iterator[None]:
         """Wrap the part of a login that follows the password check, and count its unexpected failures.
 
-        They are failures of the process itself: the password was right, so no stranger can cause them.
-        """
+        After several consecutive failures, the process exits. No stranger can cause these failures, because the
+        password was right."""
         try:
             yield
         except PgError:

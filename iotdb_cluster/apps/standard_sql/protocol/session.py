@@ -28,7 +28,8 @@ from iotdb_cluster.apps.standard_sql.protocol.transaction import Status, Transac
 from iotdb_cluster.apps.standard_sql.protocol.variables import Variables
 
 LIGHT_TEXT_MAX_CHARACTERS = 4_000
-"""The length of the longest statement that counts as quick to parse, and so may use a spare permit."""
+"""The length of the longest statement that counts as quick to parse. Parsing it may use one of the spare permits, so it
+need not wait for long queries."""
 
 _NO_SNAPSHOT = "this port has no snapshots: as with READ COMMITTED, each statement sees the newest data"
 
@@ -36,8 +37,7 @@ _NO_SNAPSHOT = "this port has no snapshots: as with READ COMMITTED, each stateme
 class SqlSession:
     """Runs the statements of one connection, and holds its transaction, prepared statements and portals.
 
-    All methods raise `PgError`. `warn` sends a warning to the client.
-    """
+    Its methods report failures as `PgError`. `warn` sends a warning to the client."""
 
     def __init__(self, engine: Engine, variables: Variables, guard: QueryGuard, warn: Callable[[str], None]) -> None:
         self._engine = engine
@@ -48,13 +48,14 @@ class SqlSession:
         self.statements: Registry[Prepared] = Registry(STATEMENTS)
         self.portals: Registry[Portal] = Registry(PORTALS)
         self._ends_with_set_local = False
-        """True if the last statement of this request so far is SET LOCAL, which then has no effect."""
+        """True if the last statement so far in the client's request is SET LOCAL. Outside a transaction block it would
+        have no effect, and the client gets a warning."""
 
     def parse(self, text: str) -> Statement:
         """Parse a statement.
 
-        Only queries wait for a permit, so a client can end its transaction while the port is busy.
-        """
+        Only the parsing of a query waits for a permit (a slot for running queries), so a client can end its transaction
+        while the port is busy."""
 
         def parse_query(query: str) -> Query:
             with self.guard.step(is_light=len(query) <= LIGHT_TEXT_MAX_CHARACTERS):
@@ -65,8 +66,8 @@ class SqlSession:
     def describe(self, prepared: Prepared) -> pa.Schema | None:
         """Return the columns of a statement, or None if it returns no rows.
 
-        This also settles its parameter types, and reads no data.
-        """
+        This also infers the parameter types that the client has not declared, and stores them in `prepared`. It reads
+        no data."""
         statement = prepared.statement
         self._refuse_if_failed(statement)
         if query := query_in(statement):

@@ -7,16 +7,15 @@ from iotdb_cluster.apps.standard_sql.engine.memory import DuckMemory
 from iotdb_cluster.settings import Settings
 
 LARGE_MB = 16
-"""The memory use at which a connection gets a share of the pool.
+"""The memory use from which a connection counts as large, and gets a share of the common memory pool.
 
-That is early enough to raise its limit before it reaches it.
-"""
+The value is low enough for the connection's limit to be raised before its query reaches that limit."""
 
 _GROWTH_FACTOR = 4
-"""The most that a query gets next to a larger one, as a multiple of its use.
+"""The largest share of the memory pool that a query gets while a larger query runs, as a multiple of the memory that it
+uses.
 
-This keeps a small query from halving the pool.
-"""
+This keeps a small query from taking half of the pool."""
 
 _PROCESS_MB = 256
 """The approximate memory that the process needs for its libraries and connections."""
@@ -40,10 +39,9 @@ class SharedMemory:
         self._pool_mb = pool_mb
         self._own_mb = own_mb
         self._large: list[DuckMemory] = []
-        """The connections that have a share.
+        """The connections that have a share of the memory pool.
 
-        They need not be running: an open cursor keeps its memory between steps.
-        """
+        They need not be running a query: an open cursor keeps its memory between fetches."""
 
     def divide(self, running: Collection[DuckMemory], spare_mb: int = sys.maxsize) -> list[DuckMemory]:
         """Recompute the memory limits, and return the queries that must stop.

@@ -41,7 +41,7 @@ class Kind(Enum):
 class Token(NamedTuple):
     kind: Kind
     value: str
-    """The token's text, without quotes."""
+    """The token's text without quotes or escapes. An unquoted word is in lower case."""
     start: int
     end: int
 
@@ -88,7 +88,8 @@ def tokens_of(text: str) -> Iterator[Token]:
 
 
 def _unescaped(content: str) -> str:
-    """Decode the escapes of a string such as `E'a\\tb'` as PostgreSQL does. Raises `PgError` if they give no text."""
+    """Decode the escapes of a string such as `E'a\\tb'` as PostgreSQL does. Raises `PgError` if they give invalid UTF-8
+    or a zero byte."""
     try:
         # An escaped byte is part of a character in UTF-8, and two escaped surrogates are one character.
         data = _ESCAPE.sub(_character_of, content).encode("utf-16", "surrogatepass").decode("utf-16", "surrogatepass")

@@ -81,7 +81,10 @@ _POSIX_ZONE = re.compile(r"(?i)(GMT|UTC)?([-+]?)([0-9]{1,2})(:00)?")
 
 
 class _LoginPath(str):
-    """The search path that the login has set. Unlike an equal one from SET, its order is not the user's choice."""
+    """The search path that the login has set by default.
+
+    Unlike in an equal string from SET, the order of the schemas is not the user's choice, so it does not decide between
+    tables of the same name."""
 
 
 class Variables:
@@ -134,7 +137,8 @@ class Variables:
             self.restore({**self.values, name: value})
 
     def set_default(self, name: str, value: str) -> None:
-        """Apply an option of the startup message. Raises `PgError`."""
+        """Make a value from the client's startup message the default of a variable, and reset all variables to their
+        defaults. Raises `PgError`."""
         self[name]
         self._defaults = {**self._defaults, name: self._checked(name, value)}
         self.reset_all()

@@ -15,7 +15,7 @@ from iotdb_cluster.apps.standard_sql.engine.templates import call, cast, evaluat
 _TIMESTAMPS = (exp.DType.TIMESTAMP, exp.DType.TIMESTAMPNTZ, exp.DType.TIMESTAMPTZ)
 
 INEXACT_TYPE = exp.DType.DECFLOAT
-"""Our marker type for a cast whose result is a double that stands in for a numeric. PostgreSQL has no such type."""
+"""Our marker type for a cast to `numeric` whose result DuckDB holds as a double. PostgreSQL has no such type."""
 
 _BITS_MAX = 64
 
@@ -81,10 +81,11 @@ def _bit_constant(node: exp.HexString | exp.BitString) -> exp.Expr:
 
 
 def _with_fewer_decimals(node: exp.Cast, types: Types) -> exp.Expr:
-    """Translate a cast with a precision, such as `timestamptz(0)`.
+    """Translate a cast to a time type with a precision, such as `timestamptz(0)`, which rounds the fraction of a
+    second.
 
-    PostgreSQL rounds a half away from the year 2000, or away from midnight for a time of day.
-    """
+    As in PostgreSQL, a value that is exactly halfway is rounded away from the start of the year 2000, or away from
+    midnight for a time of day."""
     unit_us = 10 ** (6 - min(6, _length_of(node.to)))
     origin_us = 0 if node.to.is_type(exp.DType.TIME) else 946_684_800_000_000
     node.to.set("expressions", None)

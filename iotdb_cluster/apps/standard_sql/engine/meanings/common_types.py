@@ -27,7 +27,8 @@ def alternatives_of(node: exp.Expr) -> list[exp.Expr]:
 
 
 def give_common_types(node: exp.Expr, types: Types) -> None:
-    """Convert the operands of a node where DuckDB would choose a common type that rounds one of them."""
+    """Cast the values that must share one type, such as the results of a CASE, if the decimal type that DuckDB would
+    choose rounds one of them."""
     for values in _merged_values(node, types):
         _keep_decimals(values, types)
 

@@ -1,4 +1,4 @@
-"""Gives the sides of a comparison their common type, where DuckDB would choose another one.
+"""Casts the sides of a comparison to their common type, where DuckDB would choose a different type than PostgreSQL.
 
 IN, ANY and ALL compare a value with each member of a list, an array, VALUES or a subquery. The same rule holds for all.
 """
@@ -32,7 +32,8 @@ class _Side(NamedTuple):
 
 
 def give_compared_types(node: exp.Expr, types: Types) -> None:
-    """Convert the operands of a comparison, of BETWEEN or IN, or of a CASE that compares."""
+    """Cast the operands of a comparison, BETWEEN, IN or `CASE x WHEN` to their common type, where DuckDB would choose a
+    wrong one."""
     members = _members_of(node)
     if members is None:
         for operands in _compared_operands(node):

@@ -46,8 +46,8 @@ def null_of(type_name: str, types: Types) -> exp.Expr:
 def _castable(type_name: str) -> str:
     """Return the type name with doubles in place of decimals, for use in a cast.
 
-    A DuckDB decimal has a fixed number of digits, which is not known for all values of a type.
-    """
+    A DuckDB decimal needs a fixed number of digits, whereas the values of PostgreSQL's `numeric` may have any
+    number."""
     return type_name.replace(type_names.NUMERIC, type_names.DOUBLE)
 
 

@@ -16,7 +16,8 @@ from iotdb_cluster.apps.standard_sql.engine.resolution.outputs import Output, Sc
 from iotdb_cluster.apps.standard_sql.engine.templates import call, cast, find_all, to_sql, without_parentheses
 
 PARAMETER = "parameter"
-"""The `meta` key under which the stand-in for an untyped parameter stores the parameter's number."""
+"""The key in a sqlglot node's `meta` under which the constant that replaces an untyped parameter stores the parameter's
+number."""
 
 _TYPE = "type"
 """The `meta` key under which an expression caches its type, so that each part of a query is bound only once."""
@@ -51,8 +52,7 @@ Binder = Callable[[str], str | None]
 class Types:
     """Finds and caches the types of the expressions in one tree, using DuckDB's type names.
 
-    The rules must have rewritten an expression before its type is requested.
-    """
+    Ask for the type of an expression only after the rewrite rules have translated it for DuckDB."""
 
     def __init__(self, tree: exp.Expr, schemas: Schemas, bind: Binder) -> None:
         self.of_parameters: dict[int, str] = {}
@@ -105,7 +105,8 @@ class Types:
         return type_names.inexact(max(scales) if len(scales) == len(names) else None)
 
     def noted(self, node: exp.Expr, name: str) -> exp.Expr:
-        """Give an expression a type that DuckDB does not have."""
+        """Record a type for an expression, and return the expression. This is for types that DuckDB cannot report, such
+        as `INEXACT` (a double that stands in for a numeric)."""
         without_parentheses(node).meta[_TYPE] = name
         return node
 
@@ -147,7 +148,8 @@ class Types:
         return None if probe is None else self._ask(probe)
 
     def _without_columns(self, root: exp.Expr) -> exp.Expr | None:
-        """Return a copy in which typed nulls replace the columns, the subqueries and all parts with a known type."""
+        """Return a copy of an expression in which typed nulls replace the columns, the subqueries and the
+        subexpressions whose type is cached. Returns None if the type of one of these is unknown."""
         holder = exp.Paren()
         pending: deque[tuple[exp.Expr, exp.Expr]] = deque([(exp.Paren(), holder)])
         pending[0][0].args["this"] = root

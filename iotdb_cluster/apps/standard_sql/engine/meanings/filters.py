@@ -14,7 +14,10 @@ _AROUND_ARGUMENTS = (exp.WithinGroup, exp.IgnoreNulls, exp.RespectNulls, exp.Dis
 
 
 def guard_filtered_arguments(tree: exp.Expr) -> None:
-    """Put a CASE with the condition around each computed argument. Call this before the other rules."""
+    """Rewrite `agg(a / b) FILTER (WHERE c)` so that it aggregates `CASE WHEN c THEN a / b END`, throughout a tree.
+
+    Only arguments that are computed from columns change, and only if the condition is not random. Call this before the
+    other rewrite rules."""
     for node in reversed(find_all(tree, exp.Filter)):
         condition = node.expression.this
         if has_random_part(condition):

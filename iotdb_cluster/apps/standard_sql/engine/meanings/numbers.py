@@ -90,10 +90,10 @@ def _whole_number(node: exp.Floor | exp.Ceil, types: Types) -> exp.Expr:
 
 
 def _null_if(node: exp.Nullif, types: Types) -> exp.Expr:
-    """Give `nullif` the type in which its first argument is compared.
+    """Cast the first argument of `nullif` to the type in which it is compared with the second, which PostgreSQL makes
+    the result type.
 
-    As a result, `a / nullif(b, 0.0)` keeps its fraction.
-    """
+    As a result, `a / nullif(b, 0.0)` keeps its fraction even if `a` and `b` are integers."""
     first, second = types.of(node.this), types.of(node.expression)
     if first in type_names.FLOATS or not type_names.is_number(first):
         return node

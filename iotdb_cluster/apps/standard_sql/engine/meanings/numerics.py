@@ -1,4 +1,4 @@
-"""Keeps track of the numerics that doubles stand in for, and keeps them at their decimal values.
+"""Emulates PostgreSQL's `numeric` with doubles, where DuckDB's decimals cannot hold the values.
 
 A decimal of DuckDB has a fixed number of digits and no NaN, so it cannot hold a quotient, a mean or a converted float.
 Those are doubles, with the type `INEXACT`. They must still round, compare and print as decimals do. So each operation
@@ -50,11 +50,11 @@ _OF_ONE_INPUT = (*_SELECTIONS, exp.FirstValue, exp.LastValue, exp.NthValue, exp.
 
 
 def stand_in_type(node: exp.Expr, types: Types) -> str | None:
-    """Return the `INEXACT` type that an expression gets if DuckDB computes it as a double.
+    """Return the `INEXACT` type (a double that stands in for a numeric) that an expression gets if DuckDB computes it
+    as a double.
 
     The result is None unless the expression is a numeric in PostgreSQL. Its operands must already be rewritten, but not
-    the expression itself.
-    """
+    the expression itself."""
     if is_wrapped(node):
         return None
     function = function_in(node)
@@ -81,7 +81,11 @@ def stand_in_type(node: exp.Expr, types: Types) -> str | None:
 
 
 def as_stand_in(original: exp.Expr, rewritten: exp.Expr, kind: str, types: Types) -> exp.Expr:
-    """Give a rewritten expression the type `kind` from `stand_in_type`, unless DuckDB computes it exactly."""
+    """Mark a rewritten expression as a double that stands in for a numeric, and remove binary rounding errors from sums
+    and similar results.
+
+    `kind` is the type from `stand_in_type`. If DuckDB does not compute the expression as a double, it is returned
+    unchanged."""
     if types.of(rewritten) != DOUBLE:
         return rewritten
     function = function_in(original)
@@ -155,7 +159,8 @@ def _of_rounding(node: exp.Expr, types: Types) -> str | None:
 
 
 def integer_in(node: exp.Expr) -> int | None:
-    """Return the value of an integer constant, which may have a sign or come from a parameter, or else None."""
+    """Return the value of an integer constant of at most 9 characters, which may have a sign or come from a parameter,
+    or else None."""
     node = without_parentheses(node)
     if isinstance(node, exp.Cast) and node.to.is_type(*exp.DataType.INTEGER_TYPES):
         return integer_in(node.this)

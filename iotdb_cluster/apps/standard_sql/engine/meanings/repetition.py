@@ -19,7 +19,7 @@ from iotdb_cluster.apps.standard_sql.engine.templates import column, function_na
 
 COPIES_MAX_COUNT = 32
 _REFUSED_COUNT = 4_096
-"""The number of copies above which a statement is refused.
+"""The number of copies of one operand above which a statement is refused.
 
 This limit is needed because some operands cannot be moved into a lambda's argument, such as one next to a subquery.
 """
@@ -34,13 +34,17 @@ _MACRO_COPIES = 5
 _MARK = "repetition"
 _VALUES = (exp.Func, exp.Binary, exp.Unary, exp.Between, exp.In, exp.Bracket, exp.AtTimeZone, exp.Window, exp.Subquery)
 _NO_VALUES = (exp.If, exp.Kwarg, exp.PropertyEQ, exp.Any, exp.All, exp.Collate, exp.UDTF, exp.AggFunc)
-"""The nodes that cannot be used without the node around them. An aggregate may belong to a window or a filter."""
+"""The nodes that are no values by themselves, and so cannot be separated from their parent. An aggregate, for example,
+may belong to an OVER or a FILTER."""
 _OF_OTHER_ROWS = (exp.AggFunc, exp.Window, exp.Filter, exp.WithinGroup, exp.Query, exp.Lambda)
-"""The nodes out of which an operand cannot be moved."""
+"""The nodes out of which an operand cannot be moved into a lambda's argument, because they evaluate the operand for
+other rows or values."""
 
 
 class _Mark(NamedTuple):
-    """The identity and copy count of a rewritten expression. It is stored in `meta`, where it survives a copy."""
+    """The number that identifies a rewritten expression, and a count of the copies inside it.
+
+    The mark is stored in the sqlglot node's `meta`, where it survives a copy of the node."""
 
     number: int
     copies: int
@@ -48,7 +52,7 @@ class _Mark(NamedTuple):
 
 
 _LEAF = _Mark(-1, 1)
-"""The mark that stands for the most repeated column or constant."""
+"""The mark that all columns and constants of an expression share. Only the most repeated of them is counted."""
 
 
 class _Use(NamedTuple):
@@ -58,17 +62,18 @@ class _Use(NamedTuple):
 
 
 class RepetitionLimit:
-    """Limits the copies of operands in one tree, whose expressions are rewritten from the inside out."""
+    """Limits how often the rewrite rules duplicate an operand in one tree, whose expressions are rewritten from the
+    inside out."""
 
     def __init__(self) -> None:
         self._numbers = count()
         self._written_times: dict[tuple[object, ...], dict[str, int]] = {}
 
     def applied(self, rule: Callable[[exp.Expr], exp.Expr], node: exp.Expr) -> exp.Expr:
-        """Apply a rule, and return its result or an equivalent with fewer copies.
+        """Apply a rewrite rule to a node, and return the result.
 
-        Raises `PgError` if too many remain.
-        """
+        If the result repeats operands too often, they are computed once, as the arguments of a lambda. Raises `PgError`
+        if too many copies remain even so."""
         new = rule(node)
         if not isinstance(new, _VALUES) or isinstance(new, _NO_VALUES) or _MARK in new.meta:
             return new
@@ -147,7 +152,10 @@ def _written_times(node: exp.Expr) -> dict[str, int]:
 
 
 def _can_move(uses: Sequence[_Use]) -> bool:
-    """Tell whether all uses of an operand can move and are still equal. A rule may have changed one of the copies."""
+    """Tell whether all copies of an operand can be replaced by one parameter of a lambda.
+
+    None of them may be inside an aggregate or a similar node, and they must still be equal, because a rewrite rule may
+    have changed one copy."""
     return all(use.can_move and (use is uses[0] or use.operand == uses[0].operand) for use in uses)
 
 

@@ -122,7 +122,8 @@ def _fetch(node: exp.Fetch) -> exp.Expr:
 
 
 def _row_count(node: exp.Limit | exp.Offset, types: Types) -> exp.Expr:
-    """Round an inexact numeric in LIMIT or OFFSET as a cast would, with a half rounded up."""
+    """Round the count of a LIMIT or OFFSET if it is a double that stands in for a numeric. A half is rounded up, as in
+    a cast of a numeric."""
     if node.expression is not None and is_inexact(types.of(node.expression)):
         node.set("expression", call("round", node.expression))
     return node

@@ -29,10 +29,9 @@ class Rules(NamedTuple):
     A rule receives the arguments.
     """
     typed: Mapping[type[exp.Expr] | str, Callable[[Any, Types], exp.Expr]] = {}
-    """The rules that need types, by node class or function name.
+    """The rules that need the types of expressions, by node class or function name.
 
-    If one returns its node, the other rules apply next.
-    """
+    They run first. If such a rule returns the node that it received, the rules in `nodes` or `functions` apply next."""
     macros: str = ""
     """The SQL that defines the DuckDB macros which the rules call."""
 

@@ -55,7 +55,8 @@ def _time_bucket(node: exp.Anonymous, types: Types) -> exp.Expr:
 
 
 def _order_of(node: exp.Anonymous, types: Types) -> tuple[str, ...]:
-    """Return the names of `time_bucket`'s arguments in order. The type of the third one identifies the overload."""
+    """Return the parameter names of the `time_bucket` overload that a call uses, in order. The type of the third
+    argument identifies the overload."""
     third = next((each for each in node.expressions[2:3] if not isinstance(each, exp.Kwarg | exp.PropertyEQ)), None)
     kind = TEXT if third is None else types.common([third])
     if kind == INTERVAL:

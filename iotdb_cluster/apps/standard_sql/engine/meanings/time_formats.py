@@ -32,7 +32,8 @@ _NUMBERS = {
     "FMHH12": "%-I",
 }
 _WORDS = {"FMMonth": "%B", "FMDay": "%A", "Month": "%B", "Day": "%A", "Mon": "%b", "Dy": "%a", "AM": "%p", "PM": "%p"}
-"""The `strftime` codes for the patterns that give words. The case of such a pattern is the case of its result."""
+"""The `strftime` codes for the patterns that give words. In PostgreSQL, a pattern's capitalization decides that of its
+result."""
 
 _INTERVAL_FIELDS = {
     "%Y": ("year", 4),

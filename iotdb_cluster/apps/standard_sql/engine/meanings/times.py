@@ -1,7 +1,7 @@
 """Rewrite rules for date and time arithmetic and functions.
 
-Most of them concern clock changes, where DuckDB follows the calendar.
-"""
+Most of them concern daylight saving time: around a clock change, DuckDB computes with the local calendar where
+PostgreSQL uses the elapsed time."""
 
 import re
 from datetime import datetime

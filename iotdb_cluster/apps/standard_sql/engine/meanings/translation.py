@@ -56,7 +56,7 @@ MACROS = "".join(rules.macros for rules in _ALL)
 
 
 def with_postgres_meanings(tree: exp.Expr, types: Types) -> exp.Expr:
-    """Rewrite a tree in place so that DuckDB gives PostgreSQL's results, and return its new root."""
+    """Rewrite a tree in place so that DuckDB gives PostgreSQL's results, and return the tree's new root."""
     guard_filtered_arguments(tree)
     return rewritten(tree, partial(RepetitionLimit().applied, partial(_meaning_of, types=types)))
 

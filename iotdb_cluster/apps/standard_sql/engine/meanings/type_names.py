@@ -53,7 +53,8 @@ def name_of(kind: pa.DataType) -> str:
 
 
 def postgres_type(name: str) -> str | None:
-    """Return the nearest type that a constant or a parameter can have in PostgreSQL, if there is one."""
+    """Return the name of the type closest to the DuckDB type `name` that a constant or a parameter can have in
+    PostgreSQL, or None if there is none."""
     if name.endswith("[]"):
         element = postgres_type(name.removesuffix("[]"))
         return None if element is None else f"{element}[]"
@@ -78,7 +79,8 @@ def is_inexact(name: str | None) -> bool:
 
 
 def is_any_numeric(name: str | None) -> bool:
-    """Tell whether the type is `numeric` in PostgreSQL, which covers both decimals and inexact numerics."""
+    """Tell whether the type is `numeric` in PostgreSQL: either a DuckDB decimal, or a double that stands in for a
+    numeric (`INEXACT`)."""
     return is_numeric(name) or is_inexact(name)
 
 
@@ -115,5 +117,6 @@ def whole_digits_of(name: str | None) -> int:
 
 
 def decimals_of(name: str | None) -> float | None:
-    """Return how many digits a number of this type can hold after its point, or None if the type is not a number."""
+    """Return how many digits a number of this type can hold after its point: infinity for floats and doubles, and None
+    if the type is not a number."""
     return float("inf") if name in FLOATS or is_inexact(name) else scale_of(name)

@@ -65,7 +65,8 @@ def text_of(value: exp.Expr, kind: str | None) -> exp.Expr:
 
 
 def _shown(value: exp.Expr, kind: str | None) -> exp.Expr:
-    """Return an expression that gives a value's text as a client sees it. Unlike a cast, this abbreviates booleans."""
+    """Return an expression that gives a value's text as a client sees it. Unlike a cast, this gives `t` and `f` for
+    booleans."""
     return filled("left(CAST(_0 AS TEXT), 1)", value) if kind == BOOLEAN else text_of(value, kind)
 
 

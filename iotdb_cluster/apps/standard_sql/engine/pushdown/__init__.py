@@ -1,5 +1,6 @@
-"""Lets the nodes do a part of a query: choose columns and rows, aggregate, or stop at a limit.
+"""Pushdown: lets the cluster's nodes do a part of a query, such as choosing columns and rows, aggregating, or stopping
+at a limit.
 
-A scan may return more rows than the query needs, but never fewer. A condition leaves the query only if the scan applies
-it exactly. So each rule here applies only to forms that it knows, and anything else reads all rows.
-"""
+A *scan* is the request with which one table of the query is read from the nodes. A scan may return more rows than the
+query needs, but never fewer. A condition is removed from the query only if the scan applies it exactly. So each rule
+here applies only to forms that it knows, and anything else reads all rows."""

@@ -1,8 +1,8 @@
 """Rewrites a grouping SELECT so that it reads partial aggregates from the nodes instead of rows.
 
-The source then has one row for each group of devices and each time window, with the key columns that the SELECT names
-and a timestamp inside the window. The SELECT keeps its groups. Only its aggregates change: `avg(x)` becomes a sum of
-sums divided by a sum of counts.
+The source then has one row for each group of devices and each time window, with the key columns (tags and other columns
+that describe the device) that the SELECT names and a timestamp inside the window. The SELECT keeps its groups. Only its
+aggregates change: `avg(x)` becomes a sum of sums divided by a sum of counts.
 
 This also works in a join, if only the aggregates distinguish two rows of the same group and window. The partial row
 then matches exactly the rows of the other side that each of its own rows would match, whether many or none.
@@ -78,7 +78,10 @@ class _Call(NamedTuple):
 
 
 def push_aggregates(use: TableUse, selection: Selection, limit: WindowLimit | None) -> Scan | None:
-    """Rewrite the SELECT and return its new source. If the result might differ, change nothing and return None."""
+    """Rewrite a table's SELECT to use aggregates that the nodes compute, and return the scan that delivers them.
+
+    If only the first or last timestamp is needed, the SELECT stays as it is, and the scan reads just the rows at that
+    end. If the query's result might differ, change nothing and return None."""
     table = selection.table
     calls = _calls_in(use)
     if calls is None:
@@ -105,7 +108,8 @@ def push_aggregates(use: TableUse, selection: Selection, limit: WindowLimit | No
 
 
 def _calls_in(use: TableUse) -> list[_Call] | None:
-    """Return the aggregates that must be rewritten, or None if the SELECT needs individual rows."""
+    """Return the aggregates of a table's SELECT that must be rewritten to use the nodes' partial aggregates, or None if
+    the SELECT needs individual rows."""
     select = use.select
     functions = _aggregates_of(use) if has_only(select, *_CLAUSES) else None
     if functions is None or not (functions or _merges_rows(select)):
@@ -194,7 +198,11 @@ def _all_of(conditions: list[exp.Expr]) -> exp.Expr | None:
 
 
 def _partials_for(function: exp.Expr, value: exp.Expr, use: TableUse) -> tuple[PartialColumn, ...]:
-    """Return the partial aggregates that an aggregate needs: none unless its value is a field or the table's time."""
+    """Return the partial aggregates that the nodes must compute for an aggregate of the query, such as a sum and a
+    count for `avg`.
+
+    The result is empty if the nodes cannot compute the aggregate, for example because `value` is neither a measurement
+    column nor the time."""
     table = use.table
     name = use.column_in(value)
     field = table.fields.get(name or "")
@@ -241,7 +249,8 @@ def _combination(call: _Call, use: TableUse) -> exp.Expr:
 
 
 def _grouping_of(use: TableUse, calls: list[_Call]) -> tuple[tuple[str, ...], Windows] | None:
-    """Return the key columns and time windows by which the nodes must group, or None if no grouping will do.
+    """Return the key columns (those that describe the device, such as tags) and the time windows by which the nodes
+    must group, or None if no grouping will do.
 
     Within such a group, every expression is constant except for the arguments of the aggregates.
     """

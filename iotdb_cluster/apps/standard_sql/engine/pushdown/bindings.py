@@ -27,7 +27,7 @@ class Bindings:
         return f"{stem} <{next(self._numbers)}>"
 
     def rename(self, relation: exp.Expr) -> str:
-        """Give a relation a new alias, and return it."""
+        """Give a relation (a table or subquery in FROM) a new, unique alias, and return the alias."""
         alias = relation.args.get("alias") or exp.TableAlias()
         alias.set("this", identifier(self.new_name(relation.alias)))
         relation.set("alias", alias)
@@ -46,16 +46,17 @@ class Bindings:
         return self._find(relation) if cte_of(relation) is None else None
 
     def table_of(self, relation: exp.Expr) -> Table | None:
-        """Return the user's table that a relation names, unless an alias renames its columns."""
+        """Return the user's table that a relation in FROM names. Returns None for other relations, and for a table with
+        renamed columns or with clauses such as TABLESAMPLE."""
         source = self.source_of(relation)
         is_plain = has_only(relation, "this", "db", "catalog", "alias") and not relation.alias_column_names
         return source if isinstance(source, Table) and is_plain else None
 
     def relation_of(self, column: exp.Column) -> exp.Expr | None:
-        """Return the relation to which a column belongs, or None if that is part of a join in parentheses.
+        """Return the table or subquery in FROM to which a column belongs.
 
-        No rule knows what such a join does to its rows.
-        """
+        Returns None if that relation is part of a join in parentheses, because no pushdown rule knows what such a join
+        does to the relation's rows."""
         relation = relation_named_by(column)
         if relation is None or relation.args.get("joins"):
             return None

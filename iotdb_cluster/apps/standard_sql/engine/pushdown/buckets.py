@@ -44,16 +44,20 @@ _WIDTH_MAX_US = 100 * 366 * DAY_US
 
 
 class Bucket(NamedTuple):
-    """An expression of the time that is constant within each of the `windows`."""
+    """A time bucket: an expression of the `time` column, such as `date_trunc('hour', time)`, that is constant within
+    each of the `windows`."""
 
     expression: exp.Expr
     windows: Windows
     span_us: int | None = None
-    """The distance after which a later timestamp is sure to give a greater value, if the expression rounds down."""
+    """The greatest length of one bucket: a timestamp that is later by this much is sure to give a greater value.
+
+    It is None unless the expression is known to round timestamps down."""
 
 
 def bucket_in(node: exp.Expr, table: Table, statement: Statement) -> Bucket | None:
-    """Return the bucket if the whole expression is one, or else None."""
+    """Return the `Bucket` if the whole expression maps a table's `time` to time buckets, as `date_trunc('hour', time)`
+    does, or else None."""
     time = node.find(exp.Column)
     if time is None or table.column_named(time.name) != TIME:
         return None
@@ -62,7 +66,8 @@ def bucket_in(node: exp.Expr, table: Table, statement: Statement) -> Bucket | No
 
 
 def bucket_around(time: exp.Expr, statement: Statement) -> Bucket | None:
-    """Return the bucket expression that encloses a use of the column `time`, or of another instant.
+    """Return the time bucket expression, such as `date_trunc('hour', time)`, that encloses a use of the column `time`
+    or of another timestamp with a zone.
 
     Returns None if the query needs exact timestamps there.
     """
@@ -91,7 +96,8 @@ def bucket_around(time: exp.Expr, statement: Statement) -> Bucket | None:
 
 
 def _of_clock(clock: exp.Expr, statement: Statement) -> Bucket | None:
-    """Return the bucket expression that encloses a local (wall-clock) time. Its windows are in local time."""
+    """Return the time bucket expression, such as `date_trunc('day', ...)`, that encloses a local (wall-clock) time, or
+    None. The bucket's windows are in local time."""
     parent = _around(clock)
     if parent is None:
         return None
@@ -147,7 +153,8 @@ def _in_zone(bucket: Bucket | None, zone: str | None) -> Bucket | None:
 
 
 def _without_span(bucket: Bucket | None) -> Bucket | None:
-    """Return the bucket without its span, for a value that may decrease again, such as the day of the week."""
+    """Return the time bucket without `span_us`, the distance after which its value is sure to be greater. This is for a
+    value that may decrease again, such as the day of the week."""
     return bucket and Bucket(bucket.expression, bucket.windows)
 
 
@@ -230,7 +237,8 @@ def _is_second(argument: exp.Expr, function: exp.Expr) -> bool:
 
 
 def _of_epoch(extraction: exp.Expr) -> Bucket | None:
-    """Return the bucket for the form that Grafana's macro produces: `floor(extract(epoch from time) / 300) * 300`."""
+    """Return the time bucket for the form that Grafana's macro produces, `floor(extract(epoch from time) / 300) * 300`,
+    or None if `extraction` is not part of that form."""
     division = _around(extraction)
     if not isinstance(division, exp.Div) or (seconds := _positive_integer(division.expression)) is None:
         return None

@@ -81,7 +81,8 @@ def has_cast_to_real(node: exp.Expr) -> bool:
 
 
 def sides_of(condition: exp.Expr) -> Iterator[tuple[exp.Expr, CompareOp, exp.Expr]]:
-    """Yield each ordering or equality that a condition implies, once with each operand on the left."""
+    """Yield each `<`, `<=`, `=`, `>=` or `>` that a comparison or BETWEEN states, as (left, operator, right). Each is
+    yielded twice, the second time with its sides swapped."""
     pairs: list[tuple[exp.Expr, type[exp.Expr], exp.Expr]] = []
     if isinstance(condition, exp.Between) and not condition.args.get("symmetric"):
         pairs = [(condition.this, exp.GTE, condition.args["low"]), (condition.this, exp.LTE, condition.args["high"])]
@@ -99,7 +100,7 @@ def compared(left: exp.Expr, operator: CompareOp, right: exp.Expr) -> exp.Expr:
 
 
 def rejects_null(condition: exp.Expr) -> bool:
-    """Tell whether a condition is sure to fail when all its columns are null."""
+    """Tell whether a condition is sure to be false or null when all its columns are null."""
     condition = without_parentheses(condition)
     if isinstance(condition, exp.Connector):
         parts = [rejects_null(part) for part in condition.flatten()]

@@ -35,21 +35,22 @@ from iotdb_cluster.apps.standard_sql.engine.templates import column, find_all, h
 from iotdb_cluster.types.filters import CompareOp
 
 _PASSING_CLAUSES = ("expressions", "from_", "joins", "where", "with_", "group", "having", "distinct", "order")
-"""The clauses that a SELECT may have and still inherit outer conditions.
+"""The clauses that a SELECT may have, if conditions of the enclosing query are to be applied to the tables of that
+SELECT.
 
-LIMIT is not among them, because it counts the rows that an outer condition drops.
-"""
+LIMIT is not among them, because it also counts the rows that the outer condition drops later."""
 
 _COLUMNS_MAX_COUNT = 16
-"""The most column references to which an inherited condition may grow. Each subquery with `x + x AS x` doubles them."""
+"""The most column references to which an outer query's condition may grow when it is rewritten in terms of a subquery's
+tables. Each subquery with `x + x AS x` doubles the references."""
 
 
 class Link(NamedTuple):
-    """A join condition: a row matters only if `own operator other` holds for some row of `partner`.
+    """A join condition, as seen from one relation: a row of that relation matters only if `own operator other` holds
+    for some row of `partner`.
 
-    The columns of `own` belong to the row's relation, and those of `other` to the partner, which is the other side of
-    the join. The table qualifiers of the columns are ignored.
-    """
+    `partner` is the table or subquery on the other side of the join. The columns of `own` belong to the row's relation,
+    and those of `other` to the partner. The table qualifiers of the columns are ignored."""
 
     own: exp.Expr
     operator: CompareOp
@@ -59,14 +60,16 @@ class Link(NamedTuple):
 
 @dataclass
 class Requirements:
-    """The conditions and links that a row of a relation must meet.
+    """The conditions on its own columns, and the join conditions (`links`), that a row of a relation must meet to
+    affect the query's result.
 
     All columns in the conditions belong to that relation, and their table qualifiers are ignored.
     """
 
     conditions: list[exp.Expr] = field(default_factory=list)
     removable: list[exp.Expr] = field(default_factory=list)
-    """The conditions that are nodes of the tree, and that the query need not test again if a scan applies them."""
+    """Those `conditions` that can be removed from the query if the scan applies them exactly. They are the tree's own
+    nodes, not copies."""
     links: list[Link] = field(default_factory=list)
 
 
@@ -91,7 +94,7 @@ def requirements_of(relation: exp.Expr, bindings: Bindings) -> Requirements:
 
 
 def use_of(query: exp.Expr) -> exp.Expr | None:
-    """Return the relation in an outer FROM that consists of a query's rows, or None."""
+    """Return the item in an outer query's FROM that has this query as its subquery, or None if there is none."""
     node = query
     while isinstance(node.parent, exp.Subquery | exp.Lateral) and has_only(node.parent, "this", "alias"):
         node = node.parent
@@ -99,10 +102,10 @@ def use_of(query: exp.Expr) -> exp.Expr | None:
 
 
 def _keeps_its_rows(relation: exp.Expr, bindings: Bindings) -> bool:
-    """Tell whether a relation is plain enough for conditions to be pushed into it.
+    """Tell whether conditions can be pushed into a relation in FROM, which requires that no clause such as TABLESAMPLE
+    changes its rows.
 
-    Conditions on a table use its listed column names, so its alias must not rename the columns.
-    """
+    Conditions on a table use the table's own column names, so its alias must not rename the columns."""
     if bindings.source_of(relation) is not None:
         return is_plain_relation(relation)
     return isinstance(relation, exp.Values | exp.Unnest) or has_only(relation, "this", "alias")
@@ -149,7 +152,8 @@ def _has_only_joined_rows(query: exp.Expr) -> bool:
 
 
 def _links_to_subquery(condition: exp.In, relation: exp.Expr, bindings: Bindings) -> Iterator[Link]:
-    """Yield the links of a condition such as `(id, time) IN (SELECT ...)`, which needs a partner row as a join does."""
+    """Yield the join conditions (`Link`) that a condition such as `(id, time) IN (SELECT ...)` implies. As in a join, a
+    row needs a matching row on the other side."""
     subquery = condition.args["query"]
     values = condition.this.expressions if isinstance(condition.this, exp.Tuple) else [condition.this]
     outputs = bindings.outputs(subquery)
@@ -160,10 +164,10 @@ def _links_to_subquery(condition: exp.In, relation: exp.Expr, bindings: Bindings
 
 
 def _of_filtered_aggregates(relation: exp.Expr, select: exp.Select, bindings: Bindings) -> list[exp.Expr]:
-    """Return the OR of the FILTER conditions of a SELECT without GROUP BY, if each of its aggregates has one.
+    """For a SELECT without GROUP BY whose aggregates all have a FILTER on the columns of `relation`, return a list with
+    the OR of these filters.
 
-    Such a SELECT needs only the rows that pass one of the filters.
-    """
+    Such a SELECT needs only the rows that pass one of the filters. For any other SELECT, the list is empty."""
     clauses = [*select.expressions, *filter(None, [select.args.get("having")])]
     functions = [function for clause in clauses for function in find_all(clause, exp.AggFunc)]
     if not functions or not has_only(select, "expressions", "from_", "joins", "where", "with_", "having"):
@@ -180,7 +184,8 @@ def _of_filtered_aggregates(relation: exp.Expr, select: exp.Select, bindings: Bi
 
 
 def _inherited(relation: exp.Expr, select: exp.Select, bindings: Bindings) -> Requirements:
-    """Return what the outer query requires of the rows of a SELECT, in terms of one relation of that SELECT."""
+    """Return the conditions that the enclosing query puts on the rows of a SELECT, rewritten in terms of the columns of
+    one relation in that SELECT."""
     inherited = Requirements()
     query = _whole_query(select)
     use = use_of(query)
@@ -198,7 +203,10 @@ def _inherited(relation: exp.Expr, select: exp.Select, bindings: Bindings) -> Re
 
 
 def _whole_query(select: exp.Select) -> exp.Expr:
-    """Return the SELECT, or the UNION, INTERSECT or EXCEPT that contains it. A condition filters each part alike."""
+    """Return the outermost UNION, INTERSECT or EXCEPT of which a SELECT is an operand, or else the SELECT itself.
+
+    A condition on the result of such an operation can be applied to each operand. The search stops at a clause that
+    prevents this, such as LIMIT."""
     query: exp.Expr = select
     node: exp.Expr = select
     while (parent := node.parent) is not None:
@@ -213,7 +221,8 @@ def _whole_query(select: exp.Select) -> exp.Expr:
 def _passed_values(
     relation: exp.Expr, select: exp.Select, use: exp.Expr, bindings: Bindings, *, is_part: bool
 ) -> Callable[[str], exp.Expr | None]:
-    """Return a function that maps a column name of `use` to the expression that the SELECT computes for it.
+    """Return a function that maps a column name of `use` to the expression that the SELECT computes for that column.
+    `use` is the subquery in the outer FROM that contains the SELECT.
 
     The function returns None unless that expression depends only on one row of `relation`.
     """
@@ -257,10 +266,10 @@ def _value_in(relation: exp.Expr, item: exp.Expr | None, bindings: Bindings) -> 
 
 
 def _has_widest_type(value: exp.Expr, relation: exp.Expr, bindings: Bindings) -> bool:
-    """Tell whether a value is the time or a key column, whose type no other part of a UNION can widen.
+    """Tell whether a value is the time, a tag or `device`. No other operand of a UNION can widen the types of these
+    columns.
 
-    The type of a field may be widened, which would change what a comparison means.
-    """
+    The type of a measurement column may be widened, which would change what a comparison means."""
     table = bindings.table_of(relation)
     name = table.column_named(value.name) if table is not None and isinstance(value, exp.Column) else None
     return table is not None and (name == TIME or name in table.keys)

@@ -22,7 +22,8 @@ from iotdb_cluster.types.filters import CompareOp
 
 
 def join_correlated_bounds(select: exp.Select, bindings: Bindings) -> None:
-    """Rewrite the correlated subqueries that bound a time in a SELECT's WHERE as joins.
+    """Rewrite as joins the correlated minimum and maximum subqueries with which a SELECT's WHERE compares a `time`
+    column.
 
     An outer row without a matching group would have compared its time with null, so the join may drop that row.
     """

@@ -1,9 +1,8 @@
 """Runs a part of a query before the rest, so that its result can bound the scans.
 
-Such a part runs only once, and its rows take its place. If it ran again with the query, it could find a newer row whose
-join partners the scans have left out. For the same reason, a WITH query that summarizes rows has one result for all its
-readers.
-"""
+Such a part, for example a subquery, runs only once, and its rows take its place. If it ran again with the query, it
+could find a newly written row whose matches in the other tables the narrowed scans have left out. For the same reason,
+a WITH query that summarizes rows has one result for all its readers."""
 
 from typing import Protocol
 
@@ -36,7 +35,10 @@ class Runner(Protocol):
 def run_first(
     query: exp.Expr, original: exp.Expr, most: int, bindings: Bindings, runner: Runner, *, keeps_types: bool = False
 ) -> pa.Table | None:
-    """Run `query`, which contains a copy of the part `original`, with the WITH queries that this part reads.
+    """Run `query` in advance and return its rows.
+
+    `query` contains a copy of `original`, which is a part of the statement such as a subquery. The WITH queries that
+    `original` reads are added to `query`.
 
     Returns None if it cannot run in advance, or has more than `most` rows.
     """
@@ -56,7 +58,10 @@ def run_first(
 
 
 def needed_ctes(part: exp.Expr) -> list[exp.CTE] | None:
-    """Return the statement's WITH queries that a part of it reads, in order, or None if they cannot run in advance."""
+    """Return the statement's WITH queries that a part of the statement reads, directly or indirectly, in the order of
+    their definitions.
+
+    Returns None if the part or one of these queries cannot run in advance."""
     outermost = part.root().args.get("with_")
     is_recursive = outermost is not None and outermost.recursive
     needed: dict[int, exp.CTE] = {}

@@ -37,10 +37,10 @@ def where_of(select: exp.Select) -> list[exp.Expr]:
 
 
 def set_where(select: exp.Select, conditions: list[exp.Expr]) -> None:
-    """Replace a SELECT's WHERE with these conditions.
+    """Replace a SELECT's WHERE with the AND of these conditions.
 
-    They are moved rather than copied, so the nodes of their tables stay in the tree.
-    """
+    The conditions are moved rather than copied, because the pushdown refers to the tables in their subqueries by node
+    identity."""
     enclosed = [exp.Paren(this=each) for each in conditions]
     select.set("where", exp.Where(this=exp.and_(*enclosed, copy=False)) if enclosed else None)
 
@@ -86,7 +86,7 @@ def is_about_keys(node: exp.Expr, table: Table) -> bool:
 
 
 def column_in(node: exp.Expr | None, table: Table) -> str | None:
-    """Return the column's listed name if an expression is just a column of the table, or else None."""
+    """Return the column's name as the table spells it if an expression is just a column of the table, or else None."""
     node = None if node is None else without_parentheses(node)
     return table.column_named(node.name) if isinstance(node, exp.Column) else None
 
@@ -111,7 +111,8 @@ def zone_in(node: exp.Expr) -> str | None:
 
 
 def sort_key(node: exp.Expr, select: exp.Select) -> exp.Expr | None:
-    """Return the expression that a key of ORDER BY or DISTINCT ON means, even by position, or None if uncertain."""
+    """Return the expression that a key of ORDER BY or DISTINCT ON means, or None if that is uncertain. A position, as
+    in `ORDER BY 2`, gives the selected expression."""
     node = without_parentheses(node)
     items = select.expressions
     if not isinstance(node, exp.Literal):
@@ -122,12 +123,14 @@ def sort_key(node: exp.Expr, select: exp.Select) -> exp.Expr | None:
 
 
 def is_plain_relation(node: exp.Expr) -> bool:
-    """Tell whether a table or subquery in FROM keeps its rows and the names of its columns."""
+    """Tell whether a table or subquery in FROM has no clause that changes its rows, such as TABLESAMPLE, and no alias
+    that renames its columns."""
     return has_only(node, "this", "db", "catalog", "alias") and not node.alias_column_names
 
 
 def clauses_of(select: exp.Select) -> list[exp.Expr]:
-    """Return the parts of a SELECT that work on the rows of its FROM."""
+    """Return the clauses and selected expressions of a SELECT, except FROM and WITH. These work on the rows that FROM
+    delivers."""
     return [child for child in select.iter_expressions() if not isinstance(child, exp.From | exp.With)]
 
 

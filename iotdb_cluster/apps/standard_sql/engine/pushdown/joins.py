@@ -14,11 +14,14 @@ class Filter(NamedTuple):
 
     condition: exp.Expr
     must_reject_null: bool
-    """Whether the condition may be used only if it also rejects nulls, which an outer join fills in for unread rows."""
+    """Whether a scan may apply the condition only if the condition fails for nulls.
+
+    This is so if an outer join would fill in nulls for the rows that the scan leaves out."""
 
 
 def select_around(relation: exp.Expr) -> exp.Select | None:
-    """Return the SELECT that has a relation in its FROM, or None unless all its joins are of kinds that we know."""
+    """Return the SELECT that has this relation in its FROM or in a JOIN. Returns None if there is none, or if the
+    SELECT has a kind of join that the pushdown does not know."""
     clause = relation.parent
     select = clause.parent if isinstance(clause, exp.From | exp.Join) and clause.this is relation else None
     if not isinstance(select, exp.Select) or select.args.get("laterals"):
@@ -45,7 +48,7 @@ def is_optional(relation: exp.Expr) -> bool:
 
 
 def is_nearest_partner(relation: exp.Expr) -> bool:
-    """Tell whether an ASOF join chooses the nearest row of this relation.
+    """Tell whether a relation is the right side of an ASOF join, which chooses the nearest of the relation's rows.
 
     If a scan left out that row, the join would choose another one.
     """
@@ -62,7 +65,8 @@ def binding_joins(relation: exp.Expr, select: exp.Select) -> list[exp.Join]:
 
 
 def filters_in(select: exp.Select, relation: exp.Expr) -> Iterator[Filter]:
-    """Yield the conditions of WHERE and ON that a relation's row must pass, along with rows of other relations."""
+    """Yield the conditions of WHERE and ON that a relation's row must pass to reach the result. They may also involve
+    the columns of other relations."""
     may_be_null = is_optional(relation)
     if not is_nearest_partner(relation):
         for condition in where_of(select):

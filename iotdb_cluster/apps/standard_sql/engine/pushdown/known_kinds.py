@@ -1,4 +1,5 @@
-"""The kinds of nodes that the pushdown knows. It leaves an expression with any other kind to DuckDB.
+"""The classes of sqlglot's syntax nodes that the pushdown knows. It leaves an expression with a node of any other class
+to DuckDB.
 
 So a new release of sqlglot, or a rare function, can make a query slower, but cannot change its result.
 """

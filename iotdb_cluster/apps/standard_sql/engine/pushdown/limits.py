@@ -30,7 +30,8 @@ from iotdb_cluster.types.devices import RowLimit
 from iotdb_cluster.types.precision import Precision
 
 COUNT_MAX = 1_000_000
-"""The largest limit that is pushed down. A larger one is only a tool's guard against endless results."""
+"""The largest LIMIT that is passed on to the nodes. A larger one is usually just a tool's guard against endless
+results."""
 
 SAMPLE_ROWS = (2_000, 50_000)
 """The sizes of the samples that are taken at the newest or oldest end of a table.
@@ -55,7 +56,8 @@ class TimeOrder(NamedTuple):
 
     is_newest: bool
     slack_us: int
-    """The distance that two timestamps must have for the key to be sure to order them correctly."""
+    """The smallest distance between two timestamps, in microseconds, at which the sort key is sure to order them
+    correctly."""
     has_ties: bool
     """Whether rows with different timestamps may have the same key, so that later sort keys choose among them."""
 
@@ -70,7 +72,8 @@ def time_order_of(key: exp.Expr, use: TableUse, *, is_descending: bool, is_last:
 
 
 def with_row_limit(rows: RowScan, use: TableUse) -> RowScan | None:
-    """Return a reduced scan for a SELECT of one table that returns its first rows in time order, or else None."""
+    """Return a scan that reads fewer rows than `rows`, if the SELECT reads one table and needs only its newest or
+    oldest rows (ORDER BY time with LIMIT). Otherwise return None."""
     select = use.select
     head = _head_of(select)
     if head is None or not has_only(select, *_CLAUSES) or not all(map(is_scalar, clauses_of(select))):
@@ -88,10 +91,10 @@ def with_row_limit(rows: RowScan, use: TableUse) -> RowScan | None:
 
 
 def window_limit(use: TableUse) -> WindowLimit | None:
-    """Return the limit on time windows for a SELECT that is ordered by a bucket and has a LIMIT, or else None.
+    """Return how many of the newest or oldest time windows a scan must read, for a SELECT that has a LIMIT and is
+    ordered by the time or by a time bucket such as `date_trunc('hour', time)`.
 
-    The SELECT must have at least one row for each bucket with data.
-    """
+    Returns None for other queries, and unless the SELECT gives at least one row for each bucket with data."""
     select, table, statement = use.select, use.table, use.statement
     head = _head_of(select)
     if head is None or not use.owns(head.key) or not _keeps_all_buckets(select):
@@ -112,7 +115,8 @@ def window_limit(use: TableUse) -> WindowLimit | None:
 
 
 def _keeps_all_buckets(select: exp.Select) -> bool:
-    """Tell whether no bucket is filtered out, and the rows of a bucket do not depend on other buckets."""
+    """Tell whether a SELECT keeps every time bucket that has data, and computes the rows of each bucket independently
+    of other buckets."""
     if where_of(select) or not has_only(select, *_CLAUSES, "group", "distinct"):
         return False
     if (distinct := select.args.get("distinct")) is not None:
@@ -134,7 +138,8 @@ def _head_of(select: exp.Select) -> _Head | None:
 
 
 def row_count_of(select: exp.Select) -> int | None:
-    """Return the sum of LIMIT and OFFSET if both are plain numbers, or else None."""
+    """Return the sum of a SELECT's LIMIT and OFFSET. Returns None if there is no LIMIT, or if one of the two is not a
+    plain number."""
     limit = select.args.get("limit")
     if limit is None or not has_only(limit, "expression", "count", "direction", "limit_options"):
         return None
@@ -159,10 +164,11 @@ def number_in(node: exp.Expr) -> int | None:
 def _sampled_times(
     selection: Selection, conditions: list[exp.Expr], limit: RowLimit, slack_us: int, statement: Statement
 ) -> TimeBounds:
-    """Return a time range at the newest or oldest end of the table with enough rows that meet the conditions.
+    """Return a time range at the newest or oldest end of the table in which at least `limit.count` rows meet the
+    conditions.
 
-    The range is unbounded if the samples contain too few such rows.
-    """
+    The range is found by reading samples of rows from that end. It is unbounded if the samples contain too few such
+    rows."""
     table = selection.table
     names = {TIME, *[table.column_named(each.name) for node in conditions for each in node.find_all(exp.Column)]}
     query = exp.select(call("epoch_us", qualified(GIVEN, TIME))).from_(GIVEN)
@@ -184,8 +190,8 @@ def _sampled_times(
 def _sample(scan: RowScan, statement: Statement) -> pa.Table:
     """Read the rows of a scan, stopping after `_SAMPLE_MAX_BYTES`.
 
-    The sample may end early, because any of the selected rows can prove that a range has enough.
-    """
+    Stopping early is harmless, because the rows serve only to prove that a time range has enough rows for a LIMIT, and
+    any subset of the rows can prove that."""
     batches = []
     size = 0
     for batch in scan.batches(statement.reader):

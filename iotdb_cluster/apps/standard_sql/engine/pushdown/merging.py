@@ -41,7 +41,7 @@ from iotdb_cluster.apps.standard_sql.engine.templates import (
 )
 
 _COPIED_NODES_MAX_COUNT = 60
-"""The most nodes that a merge may copy.
+"""The most syntax nodes that may be copied when a subquery is merged into its outer SELECT.
 
 Each additional use of a computed column gets a copy of its expression, and nested subqueries would multiply the copies.
 """
@@ -146,10 +146,10 @@ class _Merge:
         return copied_count <= _COPIED_NODES_MAX_COUNT
 
     def _is_aggregated_with_outer_columns(self, column: exp.Column) -> bool:
-        """Tell whether a column is in an aggregate that also has columns of an enclosing query.
+        """Tell whether a column of the subquery is used in an aggregate that also has columns of an enclosing query.
 
-        With a constant in place of the column, the aggregate would belong to that enclosing query.
-        """
+        If merging the subquery put a constant in place of the column, the aggregate would belong to that enclosing
+        query."""
         aggregate = _aggregate_around(column)
         if aggregate is None or aggregate.parent_select is not column.parent_select:
             return False
@@ -158,10 +158,10 @@ class _Merge:
         return any(relation is None or relation.parent_select is not self._outer for relation in relations)
 
     def _may_meet_a_real(self, column: exp.Column, items: dict[str, exp.Expr]) -> bool:
-        """Tell whether a column may be compared with a `real`.
+        """Tell whether a column of the subquery may be compared with a `real`.
 
-        A real is compared as a double with a column of integers or numerics, but as a real with a constant.
-        """
+        Replacing the column by a constant could then change the result. A real and a column of integers or numerics are
+        compared as doubles, but a real and a constant are compared as reals."""
         for comparison in _comparisons_around(column):
             columns = comparison.find_all(exp.Column)
             if has_cast_to_real(comparison) or any(self._may_be_real(each, items) for each in columns):
@@ -267,7 +267,8 @@ def _without_comma(join: exp.Join) -> exp.Join:
 
 
 def _drop_relation(clause: exp.Expr, select: exp.Select) -> list[exp.Expr]:
-    """Take a relation out of an inner join, and return the conditions of that join."""
+    """Take a relation out of a SELECT's inner joins, and return the ON conditions of the join that disappears with it.
+    `clause` is the FROM or JOIN that holds the relation."""
     join = joins_of(select)[0] if isinstance(clause, exp.From) else clause
     join.pop()
     if join is not clause:

@@ -24,8 +24,7 @@ _CLAUSES = ("expressions", "from_", "joins", "where", "with_", "distinct", "orde
 class _Choice(NamedTuple):
     """The rows that a SELECT needs: only the first `row_count` of each group, in the given order.
 
-    None stands for an unknown key.
-    """
+    In `groups` and `order`, None stands for a key whose expression is unknown."""
 
     groups: Sequence[exp.Expr | None]
     order: Sequence[tuple[exp.Expr | None, bool]]
@@ -54,7 +53,8 @@ def limit_of_each_device(use: TableUse) -> RowLimit | None:
 
 
 def _of_clauses(select: exp.Select) -> _Choice | None:
-    """Return the rows that a SELECT needs if it has DISTINCT ON, or ORDER BY with LIMIT."""
+    """Return how many first rows of which groups a SELECT needs, if it has ORDER BY with DISTINCT ON or with LIMIT.
+    Otherwise return None."""
     order = select.args.get("order")
     distinct = select.args.get("distinct")
     if order is None or not all(map(is_scalar, [*select.expressions, order, *filter(None, [distinct])])):
@@ -68,11 +68,11 @@ def _of_clauses(select: exp.Select) -> _Choice | None:
 
 
 def _of_row_number(use: TableUse) -> _Choice | None:
-    """Return the rows that a SELECT needs if its outer query filters on a row number.
+    """Return how many first rows of which groups a SELECT needs, if its outer query filters on a row number. Otherwise
+    return None.
 
-    The form is `SELECT ... FROM (SELECT *, row_number() OVER (PARTITION BY tag ORDER BY time DESC) AS n ...) WHERE n <=
-    3`.
-    """
+    For example, the SELECT computes `row_number() OVER (PARTITION BY tag ORDER BY time DESC) AS
+    n`, and the outer query has `WHERE n <= 3`."""
     select = use.select
     numbered = [item.unalias() for item in select.expressions if not is_scalar(item)]
     if len(numbered) != 1 or not has_only(select, "expressions", "from_", "joins", "where", "with_"):

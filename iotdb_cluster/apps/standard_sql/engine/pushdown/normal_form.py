@@ -21,7 +21,10 @@ from iotdb_cluster.apps.standard_sql.engine.templates import find_all, without_p
 
 
 def normalize(tree: exp.Expr, bindings: Bindings, statement: Statement) -> None:
-    """Bring a tree into normal form in place, without changing the query's result."""
+    """Simplify a query's tree in place, without changing its result, so that the other pushdown rules meet fewer forms.
+
+    Where possible, this inlines WITH queries, merges subqueries, turns outer joins into inner joins, evaluates constant
+    conditions, and turns correlated time bounds into joins."""
     inline_with_queries(tree, bindings)
     for select in find_all(tree, exp.Select):
         _drop_columns_of_exists(select)
@@ -33,7 +36,8 @@ def normalize(tree: exp.Expr, bindings: Bindings, statement: Statement) -> None:
 
 
 def truth_of(constant: exp.Expr, statement: Statement) -> bool | None:
-    """Tell whether a constant condition keeps a row. Returns None if it is not a condition, or if it fails."""
+    """Tell whether a constant condition is true, counting null as false. Returns None if the constant is not a boolean,
+    or if evaluating it raises an error."""
     match statement.evaluate_once(exp.Select(expressions=[constant.copy()])):
         case [(bool(truth),)]:
             return truth

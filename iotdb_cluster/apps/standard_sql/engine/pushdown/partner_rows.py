@@ -1,4 +1,7 @@
-"""Turns the rows of a small join partner into the devices and time ranges that a table must read."""
+"""Turns the rows of the small side of a join into the devices and time ranges that the table on the other side must
+read.
+
+The small side is called the *partner*, and a *link* is a join condition between the table and the partner."""
 
 from collections.abc import Sequence
 
@@ -22,12 +25,13 @@ from iotdb_cluster.types.filters import CompareOp
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 
 GIVE_FIRST = (CompareOp.EQ, CompareOp.GT, CompareOp.GTEQ)
-"""The operators of the links that put a lower bound on a table's time."""
+"""The operators with which a join condition `time operator value` puts a lower bound on a table's time."""
 GIVE_LAST = (CompareOp.EQ, CompareOp.LT, CompareOp.LTEQ)
 
 
 def values_for(links: Sequence[Link], table: Table) -> list[exp.Expr]:
-    """Return the expressions to select from the join partner: one column for each link."""
+    """Return the expressions to select from the other side of a join: one column for each join condition in `links`,
+    with the value that `table` is compared with."""
     items: list[exp.Expr] = []
     for number, link in enumerate(links):
         value = link.other.copy()
@@ -38,11 +42,12 @@ def values_for(links: Sequence[Link], table: Table) -> list[exp.Expr]:
 
 
 def bounded_by_rows(selection: Selection, links: Sequence[Link], rows: pa.Table, statement: Statement) -> Selection:
-    """Narrow a selection to the devices and time ranges that can match the rows of a join partner.
+    """Narrow a table's selection to the devices and time ranges that can match `rows`, which come from the other side
+    of a join.
 
-    Rows that lie far apart in time give separate ranges, so one silent device does not make the scan read the history
-    of the others.
-    """
+    `rows` has one column for each join condition in `links`. Rows that lie far apart in time give separate ranges. So
+    an old row for one device, such as one that has stopped writing, does not make the scan read the whole history of
+    the other devices."""
     table = selection.table
     firsts = np.full(len(rows), LEAST_TIME)
     lasts = np.full(len(rows), GREATEST_TIME)
@@ -74,10 +79,9 @@ def _devices_with(keys: Sequence[tuple[pa.Array, pa.Array]], members: NDArray[np
 
 
 def _between_extremes(selection: Selection, link: Link, values: pa.ChunkedArray, statement: Statement) -> Selection:
-    """Narrow a selection by the least and greatest of the partner's values.
+    """Narrow a selection's time range by the least and greatest of `values`, which come from the other side of a join.
 
-    This is for a link on an expression of the time, such as a bucket.
-    """
+    This is for a join condition on an expression of the time, such as `date_trunc('hour', time)`."""
     is_ordered = pa.types.is_integer(values.type) or pa.types.is_timestamp(values.type) or values.type == pa.date32()
     if not (is_ordered or (pa.types.is_floating(values.type) and pc.all(pc.is_finite(values)).as_py())):
         return selection

@@ -1,9 +1,9 @@
-"""Leaves out the rows of a table that find no partner in a join, or in an outer query.
+"""Narrows the scan of a table to the rows that can find a match in a join, or in an outer query.
 
-In `alarm a JOIN pump p ON p.id = a.id AND p.time BETWEEN a.time - interval '5 min' AND a.time`, only some minutes of
-some pumps count. The small side runs first, and its rows tell which. If the partner is a large table, its list of
-devices and its own range of time still bound the scan.
-"""
+The table or subquery on the other side is the *partner*, and a *link* is a comparison between the table and its
+partner. In `alarm a JOIN pump p ON p.id = a.id AND p.time BETWEEN a.time - interval '5 min' AND a.time`, only some
+minutes of some pumps count. The small side runs first, and its rows tell which. If the partner is a large table, its
+list of devices and its own range of time still bound the scan."""
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
@@ -34,20 +34,24 @@ from iotdb_cluster.apps.standard_sql.engine.times import SECOND_US
 from iotdb_cluster.types.filters import CompareOp
 
 TABLE_ROWS_MAX_COUNT = 10_000
-"""The most rows of a partner table that is read in advance.
+"""The most rows of a table that is read in advance, to narrow the scan of the table that it is joined with.
 
 A table's size is not known beforehand, so this many rows may be read in vain.
 """
 
 _RUNS_MAX_COUNT = 8
-"""The most partners that a statement tries to run in advance. Each may have partners of its own."""
+"""The most join partners (tables or subqueries on the other side of a join) that a statement tries to run in advance.
+Each may have partners of its own."""
 
 Selections = Mapping[int, Selection]
 """The selection of each table, by the `id` of the table's node."""
 
 
 def run_small_sides(tree: exp.Expr, bindings: Bindings, statement: Statement, runner: Runner) -> None:
-    """Run in advance each join partner that has few rows and could bound a table's scan, and replace it by its rows."""
+    """Run in advance the small tables and subqueries whose rows could narrow the scan of a table that they are joined
+    with, and replace them by their rows.
+
+    At most `_RUNS_MAX_COUNT` are tried, starting with the one that is probably cheapest."""
     tried: list[exp.Expr] = []
     while len(tried) < _RUNS_MAX_COUNT:
         required = _Required(bindings)
@@ -63,10 +67,10 @@ def run_small_sides(tree: exp.Expr, bindings: Bindings, statement: Statement, ru
 def with_partners(
     selection: Selection, links: Sequence[Link], selections: Selections, use: TableUse, runner: Runner
 ) -> Selection:
-    """Narrow a table's selection by what is known of its join partners.
+    """Narrow a table's selection of devices and times by what is known about the other sides of its joins.
 
-    `selections` holds what remains of each table after its own conditions.
-    """
+    `links` are the join conditions. `selections` holds the selection of each table after only that table's own
+    conditions."""
     for partner, own_links in _by_partner(_usable(links, use.table, use.statement)):
         if not _reads_tables(partner, use.bindings):
             query = _select_from(partner, values_for(own_links, use.table), use.bindings)
@@ -83,7 +87,7 @@ def with_partners(
 
 
 def _usable(links: Sequence[Link], table: Table, statement: Statement) -> list[Link]:
-    """Return the links that can narrow the table's devices or time range."""
+    """Return the join conditions that can narrow the table's devices or time range."""
     return [link for link in links if _is_of_key(link, table) or trend_of(link.own, table, statement) is not None]
 
 
@@ -100,10 +104,10 @@ def _by_partner(links: Sequence[Link]) -> Iterator[tuple[exp.Expr, list[Link]]]:
 
 
 class _Required:
-    """A cache of each relation's requirements, valid until the tree changes.
+    """A cache of the conditions that the rows of each relation must meet (`requirements_of`), valid until the tree
+    changes.
 
-    All links of a large join ask for the same ones.
-    """
+    In a large join, the same relations are looked up for every join condition."""
 
     def __init__(self, bindings: Bindings) -> None:
         self._bindings = bindings
@@ -116,7 +120,8 @@ class _Required:
 
 
 def _promising(tree: exp.Expr, required: _Required, bindings: Bindings, statement: Statement) -> Iterator[exp.Expr]:
-    """Yield the partners whose rows would narrow a table's scan more than is possible without them."""
+    """Yield the tables and subqueries that are worth running in advance, because their rows would narrow the scan of a
+    table that they are joined with."""
     for node in find_all(tree, exp.Table):
         table = bindings.table_of(node)
         if table is None:
@@ -150,10 +155,11 @@ def _is_summed(relation: exp.Expr, bindings: Bindings) -> bool:
 
 
 def _lists_its_keys(link: Link, required: _Required, bindings: Bindings) -> bool:
-    """Tell whether the partner's list of devices reveals its keys as well as its rows would.
+    """Tell whether the list of devices on the other side of a join tells which tag values occur there, about as well as
+    reading its rows would.
 
-    A condition on the partner's time rarely excludes a device, while a condition on its fields is meant to.
-    """
+    That is assumed unless the other side has a condition on measurement values. Such a condition is meant to exclude
+    devices, whereas a condition on the time rarely does."""
     origin = _origin_of(link.partner, link.other, bindings)
     if origin is None:
         return False
@@ -163,14 +169,15 @@ def _lists_its_keys(link: Link, required: _Required, bindings: Bindings) -> bool
 
 
 def _passes_its_times(link: Link, required: _Required, bindings: Bindings) -> bool:
-    """Tell whether the partner has a time range that the link passes on, as in a join on equal timestamps."""
+    """Tell whether a join condition is an equality with the `time` of a table that has its own time condition. That
+    time range then also applies to this side of the join."""
     table = bindings.table_of(link.partner)
     is_equal_time = table is not None and link.operator is CompareOp.EQ and column_in(link.other, table) == TIME
     return is_equal_time and _names_the_time(required.of(link.partner).conditions)
 
 
 def _likely_size(relation: exp.Expr, required: _Required, bindings: Bindings) -> tuple[bool, bool, int]:
-    """Return a sort key that puts first the partners that are probably cheapest to run in advance.
+    """Return a sort key that puts first the sides of joins that are probably cheapest to run in advance.
 
     Tables come before queries, because trying a query may cost all its work. Tables with conditions come before other
     tables.
@@ -202,7 +209,8 @@ def _replace_by_its_rows(partner: exp.Expr, bindings: Bindings, runner: Runner) 
 
 
 def _select_from(partner: exp.Expr, items: list[exp.Expr], bindings: Bindings) -> exp.Select:
-    """Return a query that selects `items` from those rows of a partner that can affect the result."""
+    """Return a query that selects `items` from one side of a join, restricted to the rows that meet the statement's
+    conditions on that side."""
     relation = partner.copy()
     if isinstance(relation, exp.Lateral):
         alias = relation.args.get("alias")
@@ -218,7 +226,8 @@ def _select_from(partner: exp.Expr, items: list[exp.Expr], bindings: Bindings) -
 
 
 def _reads_tables(partner: exp.Expr, bindings: Bindings) -> bool:
-    """Tell whether a partner may read stored data. If not, its rows are the same whenever the statement reads them."""
+    """Tell whether one side of a join may read stored data. If not, its rows are the same whenever the statement reads
+    them."""
     ctes = needed_ctes(partner)
     if ctes is None:
         return True
@@ -230,7 +239,7 @@ def _reads_tables(partner: exp.Expr, bindings: Bindings) -> bool:
 
 
 def _origin_of(relation: exp.Expr, value: exp.Expr, bindings: Bindings) -> tuple[exp.Expr, Table, str] | None:
-    """Trace a value through subqueries that only pass it on, back to a key column of a table.
+    """Trace a value through subqueries that only pass it on, back to a tag or the `device` column of a table.
 
     Returns the table's node, the table and the column's name, or None if the value is anything else.
     """
@@ -248,7 +257,8 @@ def _origin_of(relation: exp.Expr, value: exp.Expr, bindings: Bindings) -> tuple
 
 
 def _with_listed_keys(selection: Selection, link: Link, selections: Selections, bindings: Bindings) -> Selection:
-    """Leave out the devices whose tag no selected device of the partner has."""
+    """For a join on equal tags, narrow a selection to the devices whose tag value also occurs among the selected
+    devices of the other table."""
     origin = _origin_of(link.partner, link.other, bindings) if _is_of_key(link, selection.table) else None
     if origin is None:
         return selection
@@ -260,7 +270,7 @@ def _with_listed_keys(selection: Selection, link: Link, selections: Selections, 
 
 
 def _within_its_times(selection: Selection, link: Link, selections: Selections, statement: Statement) -> Selection:
-    """Narrow a selection by the time range of a join partner.
+    """Narrow a selection by the time range of the table on the other side of a join.
 
     For example, with `a.time >= b.time - interval '1 hour'`, the start of b's range gives a start for a's.
     """

@@ -45,10 +45,10 @@ def plan_scans(tree: exp.Expr, bindings: Bindings, statement: Statement, runner:
 
 
 def _selections(uses: list[TableUse], runner: Runner, *, takes_clauses: bool) -> dict[int, Selection]:
-    """Return the selection of each table by its node's `id`, and remove the conditions that the scans apply exactly.
+    """Return the devices, times and value tests to scan for each table, by the `id` of the table's node.
 
-    They are removed only at the end, because they also determine which rows of a join partner matter.
-    """
+    The conditions that the scans apply exactly are removed from the query. That happens only at the end, because the
+    conditions also determine which rows matter on the other side of a join."""
     required: list[Requirements] = [requirements_of(use.node, use.bindings) for use in uses]
     own: dict[int, Selection] = {}
     applied: list[exp.Expr] = []
@@ -76,10 +76,9 @@ def _remove(conditions: list[exp.Expr]) -> None:
 
 
 def _likely_size(selection: Selection) -> tuple[bool, int]:
-    """Return a sort key that estimates the size of a selection.
+    """Return a sort key that is greater for a selection that probably has more rows.
 
-    A lookup table, such as one of machines, has no time range and few fields.
-    """
+    A small lookup table, such as a list of machines, usually has no time range and few measurement columns."""
     return selection.times.has_first or selection.times.has_last, len(selection.table.fields)
 
 

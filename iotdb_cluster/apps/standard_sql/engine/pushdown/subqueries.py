@@ -1,7 +1,7 @@
 """Replaces a subquery such as `(SELECT max(time) FROM pump)` by its value, so that a scan can apply its condition.
 
-A constant bounds a scan exactly, so aggregates and limits can follow it. `partners` has the other subqueries.
-"""
+The nodes can apply a comparison with a constant exactly, so aggregates and limits can then be pushed down too. The
+module `partners` handles the other subqueries."""
 
 import pyarrow as pa
 from sqlglot import exp
@@ -22,10 +22,10 @@ _OF_ONE_VALUE = (exp.Paren, exp.Add, exp.Sub, exp.Mul, exp.Div, exp.Cast, exp.Co
 
 
 def replace_subqueries(tree: exp.Expr, bindings: Bindings, runner: Runner) -> None:
-    """Run in advance the subqueries that WHERE compares with columns, and replace them with constants.
+    """Run in advance the subqueries that WHERE compares with columns, and replace them with constants where possible.
 
-    Inner subqueries come first, so an outer one already has their values.
-    """
+    A correlated subquery stays, and so does one with too many values. Inner subqueries come first, so an outer one
+    already has their values."""
     for node in reversed(find_all(tree, exp.Subquery)):
         if not has_only(node, "this") or node.root() is not tree:
             continue

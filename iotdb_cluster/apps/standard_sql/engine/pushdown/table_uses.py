@@ -31,7 +31,7 @@ class TableUse:
 
     @cached_property
     def select(self) -> exp.Select:
-        """The SELECT that reads the table. It is available only if the use `is_plain`."""
+        """The SELECT that reads the table. It may be accessed only if `is_plain` is true."""
         select = select_around(self.node)
         assert select is not None
         return select
@@ -47,7 +47,8 @@ class TableUse:
         return not joins_of(self.select)
 
     def column_in(self, node: exp.Expr | None) -> str | None:
-        """Return the column's listed name if an expression is just a column of this table, or else None."""
+        """Return the column's name as the table spells it if an expression is just a column of this occurrence of the
+        table, or else None."""
         node = None if node is None else without_parentheses(node)
         is_own = isinstance(node, exp.Column) and self.bindings.relation_of(node) is self.node
         return self.table.column_named(node.name) if node is not None and is_own else None
@@ -57,7 +58,7 @@ class TableUse:
         return all(self.bindings.relation_of(each) is self.node for each in expression.find_all(exp.Column))
 
     def columns_in(self, part: exp.Expr) -> list[tuple[exp.Column, str]] | None:
-        """Return this table's columns in a part of the SELECT, each with its listed name.
+        """Return this table's columns in a part of the SELECT, each with its name. A part is a clause or an expression.
 
         Returns None if the part reads all columns with a star, or may treat two equal rows differently.
         """

@@ -31,9 +31,11 @@ _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _NO_TIMES = TimeBounds(1, 0)
 _ALL_TIMES: BoundsUnion = (TimeBounds(),)
 _CONSTANTS_MAX_COUNT = 8
-"""The most constants of a comparison that are bounded separately. Each may cost a search (see `time_search`)."""
+"""The longest IN list whose constants each get a time range of their own. Finding a range may take several statements
+in DuckDB (see `time_search`)."""
 _SEARCHES_MAX_COUNT = 16
-"""The most searches for the alternatives of one OR. Each search runs up to ten statements in DuckDB."""
+"""The most comparisons in one OR for which a time range is searched (see `time_search`). Each search runs up to ten
+statements in DuckDB."""
 
 _PLAIN_INSTANT = re.compile(r"\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d(\.\d{1,6})?(Z|[-+](0\d|1[0-4])(:[0-5]\d)?)", re.ASCII)
 """Matches the timestamps that dashboards and drivers write, which mean the same to Python, DuckDB and PostgreSQL."""
@@ -82,7 +84,8 @@ def possible_times(condition: exp.Expr, table: Table, statement: Statement, *, i
 
 
 def _count_searches(condition: exp.Expr, table: Table) -> int:
-    """Count the comparisons of an expression of the time. Comparisons of the time column itself need no search."""
+    """Count the comparisons that need a search for their time range, because they compare an expression of the time
+    rather than the `time` column itself."""
     comparisons = filter(None, map(comparison_in, condition.find_all(exp.Predicate)))
     subjects = [each.subject for each in comparisons if not isinstance(each.subject, exp.Column)]
     return sum(any(column_in(each, table) == TIME for each in subject.find_all(exp.Column)) for subject in subjects)

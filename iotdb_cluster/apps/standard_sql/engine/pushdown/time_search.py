@@ -18,16 +18,17 @@ from iotdb_cluster.apps.standard_sql.engine.times import DAY_US, HOUR_US, SECOND
 from iotdb_cluster.apps.standard_sql.engine.zones import REGULAR_SINCE_US
 
 _STEPS_US = (512 * DAY_US, DAY_US, HOUR_US // 12, SECOND_US)
-"""The step size of each round of the search. Each round subdivides one step of the round before it."""
+"""The step size of each round of the search for the time at which a comparison starts to hold. Each round subdivides
+one step of the round before it."""
 _REACH_US = 200 * _STEPS_US[0]
 """The reach of the search: 280 years on each side of 1970."""
 
 
 def search_times(condition: exp.Expr, trend: Trend, statement: Statement, *, holds_late: bool) -> TimeBounds:
-    """Return a range of microseconds outside of which a condition fails.
+    """Return a range of timestamps, in microseconds, outside of which a condition is sure not to hold.
 
-    `holds_late` tells whether the condition holds for late times or for early ones.
-    """
+    The condition compares a constant with an expression that rises or falls with the time, as `trend` describes.
+    `holds_late` tells whether the condition holds for late times or for early ones."""
     search = _Search(condition, statement, sign=1 if holds_late else -1)
     start = search.first_start()
     if start is None:
@@ -40,11 +41,11 @@ def search_times(condition: exp.Expr, trend: Trend, statement: Statement, *, hol
 
 
 class _Search:
-    """Looks for the first *position* from which a condition holds.
+    """A search for the first *position* from which a condition on the time holds.
 
-    With the sign -1, positions run backwards: the position p stands for the time -p - 1. So the positions of whole
-    seconds are the ends of whole seconds in both directions, and a bound at such a time is found exactly.
-    """
+    With the sign 1, a position is a timestamp in microseconds. With the sign -1, the search runs backwards in time: the
+    position p stands for the time -p - 1. In both directions, a position that is a multiple of a second is thus the
+    first one of a whole second, so a bound at a whole second is found exactly."""
 
     def __init__(self, condition: exp.Expr, statement: Statement, *, sign: int) -> None:
         self.sign = sign
@@ -53,10 +54,11 @@ class _Search:
         self._query = exp.select(first).from_(GIVEN).where(moved_to(GIVEN, condition))
 
     def first_start(self) -> int | None:
-        """Return a position just before which the condition fails.
+        """Return a position (a point in time, in the search's direction) just before which the condition does not yet
+        hold.
 
-        Returns None if the condition holds from the start, or if DuckDB refuses it.
-        """
+        It is at most one second before the condition starts to hold, if that happens within the reach of the search.
+        Returns None if the condition holds from the earliest searched position, or if DuckDB refuses it."""
         start = -_REACH_US
         end = _REACH_US
         for step in _STEPS_US:
@@ -84,7 +86,7 @@ class _Search:
         return start if first >= start else first // QUARTER_US * QUARTER_US
 
     def _first_holding(self, positions: NDArray[np.int64]) -> int | None:
-        """Return the first of the positions at which the condition holds.
+        """Return the first of the positions (points in time, in the search's direction) at which the condition holds.
 
         Returns a position far beyond all of them if the condition holds at none, and None if DuckDB refuses it.
         """

@@ -15,12 +15,14 @@ from iotdb_cluster.apps.standard_sql.engine.zones import zone_step_us
 QUARTER_US = HOUR_US // 4
 
 _ZONE_SLACK_US = 2 * DAY_US
-"""The slack that a time zone conversion adds.
+"""How far apart two timestamps must be to keep their order through a time zone conversion.
 
-No zone has ever set its clocks back by more than a day, but a comparison may convert the local time back to an instant.
-"""
+No zone has ever set its clocks back by more than a day, but a comparison may convert the local time back to an instant,
+which adds another day."""
 _MONTH_SLACK_US = 4 * DAY_US
-"""The slack that adding months causes. A month after 31 January and a month after 28 January are the same day."""
+"""How far apart two timestamps must be to keep their order when months are added to both.
+
+For example, a month after 31 January and a month after 28 January can be the same day."""
 
 _FIXED_INTERVAL = re.compile(r"-?\d+:\d\d:\d\d(\.\d+)?")
 _TIME_TYPES = (exp.DType.DATE, exp.DType.TIMESTAMP, exp.DType.TIMESTAMPNTZ, exp.DType.TIMESTAMPTZ)
@@ -45,7 +47,8 @@ class Trend(NamedTuple):
 
 
 def trend_of(node: exp.Expr, table: Table, statement: Statement) -> Trend | None:
-    """Return the trend of an expression whose only column is the time, or None unless it is known to be monotonic."""
+    """Return whether an expression of the `time` column rises or falls with the time, as a `Trend`. Returns None if it
+    has other columns, or is not known to be monotonic."""
     node = without_parentheses(node)
     if isinstance(node, exp.Column):
         return Trend() if column_in(node, table) == TIME else None
@@ -143,7 +146,8 @@ def _of_time(node: exp.Expr, operand: exp.Expr, inner: Trend, statement: Stateme
 
 
 def _in_zone(trend: Trend, zone: str | None, statement: Statement) -> Trend:
-    """Return the trend after a conversion between an instant and a zone's local time. None means an unknown zone."""
+    """Return the trend of an expression after it is converted between an instant and a zone's local time. A `zone` of
+    None is an unknown zone."""
     if zone == statement.zone == "UTC":
         return trend
     is_regular = (

@@ -1,4 +1,5 @@
-"""Turns a condition on fields into tests that the nodes apply, and by which they skip parts of files."""
+"""Turns a condition on measurement columns (fields) into tests that the nodes apply, and by which they skip parts of
+files."""
 
 import math
 import re
@@ -33,7 +34,8 @@ _STRING_MAX_LENGTH = 1_000
 
 
 def tests_for(node: exp.Expr, table: Table, statement: Statement, *, is_negated: bool = False) -> Condition | None:
-    """Return node tests that a row passes exactly if the condition is true (or false, with `is_negated`).
+    """Translate a condition on measurement values into tests that the cluster's nodes apply. A row passes the tests
+    exactly if the condition is true (or false, with `is_negated`).
 
     Returns None if there are no such tests.
     """
@@ -71,10 +73,10 @@ def _combined(parts: Sequence[Condition | None], *, is_choice: bool) -> Conditio
 
 
 def _field_in(node: exp.Expr, table: Table) -> Field | None:
-    """Return the field that an expression names, if the nodes can test it.
+    """Return the measurement column that an expression names, if the nodes can test its values, or else None.
 
-    The nodes test a whole measurement, so all its series must belong to the field.
-    """
+    The nodes test all series of a measurement. So they cannot test a measurement that is split into several columns,
+    such as one for numbers and one for strings."""
     field = table.fields.get(column_in(node, table) or "")
     return None if field is None or field.measurement in table.divided_measurements else field
 

@@ -41,7 +41,8 @@ def only_filters(query: exp.Expr) -> bool:
 
 
 def _can_move_to(use: exp.Table, cte: exp.CTE, bindings: Bindings) -> bool:
-    """Tell whether a WITH query can be inlined at a use: its rows must be the same in each run and in each place."""
+    """Tell whether a WITH query's definition can replace its name at `use`. The query must give the same rows however
+    often and wherever it runs."""
     if not has_only(use, "this", "alias") or not isinstance(use.parent, exp.From | exp.Join):
         return False
     return isinstance(cte.this, exp.Query) and is_repeatable(cte.this) and bindings.is_self_contained(cte)

@@ -17,9 +17,9 @@ _KEY = "key"
 def add_equal_keys(select: exp.Select, keys: Sequence[exp.Expr]) -> None:
     """Add the other form of a column merged by USING to GROUP BY, where the query needs both forms.
 
-    USING may have widened the column's type, which gives it a plain and a widened form. Both have the same value, so
-    the groups stay the same. `keys` are the expressions of the GROUP BY.
-    """
+    If the two sides may differ in type, the merged column is written as `coalesce(a.x, b.x)` to get the wider type.
+    That has the same value as the plain `a.x`, so the groups stay the same. `keys` are the expressions of the GROUP
+    BY."""
     group = select.args.get("group")
     if group is None or not has_only(group, "expressions") or find_all(group, *_SEVERAL_GROUPINGS):
         return
@@ -58,7 +58,8 @@ def _after_groups(select: exp.Select) -> list[exp.Expr]:
 
 
 def _needs_own_column(key: exp.Expr, keys: Sequence[exp.Expr]) -> bool:
-    """Tell whether a key is computed from one row, and uses a column that is not a key itself."""
+    """Tell whether a GROUP BY key is an expression that is computed from one row, and uses a column that is not itself
+    a GROUP BY key."""
     if all(column in keys for column in find_all(key, exp.Column)) or has_random_part(key):
         return False
     return not any(isinstance(part, exp.Query | exp.Window) or is_aggregate(part) for part in nodes_in(key))

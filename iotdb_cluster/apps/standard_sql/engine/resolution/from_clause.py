@@ -127,10 +127,9 @@ class FromClause:
 
 
 def renamed(columns: NamedColumns | None, alias: exp.Expr) -> NamedColumns | None:
-    """Return the columns under the names that an alias lists.
+    """Return the columns under the names that an alias such as `t(a, b)` lists.
 
-    Afterwards, the alias lists the keys of either all columns or none.
-    """
+    If the alias lists any names, it is changed in place to list a unique name for every column."""
     names = [name.name for name in alias.args.get("columns") or ()]
     if columns is None or not names:
         return columns
@@ -153,7 +152,8 @@ def _own_name(node: exp.Expr) -> str:
 
 
 def _columns_of_values(node: exp.Expr, columns: NamedColumns) -> NamedColumns:
-    """Return the columns of VALUES. Those that the alias does not list get both PostgreSQL's name and DuckDB's."""
+    """Return the columns of VALUES. Those that the alias does not name can be called both by PostgreSQL's name
+    (`column1`) and by DuckDB's (`col0`)."""
     listed_count = len(node.alias_column_names)
     if not listed_count:
         _set_column_names(node, [column.key for column in columns.all])
@@ -164,8 +164,7 @@ def _columns_of_values(node: exp.Expr, columns: NamedColumns) -> NamedColumns:
 def _columns_of_function(node: exp.Expr, function: exp.Expr, name: str) -> NamedColumns | None:
     """Return the columns of a function in FROM, or None for a function that will be refused.
 
-    The value column is named after the relation.
-    """
+    The column with the function's values gets `name`, the name of the relation."""
     if table_function_name(function) is None:
         return None
     position = function.args.get("offset")

@@ -90,8 +90,8 @@ class SelectKeys:
     def _position_of(self, written: Written, spelling: Spelling) -> int | None:
         """Return the position of the selected column with this name, or None.
 
-        Next to `*`, an alias wins over the column of the same name, although PostgreSQL would refuse that.
-        """
+        Positions count from 1. In `SELECT *, x + 1 AS x`, the alias wins over the column of the same name, although
+        PostgreSQL would refuse the name as ambiguous."""
         assert self._columns is not None
         items = [self._scope.selected[at] for at in self._columns.find(written, spelling)]
         items = [item for item in items if item.has_alias] or items
@@ -148,8 +148,8 @@ def sort_keys(select: exp.Expr) -> list[exp.Expr]:
 def resolve_order_of_union(order: exp.Expr, parts: Sequence[NamedColumns | None], resolution: Resolution) -> None:
     """Replace the names in the ORDER BY of a UNION with positions.
 
-    The names are those of the first part, but as in DuckDB, those of the other parts are found too.
-    """
+    `parts` has the columns of each query that the UNION combines. PostgreSQL knows only the names in the first query,
+    but as in DuckDB, those of the other queries are found too."""
     for key in [without_parentheses(ordered.this) for ordered in order.expressions]:
         if isinstance(key, exp.Column) and (positions := _positions_in(parts, written_name(key.this))):
             key.replace(exp.Literal.number(positions[0] + 1))
@@ -160,8 +160,7 @@ def resolve_order_of_union(order: exp.Expr, parts: Sequence[NamedColumns | None]
 def number_repeated_items(order: exp.Expr, queries: Sequence[exp.Expr]) -> None:
     """Replace each sort key of a UNION that repeats a selected expression, as DuckDB allows, with its position.
 
-    Call this before the parts are resolved.
-    """
+    Call this before the names in `queries`, the operands of the UNION, are resolved."""
     selects = [query.unnest() for query in queries]
     lists = [select.expressions for select in selects if isinstance(select, exp.Select) and not select.is_star]
     names = {item.alias_or_name.lower() for items in lists for item in items}

@@ -32,13 +32,15 @@ class NamedColumn(NamedTuple):
     name: str
     """The name by which the query knows the column."""
     key: str
-    """The column's name in the resolved tree. It differs from `name` only if another column has the same `name`."""
+    """The unique name by which the resolved tree refers to the column. It differs from `name` only if an earlier column
+    has the same `name`, ignoring case."""
     type: pa.DataType | None = None
     """The column's type. It is known only for the columns of tables, and where queries pass them on."""
     needs_no_quotes: bool = False
     """Whether the name comes from a user's table. If so, an unquoted name in any case counts as its exact spelling."""
     table_names: Names | None = None
-    """The names of all columns of that table, which may collide. Set if only stars have passed this column on."""
+    """The names of all columns of the user's table from which this column comes, for detecting ambiguous names. It is
+    None once a query has selected the column by name rather than with `*`."""
     duckdb_name: str = ""
     """A second name in lower case. DuckDB calls the first column of VALUES `col0`, and queries rely on that."""
 
@@ -54,7 +56,10 @@ class NamedColumns:
         self._table_names = {column.table_names for column in columns if column.table_names is not None}
 
     def find(self, written: Written, spelling: Spelling) -> list[int]:
-        """Return the positions of the columns that a name means. Raises `PgError` if series compete for the name."""
+        """Return the positions of the columns that a name means.
+
+        Raises `PgError` if the name is ambiguous within a user's table, as with series whose names differ only in case
+        or that have incompatible types."""
         lower = written.text.lower()
         if spelling is Spelling.OF_DUCKDB:
             return [at for at, column in enumerate(self.all) if column.duckdb_name and column.duckdb_name == lower]
@@ -80,7 +85,8 @@ def columns_of_schema(schema: pa.Schema, table_names: Names | None = None) -> Na
 
 
 def with_unique_keys(columns: Sequence[NamedColumn]) -> NamedColumns:
-    """Give each column a unique key based on its name. A second `time` gets `time_1`, as it would from DuckDB."""
+    """Give each column a unique `key`, the name by which the resolved tree refers to it. A second `time` gets `time_1`,
+    as it would from DuckDB."""
     names = {column.name.lower() for column in columns}
     repeats: dict[str, int] = {}
     keyed = []

@@ -14,17 +14,17 @@ from iotdb_cluster.apps.standard_sql.engine.templates import qualified
 from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState
 
 DECIDING_COUNT = "deciding count"
-"""The `meta` key under which a merged column's `coalesce` stores how many of its operands give the value.
+"""The `meta` key under which the `coalesce` for a column merged by USING stores how many of its operands can give the
+value.
 
-The remaining operands only widen the type.
-"""
+The remaining operands are there only to give the result the common type of both sides of the join."""
 
 Origin = tuple[str, str]
-"""The alias of a relation, and the key of one of its columns."""
+"""A column in the resolved tree: the alias of its relation, and its unique name in that relation."""
 
 
 class Value(NamedTuple):
-    """What the name of a column stands for."""
+    """What the name of a column stands for: a column of one relation, or several columns that USING has merged."""
 
     column: NamedColumn
     origins: tuple[Origin, ...]
@@ -73,7 +73,8 @@ class Relation:
     table: Table | pa.Table | None = None
     """The table that the relation reads, or None if the query itself defines the relation."""
     presence_key: str | None = None
-    """The key of a column that is null only where an outer join has found no row."""
+    """The name, in the resolved tree, of a column that is null only where an outer join has found no row of this
+    relation."""
 
     @property
     def relations(self) -> Sequence["Relation"]:
@@ -105,7 +106,8 @@ class Relation:
 
 
 class Joined:
-    """Several namespaces side by side. The `merged` columns of USING come first, and hide those that they replace."""
+    """The combined names of several relations or joins. The `merged` columns of USING come first, and hide the columns
+    that they replace."""
 
     def __init__(self, parts: Sequence[Namespace], merged: Sequence[Value] = (), hidden: Sequence[Value] = ()) -> None:
         self._parts = parts
@@ -129,7 +131,8 @@ class Joined:
 
 
 class UnknownJoin(NamedTuple):
-    """A join by names with a side whose columns are unknown. Only DuckDB can tell which columns it merges."""
+    """A USING or NATURAL join with a side whose columns are unknown. Only DuckDB can tell which columns the join
+    merges."""
 
     relations: Sequence[Relation]
     is_known: bool = False

@@ -32,7 +32,10 @@ class Output(NamedTuple):
     Rules replace these expressions, so they are looked up late.
     """
     item: exp.Expr | None = None
-    """The selected expression, if it alone gives the values and has no other reader. A UNION or WITH has none."""
+    """The expression in the SELECT list that computes the column.
+
+    It is None for a table, and also for a UNION, where several expressions give the values, and for a WITH query, which
+    may have several readers."""
 
 
 def relation_named_by(column: exp.Column) -> exp.Expr | None:

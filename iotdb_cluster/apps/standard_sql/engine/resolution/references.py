@@ -95,7 +95,10 @@ def resolve_as_column(column: exp.Column, scope: Scope, spelling: Spelling) -> V
 
 
 def put_selected(node: exp.Expr, item: Selected, resolution: Resolution, *, is_in_subquery: bool) -> None:
-    """Replace a use of an alias by a copy of its expression. If the copy could differ, leave the alias to DuckDB."""
+    """Replace a use of a SELECT list alias by a copy of the aliased expression.
+
+    The alias is left for DuckDB to resolve if the copy could have a different value, or if too many nodes have been
+    copied."""
     parts = list(item.value.walk())
     resolution.copied_count += len(parts)
     would_move = is_in_subquery and any(isinstance(part, exp.Window) or is_aggregate(part) for part in parts)

@@ -29,9 +29,9 @@ class Selected(NamedTuple):
 class Scope(NamedTuple):
     """The names that are visible from one place in a SELECT, with a link to the enclosing SELECT's scope.
 
-    PostgreSQL knows only `names`. DuckDB also knows the `neighbours` and the `selected` aliases, and queries rely on
-    that. So these are consulted for a name that PostgreSQL would refuse.
-    """
+    PostgreSQL sees only `names`, which come from the FROM clause. DuckDB also sees the earlier relations of the same
+    FROM (`neighbours`) and the aliases of the select list (`selected`), and queries rely on that. So these two are
+    consulted for a name that PostgreSQL would refuse."""
 
     names: Namespace
     outer: "Scope | None"
@@ -63,7 +63,7 @@ class Scope(NamedTuple):
 
 @dataclass
 class Resolution:
-    """The state of the pass over one statement."""
+    """The state of the pass that resolves the names of one statement."""
 
     find_table: FindTable
     resolve_query: Callable[[exp.Expr, Scope | None], NamedColumns | None]
@@ -71,7 +71,8 @@ class Resolution:
     is_complete: bool = True
     """False once a name is left to DuckDB, because it is unknown or stands in a construct that only DuckDB has."""
     has_inner_star: bool = False
-    """True once a star has been expanded in a query that does not name the columns of the statement's result."""
+    """True once a `*` has been expanded in a SELECT other than the one that names the result's columns, such as a
+    subquery."""
     with_columns: dict[int, NamedColumns | None] = field(default_factory=dict)
     """The columns of each WITH query, by the `id` of its node."""
     copied_count: int = 0
@@ -80,7 +81,8 @@ class Resolution:
     """How often each alias has been requested, by the alias in lower case."""
 
     def new_alias(self, name: str) -> str:
-        """Return an alias that no other relation has. The first keeps its name, because DuckDB's errors may show it."""
+        """Return an alias that no other relation of the statement has. The first relation with this name keeps the
+        name, because DuckDB's errors may show it."""
         alias = name
         while alias.lower() in self._aliases:
             self._aliases[name.lower()] += 1

@@ -29,7 +29,8 @@ class SelectList:
     def __init__(self, select: exp.Select, scope: Scope, resolution: Resolution) -> None:
         self.selected: list[Selected] = []
         self.is_known = True
-        """False if an item stands for columns that only DuckDB knows. Then the positions are unknown, too."""
+        """False if a selected item stands for columns that only DuckDB knows. The positions of the selected columns are
+        then unknown, too."""
         self._select = select
         self._scope = scope._replace(selected=self.selected)
         self._resolution = resolution
@@ -38,8 +39,8 @@ class SelectList:
     def resolve(self, *, is_result: bool) -> NamedColumns | None:
         """Resolve the items and return the columns, or None if they are unknown.
 
-        Only the columns of the statement's result may share a name in the tree.
-        """
+        Columns with equal names are given unique ones, unless they are the columns of the statement's result
+        (`is_result`)."""
         if is_result and self._keeps_star():
             return NamedColumns([])
         for item in list(self._select.expressions):
@@ -162,9 +163,8 @@ def _stands_for_several(value: exp.Expr) -> bool:
 def _selected_by_name(column: NamedColumn, written: str) -> NamedColumn:
     """Return the result column for a column that is selected by name.
 
-    It keeps the name under which its table lists it, except that a name for which series compete stays as the query
-    wrote it.
-    """
+    The result column has the name that the catalog shows for the table's column. But where names of series collide, and
+    the query uses another valid name for the column, such as `temp__number`, the result column has that name."""
     if written.lower() == column.duckdb_name:
         return NamedColumn(column.duckdb_name, column.duckdb_name)
     if column.table_names is None or written.lower() not in column.table_names.contested:

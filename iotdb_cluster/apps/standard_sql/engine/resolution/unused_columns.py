@@ -16,7 +16,7 @@ _CLAUSES = (
     *("with_", "expressions", "from_", "joins", "where", "windows", "qualify"),
     *("distinct", "order", "limit", "offset"),
 )
-"""The clauses that a SELECT may have and still lose columns.
+"""The clauses that a subquery's SELECT may have, if its unused columns are to be removed.
 
 GROUP BY is not among them, because DuckDB must still refuse a column that is not grouped.
 """
@@ -38,7 +38,8 @@ def drop_unused_columns(tree: exp.Expr) -> None:
 
 
 def _read_by_name(tree: exp.Expr) -> Iterator[tuple[exp.Expr, set[str]]]:
-    """Yield the queries whose columns are read only by name, each with the aliases of its readers."""
+    """Yield the subqueries and WITH queries whose columns are read by name rather than by position, each with the
+    aliases under which outer queries read it."""
     nodes = find_all(tree, exp.Subquery, exp.Lateral, exp.CTE, exp.Table, exp.Exists)
     tables = [node for node in nodes if isinstance(node, exp.Table)]
     for node in nodes:
@@ -53,7 +54,7 @@ def _read_by_name(tree: exp.Expr) -> Iterator[tuple[exp.Expr, set[str]]]:
 
 
 def _narrowable_parts(query: exp.Expr) -> list[exp.Expr]:
-    """Return the SELECTs that may lose columns: the query itself, or the parts of a UNION ALL.
+    """Return the SELECTs from which unused columns may be removed: the query itself, or the operands of a UNION ALL.
 
     The list is empty if the rows may depend on a column that nothing reads.
     """

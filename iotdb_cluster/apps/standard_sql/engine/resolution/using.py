@@ -52,10 +52,11 @@ def join_by_names(join: exp.Join, left: Namespace, right: Namespace, resolution:
 
 
 def drop_needless_widening(tree: exp.Expr, types_in: Callable[[exp.Expr], Types]) -> None:
-    """Write a merged column without its other side if that adds nothing to its type, as it usually does not.
+    """Simplify `coalesce(a.x, b.x)`, which stands for a column merged by USING, to `a.x` wherever both have the same
+    type.
 
-    The pushdown and GROUP BY then see a plain column. Only a translation tells the types, so a copy is translated.
-    """
+    The `coalesce` was added only to widen the type, which is rarely needed. The pushdown and GROUP BY then see a plain
+    column. Types are known only after the translation for DuckDB, so a copy of the tree is translated."""
     merges = _widened_columns(tree)
     if not merges:
         return
@@ -100,7 +101,8 @@ def _named(side: Namespace, name: Written, which: str) -> Value:
 
 
 def _merged(left: Value, right: Value, side: str) -> Value:
-    """Return the merged column of USING: it has the left column's name, and the value of the side that is present."""
+    """Return the column into which USING merges two columns. It has the left column's name. Its value comes from the
+    right side in a RIGHT JOIN, from the first non-null side in a FULL JOIN, and otherwise from the left side."""
     kept, other = (right, left) if side == "RIGHT" else (left, right)
     kind = kept.column.type
     keeps_type = kind is not None and (kind == other.column.type or kind in _WIDEST_TYPES)

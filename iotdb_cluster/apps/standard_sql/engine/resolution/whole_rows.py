@@ -15,7 +15,8 @@ from iotdb_cluster.apps.standard_sql.engine.templates import call, find_all, fun
 _PRESENCE = "<is present>"
 
 _STRUCTURE = "structure"
-"""The `meta` key under which the text form of a selected row stores the row itself."""
+"""The `meta` key under which the expression that formats a whole row as text stores that row as a struct, for
+sorting."""
 
 
 def expects_row(column: exp.Expr) -> bool:
@@ -47,7 +48,7 @@ def replace_whole_row(column: exp.Column, relation: Relation, resolution: Resolu
 
 
 def structure_behind(item: exp.Expr) -> exp.Expr | None:
-    """Return the row behind a selected item that is the text of a whole row, or else None.
+    """If a selected item is a whole row that is formatted as text, return that row as a struct, or else None.
 
     Rows are sorted by their members, not by their text.
     """
@@ -81,7 +82,8 @@ def _user_of(column: exp.Expr) -> exp.Expr:
 
 
 def _becomes_text(user: exp.Expr) -> bool:
-    """Tell whether the receiver of a row turns it into text, as a column of the result also does.
+    """Tell whether `user`, the expression or SELECT that receives a whole row, turns the row into text. A cast to text,
+    a concatenation and the outermost SELECT do.
 
     DuckDB's text for a struct differs from PostgreSQL's text for a row.
     """

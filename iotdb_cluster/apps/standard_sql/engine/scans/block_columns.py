@@ -25,7 +25,8 @@ _BATCH_ROWS = 65_536
 
 
 class BlockColumns:
-    """Builds a table's Arrow columns from one block. A column is None if no device of the block has it."""
+    """Builds a table's Arrow columns from one block of rows that the nodes returned. A column is None if no device of
+    the block has it."""
 
     def __init__(self, block: DeviceBlock, selection: Selection) -> None:
         self._block = block
@@ -46,7 +47,10 @@ class BlockColumns:
         return to_timestamps(times, table.precision) if name == TIME else times
 
     def of_field(self, field: Field, target: pa.DataType, key_for: Callable[[DataType], ColumnKey]) -> pa.Array | None:
-        """Merge the columns that the block has for the stored types of a field."""
+        """Return the values of a measurement column in the type `target`, or None if the block has none.
+
+        The block has a separate column for each type in which the measurement is stored, and these are merged.
+        `key_for` gives the key of the block's column for a stored type."""
         keys = [key_for(data_type) for data_type in field.stored_types]
         mask = self._rows_with(field) if field.measurement in self._table.mixed_measurements else None
         parts = [values for key in keys if (values := self.stored(key, target, mask, field.name)) is not None]
@@ -57,10 +61,10 @@ class BlockColumns:
     def stored(
         self, key: ColumnKey, target: pa.DataType, mask: pa.Array | None = None, name: str = ""
     ) -> pa.Array | None:
-        """Return a column of the block in the type `target`, with nulls where `mask` is false.
+        """Return a column of the block in the type `target`, with nulls where `mask` is false, or None if the block
+        lacks the column.
 
-        Errors call it `name`.
-        """
+        `name` is the column's name in error messages."""
         column = self._block.columns.get(key)
         if column is None:
             return None
@@ -74,8 +78,8 @@ class BlockColumns:
     def batches(self, schema: pa.Schema, columns: Mapping[str, pa.Array | None]) -> Iterator[pa.RecordBatch]:
         """Yield the columns as record batches.
 
-        Missing columns share their arrays of nulls, because the size limit of a block covers only its values.
-        """
+        Columns that the block lacks share one array of nulls per type. The size limit of a block covers only its
+        values, so separate arrays could take far more memory than the block."""
         row_count = len(self._block)
         missing_types = {field.type for field in schema if columns[field.name] is None}
         nulls = {kind: pa.nulls(min(row_count, _BATCH_ROWS), kind) for kind in missing_types}
@@ -88,10 +92,10 @@ class BlockColumns:
             yield pa.record_batch(parts, schema=schema)
 
     def _check_types(self, field: Field) -> None:
-        """Raise an error if a series of the field was widened to another type during the query.
+        """Raise an error if a series of this measurement column was widened to another type during the query.
 
-        The series would give nulls, and with LIMIT no later check may notice that.
-        """
+        The series would otherwise silently give nulls. A query with LIMIT may end before `CompleteScan` notices the
+        change."""
         columns = self._block.columns
         for stored in field.stored_types:
             keys = [(field.measurement, wider) for wider in wider_types(stored) if wider not in field.stored_types]
@@ -104,10 +108,9 @@ class BlockColumns:
         return pa.array(np.arange(len(self._devices), dtype=np.int32).repeat(self._block.counts))
 
     def _rows_with(self, field: Field) -> pa.Array:
-        """Return a mask of the rows whose device has the field.
+        """Return a mask of the rows whose device has the measurement with one of the types of this column.
 
-        It is needed because a block has one column for types that are stored alike, such as DATE and INT32.
-        """
+        It is needed because a block has one column for types that are stored alike, such as DATE and INT32."""
         devices = self._table.devices
         has_field = np.array([field.is_in(devices[position].series) for position in self._devices.to_pylist()])
         return pa.array(has_field.repeat(self._block.counts))

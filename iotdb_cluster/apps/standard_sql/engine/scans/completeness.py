@@ -16,7 +16,7 @@ from iotdb_cluster.apps.standard_sql.engine.tables import ALL_DEVICES
 from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState
 
 _PAUSE_FACTOR = 10
-"""The time from one check to the next, as a multiple of the check's duration.
+"""The time from one check that a scan's series are still readable to the next, as a multiple of the check's duration.
 
 While series are being created, each check lists the devices, and this pause keeps the checks' share of the time small.
 """

@@ -36,7 +36,8 @@ def blocks_within(
     reader: NodeReader,
     read: Callable[[Selection], Iterator[DeviceBlock]],
 ) -> Iterator[DeviceBlock]:
-    """Yield the blocks of whole windows from the newest or oldest end of a selection, until there are enough.
+    """Yield the blocks of rows for the newest or oldest `limit.count` time windows that have data, and possibly more.
+    With no `limit`, yield all blocks of the selection.
 
     The windows are read in growing time ranges, and each range begins at the next stored row.
     """
@@ -64,12 +65,12 @@ def blocks_within(
 
 
 def parts_with_enough_rows(limit: RowLimit, selection: Selection, reader: NodeReader) -> Iterator[Selection]:
-    """Divide the devices into parts whose time ranges include the newest or oldest `limit.count` rows of each device.
+    """Split a selection by device into selections whose time ranges include the newest or oldest `limit.count` rows of
+    each device.
 
-    The nodes limit the rows of all devices together, so the timestamps of the returned rows show which devices have
-    enough of them. The other devices have stopped earlier or write less often. They are queried again, half of them at
-    a time.
-    """
+    The nodes can only limit the rows of all devices together. So this reads such a limited result, and counts which
+    devices have enough rows in it. These devices get the time range of the result. The other devices have stopped
+    earlier or write less often. They are queried again, half of them at a time."""
     pending = [] if selection.is_empty else [selection.devices]
     while pending:
         part = replace(selection, devices=pending.pop())

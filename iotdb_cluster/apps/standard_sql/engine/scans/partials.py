@@ -47,7 +47,7 @@ class Windows(NamedTuple):
 
 
 class PartialColumn(NamedTuple):
-    """A column with a partial aggregate of a field, or of whole rows if `field` is None.
+    """A column with a partial aggregate of a measurement column (`field`), or of whole rows if `field` is None.
 
     It is null where there is no value, even for a count.
     """

@@ -44,7 +44,8 @@ class Selection:
     times: TimeBounds
     condition: Condition = ()
     pieces: tuple[ScanRange, ...] = ()
-    """Ranges that narrow the selection further, if there are any. Their times ascend, and do not overlap."""
+    """Pairs of a time range and devices. If there are any, only the rows in one of these pairs are selected. The time
+    ranges ascend, and do not overlap."""
 
     @classmethod
     def of_all(cls, table: Table) -> "Selection":
@@ -59,7 +60,8 @@ class Selection:
         return self.in_pieces([ScanRange(times, self.devices) for times in ranges])
 
     def in_pieces(self, pieces: Sequence[ScanRange]) -> "Selection":
-        """Return the selection narrowed to the rows that also lie in one of these pieces."""
+        """Return the selection narrowed to the rows that also lie in one of these pieces, each of which is a time range
+        with a set of devices."""
         parts = [part._in(piece) for part in self.parts() for piece in pieces]
         kept = tuple(ScanRange(part.times, part.devices) for part in parts if not part.is_empty)
         if not kept:
@@ -69,7 +71,8 @@ class Selection:
         return replace(self, devices=devices, times=times, pieces=kept if len(kept) > 1 else ())
 
     def parts(self) -> list["Selection"]:
-        """Split the selection into one selection for each piece. A scan reads them one after the other."""
+        """Split the selection into one selection for each of its separate time ranges (`pieces`). A scan reads them one
+        after the other."""
         return [self._in(piece) for piece in self.pieces] or [self]
 
     def _in(self, piece: ScanRange) -> "Selection":
