@@ -15,8 +15,8 @@ class Schedule:
     """The time windows of a continuous query, and the times at which they are computed.
 
     Window 0 begins at `boundary`. Each window has the length `unit`, and begins `step` after the previous one. The
-    query runs at intervals of `every`, and a window is due at the first run that comes at least `delay` after its end.
-    """
+    query runs at intervals of `every`, counted from `boundary`, and a window is due at the first run that comes at
+    least `delay` after its end."""
 
     boundary: int
     unit: CalendarDuration
@@ -60,7 +60,8 @@ class Schedule:
 
 @dataclass(frozen=True, slots=True)
 class CreateContinuousQuery(Statement):
-    """The statement CREATE CONTINUOUS QUERY. The windows of `query` have no time range yet."""
+    """The statement CREATE CONTINUOUS QUERY. The GROUP BY of `query` has no real time range yet, because each run
+    supplies its own."""
 
     name: str
     text: str
@@ -83,7 +84,7 @@ class TakeOverContinuousQuery(Statement):
 
 @dataclass(frozen=True, slots=True)
 class ClearContinuousQueryLosses(Statement):
-    """The statement ALTER CONTINUOUS QUERY ... CLEAR LOSSES."""
+    """The statement ALTER CONTINUOUS QUERY ... CLEAR LOSSES, which empties the query's list of recorded losses."""
 
     name: str
 

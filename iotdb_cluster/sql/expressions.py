@@ -27,10 +27,11 @@ class Constant:
 
 @value
 class Path:
-    """The path of a series. The parser returns it as written, relative to FROM. The binder makes it begin with root.
+    """The path of a series in an expression.
 
-    `shown` is the path for column names if the statement uses the alias of the series.
-    """
+    The parser returns the path as written, relative to FROM. The query planner's binder later makes it a full path that
+    begins with `root`. If the statement uses the alias of the series, `shown` is the path with that alias, for column
+    names."""
 
     path: str
     shown: str = field(default="", compare=False)
@@ -67,7 +68,7 @@ Expression = Constant | Path | MergedSeries | Time | Call
 
 NULL = Constant(None, "null")
 END_OF_GROUP = Path("__endTime")
-"""The pseudo-path that stands for the end time of a group, not for a series."""
+"""The pseudo-path `__endTime`, which stands for the end time of a GROUP BY group rather than for a series."""
 
 MIRRORED = {"=": "=", "!=": "!=", "<": ">", "<=": ">=", ">": "<", ">=": "<="}
 OPPOSITE = {"=": "!=", "!=": "=", "<": ">=", "<=": ">", ">": "<=", ">=": "<"}

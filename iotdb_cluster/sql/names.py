@@ -17,7 +17,8 @@ WORD = rf"{LETTER}0-9\u00b7\u0300-\u036f\u203f\u2040"
 """Character classes for regular expressions: `LETTER` for the first character of a name, `WORD` for the others."""
 
 NOT_ALONE = frozenset({"AND", "FROM", "NOT", "OR", "ROOT", "SELECT", "TIME", "WHERE"})
-"""The keywords that need backticks as measurements in the 2020 dialect, because alone they mean something else."""
+"""The keywords that need backticks in the 2020 dialect when they name a measurement on their own, without a path before
+them."""
 
 _PLAIN = rf"[{LETTER}][{WORD}]*+|[0-9]++"
 _CURRENT_PLAIN = rf"(?![0-9]+(?:[eE][0-9]+)?\Z)[{WORD}]++"
@@ -69,7 +70,8 @@ def are_words(paths: Sequence[str]) -> bool:
 
 
 def name_text(node: str) -> str:
-    """Write a single stored node of a path as SQL. Some keywords need backticks if they stand alone."""
+    """Write one level of a stored path as SQL, for use on its own. Keywords such as TIME and FROM then get
+    backticks."""
     return quoted(name_of(node)) if node.upper() in NOT_ALONE else path_text(node)
 
 
@@ -104,5 +106,5 @@ def name_around(text: str, position: int) -> str | None:
 
 
 def quotes_hint(name: str) -> str:
-    """Return a hint that tells the user how to write a name that needs quotes."""
+    """Return a hint for an error message that tells the user to write this name in backticks."""
     return f"if this is a name, write it in backticks: {quoted(name)}"

@@ -53,16 +53,15 @@ class Rules:
     has_2020_syntax: bool
     """Whether statements use the syntax of the 2020 dialect.
 
-    The tokens are then those of `v2020.py`, and the parser accepts GROUP BY DEVICE, DISABLE ALIGN, `[a, b]` and FILL
-    with types.
-    """
+    The tokens are then those of `v2020.py`, and the parser accepts GROUP BY DEVICE, DISABLE ALIGN, a closed time range
+    `[a, b]` in GROUP BY, and FILL per data type, as in `FILL(double[linear])`."""
     calendar_times: bool
     """Whether days and months follow the calendar in a time such as `now() - 1d`. Otherwise a day has 24 hours."""
     inserts_texts: bool
     """Whether INSERT passes on its values as strings, as they were written.
 
-    Then 21 creates an INT64 series, and a value of the wrong type causes its row to be refused.
-    """
+    If so, inserting 21 into a new series makes that an INT64 series, and a value of the wrong type causes its row to be
+    refused."""
     refuses_existing: bool
     """Whether CREATE first looks for the database or series, and refuses an existing one as IoTDB 2 does.
 
@@ -79,7 +78,7 @@ class Rules:
     rounds_integers: bool = False
     """Whether `sum`, `avg` and writes may round an integer beyond 2^53. Otherwise they are refused."""
     rounds_means: bool = False
-    """Whether `avg` may round, even without `rounds_integers`."""
+    """Whether `avg` may round an integer beyond 2^53, even if `rounds_integers` is not set."""
     is_strict: bool = False
     """Whether clauses and wildcards that were added after IoTDB 0.10 are refused, as that release refused them."""
     warns_of_differences: bool = False

@@ -301,8 +301,8 @@ class OrderHistory(Statement):
 class AcceptReplacement(Statement):
     """The statement ACCEPT REPLACEMENT.
 
-    It confirms that a member which was replaced automatically had really lost its directory.
-    """
+    A node that starts with an empty data directory may automatically replace its former self in the cluster. The
+    statement confirms that the old directory was really lost."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -331,14 +331,16 @@ class DropPipe(Statement):
 
 @dataclass(frozen=True, slots=True)
 class ClearPipeLosses(Statement):
-    """The statement ALTER PIPE name CLEAR LOSSES."""
+    """The statement ALTER PIPE name CLEAR LOSSES, which empties the pipe's list of lost points."""
 
     name: str
 
 
 @dataclass(frozen=True, slots=True)
 class AcceptClock(Statement):
-    """The statement ACCEPT CLOCK [AT time]. Unless it states the present time, it only reports what it would delete."""
+    """The statement ACCEPT CLOCK [AT time], which lets TTL expiry catch up with a jump of the clock.
+
+    Unless `time` is the present time, the statement only reports which points would be deleted."""
 
     time: int | None = None
 

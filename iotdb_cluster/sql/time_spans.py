@@ -12,7 +12,9 @@ _ARITHMETIC = {"+": add, "-": sub, "*": mul}
 
 
 def time_span(condition: Expression, *, negated: bool = False) -> tuple[int, int] | None:
-    """Return the first and the last timestamp that meet a condition, or None if it is not a single time range.
+    """Return the first and the last timestamp that meet a condition on the time.
+
+    Returns None unless the condition reduces to comparisons of the time with integers that are joined by AND.
 
     If no timestamp meets the condition, the first is greater than the last.
     """
@@ -47,7 +49,8 @@ def _bounded(operator: str, time: int | None) -> tuple[int, int] | None:
 
 
 def _integer(expression: Expression) -> int | None:
-    """Return the exact value of an expression of integer constants, or None for any other expression."""
+    """Return the exact value of an expression of integer constants with `+`, `-` and `*`, or None for any other
+    expression."""
     match expression:
         case Constant(int(value)) if not isinstance(value, bool):
             return value

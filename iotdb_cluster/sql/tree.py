@@ -142,14 +142,14 @@ class GapFill:
 REST = "::"
 """The placeholder `::` of INTO.
 
-In a device, it stands for the remaining nodes of the source's path. In the parentheses, it stands for the source's
-measurement.
-"""
+In the target device's path, it stands for the remaining levels of the source series' device path. In the parentheses,
+it stands for the source series' measurement."""
 
 
 @dataclass(frozen=True, slots=True)
 class IntoDevice:
-    """A device after INTO. Names can have placeholders: `::`, and `${2}` for the node of the source at level 2."""
+    """A target device of SELECT INTO, with its measurements. Names can have placeholders: `::` (see `REST`), and `${2}`
+    for level 2 of the source series' path."""
 
     nodes: tuple[str, ...]
     measurements: tuple[str, ...]

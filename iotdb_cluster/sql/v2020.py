@@ -87,6 +87,6 @@ def stored_path(text: str, start: int) -> str:
 
 
 def check_root(word: str, start: int) -> None:
-    """Raise `ParseError` for `ROOT` or `Root`."""
+    """Raise `ParseError` if a word is `root` with any letter in upper case."""
     if word != ROOT and word.lower() == ROOT:
         raise ParseError(f"{shown(word)}: paths begin with 'root', in lower case", start, start + len(word))

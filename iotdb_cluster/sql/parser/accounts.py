@@ -14,7 +14,8 @@ _SYSTEM = (
 _OF_SERVER = (*_SECURITY, *_SYSTEM)
 """Privileges that can only be granted on `root.**`."""
 _BACKUP = "BACKUP"
-"""A privilege that only this project has, and that ALL does not include. The executor checks its path."""
+"""The privilege BACKUP, which Apache IoTDB does not have, and which ALL does not include. The path on which it is
+granted is checked when the statement runs."""
 _GROUPS = {
     "READ": ("READ_DATA", "READ_SCHEMA"),
     "WRITE": ("WRITE_DATA", "WRITE_SCHEMA"),
@@ -94,10 +95,10 @@ def _check_covers_something(pattern: str) -> None:
 
 
 def _outermost(patterns: tuple[str, ...]) -> list[str]:
-    """Return the patterns that are not below another one.
+    """Return those path patterns of a REVOKE that do not lie below another one in the list.
 
-    A REVOKE on such a pattern leaves nothing to revoke below it.
-    """
+    Revoking a privilege on a path also revokes it everywhere below, which would leave nothing to revoke for the other
+    patterns."""
     by_place = {pattern.removesuffix(".**"): pattern for pattern in patterns}
     return [
         pattern

@@ -20,8 +20,8 @@ from iotdb_cluster.types.dates.datetimes import to_datetime
 def create(reader: Reader) -> CreateContinuousQuery:
     """Parse the part after CREATE CQ.
 
-    No window is ever skipped, so the start of RANGE and the TIMEOUT POLICY have no effect.
-    """
+    A continuous query here computes every time window, even if it runs late. So the first duration of RANGE and the
+    TIMEOUT POLICY are accepted, but have no effect."""
     source, name = reader.source, reader.name()
     every, boundary, delay = None, None, 0
     if reader.accept("RESAMPLE"):

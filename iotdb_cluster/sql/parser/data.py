@@ -17,7 +17,7 @@ from iotdb_cluster.types.precision import GREATEST_TIME
 
 _TIMES = ("TIME", "TIMESTAMP")
 _MOST_DIGITS = 300
-"""The maximum length of an integer that is read as a DOUBLE.
+"""The most digits of an integer in an INSERT that is read as a DOUBLE because it exceeds 64 bits.
 
 Every number with this many digits is in the range of a DOUBLE.
 """

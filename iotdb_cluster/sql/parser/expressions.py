@@ -11,7 +11,8 @@ _BINARY_OPERATORS = {
     "OR": 1, "AND": AND_PRIORITY, **dict.fromkeys(COMPARISONS, 7), "+": 8, "-": 8, "*": 9, "/": 9, "%": 9,
 }  # fmt: skip
 _PREDICATES = {"IN": 3, "CONTAINS": 3, "IS": 4, "BETWEEN": 5, "LIKE": 6, "REGEXP": 6}
-"""The precedence of each predicate. A predicate follows its operand, and may have the word NOT in front."""
+"""The precedence of each predicate. Its keyword follows the operand, and may have the word NOT in front, as in
+`a NOT IN (1, 2)`."""
 _UNARY_PRIORITY = 10
 
 _CONSTANTS = {"TRUE": True, "FALSE": False}
@@ -203,13 +204,14 @@ def _call(reader: Reader, written: str) -> Call:
 def _is_option(reader: Reader, name: str) -> bool:
     """Tell whether a function's next argument is an option, such as `'key'='value'`.
 
-    Without quotes it is a comparison, except in COUNT_IF, which takes only one comparison.
-    """
+    The caller has already seen the `=`. With an unquoted key, the argument is a comparison instead. COUNT_IF is the
+    exception: after its first argument, any key but KEEP begins an option."""
     return reader.next.kind == "string" or (name == "count_if" and reader.next.key != "KEEP")
 
 
 def parse_keep(reader: Reader) -> Constant:
-    """Parse how many consecutive rows a group needs: `3`, or `keep >= 3`."""
+    """Parse the condition on a number of consecutive rows that COUNT_IF and GROUP BY CONDITION take, such as
+    `keep >= 3`. A bare `3` means the same."""
     if reader.accept("KEEP"):
         sign = reader.expect_one_of(">=", "<=", ">", "<", "=", "!=")
         text = f"keep {sign} {reader.integer()}"

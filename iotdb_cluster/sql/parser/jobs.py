@@ -6,6 +6,6 @@ from iotdb_cluster.sql.statements import DropJob
 
 
 def drop(reader: Reader) -> DropJob:
-    """Parse `kind name [OF USER user]`."""
+    """Parse the rest of `DROP JOB kind name [OF USER user]`."""
     kind, name = reader.name().lower(), reader.text_or_name()
     return DropJob(kind, name, accounts.user(reader) if reader.accept("OF", "USER") else None)

@@ -5,13 +5,13 @@ from iotdb_cluster.sql.statements import ClearPipeLosses, DropPipe
 
 
 def drop(reader: Reader) -> DropPipe:
-    """Parse `[IF EXISTS] name`."""
+    """Parse the rest of `DROP PIPE [IF EXISTS] name`."""
     if_exists = reader.accept("IF", "EXISTS")
     return DropPipe(reader.text_or_name(), if_exists)
 
 
 def alter(reader: Reader) -> ClearPipeLosses:
-    """Parse `name CLEAR LOSSES`."""
+    """Parse the rest of `ALTER PIPE name CLEAR LOSSES`."""
     name = reader.text_or_name()
     reader.expect("CLEAR", "LOSSES")
     return ClearPipeLosses(name)

@@ -31,7 +31,7 @@ GREATEST_INT32 = 2**31 - 1
 NO_QUOTES = "write a time without quotes"
 
 _NEED_QUOTES = frozenset(":@#$")
-"""Names may contain these characters, but a node of a path needs backticks then."""
+"""The characters that a name may contain without quotes, but that need backticks in a level of a path."""
 _AFTER_OPERAND = frozenset({
     "FROM", "AS", "INTO", "AND", "OR", "NOT", "IS", "IN", "CONTAINS", "BETWEEN", "LIKE", "REGEXP", "GROUP", "HAVING",
     "ORDER", "FILL", "LIMIT", "OFFSET", "SLIMIT", "SOFFSET", "ALIGN", "ASC", "DESC", "NULLS", "WHEN", "THEN", "ELSE",
@@ -68,11 +68,13 @@ class Reader:
         """The index of the next token."""
         self.tokens, self._invalid = split(source.text, source.rules)
         self.starts: dict[str, Token] = {}
-        """The first token of some clauses, for error messages."""
+        """The first token of each clause that `begins` has accepted, by the clause's first word. Error messages point
+        to these tokens."""
         self._depth = 0
         self._farthest = 0
         self._expected: list[str] = []
-        """The words that the parser has looked for at `_farthest` without success."""
+        """The words that the parser has looked for without success at the farthest position that it has reached. A
+        syntax error lists them."""
 
     # ---- single tokens
 
@@ -176,10 +178,10 @@ class Reader:
             self._expected.append(expected)
 
     def invalid(self, token: Token, problem: str, *, is_literal: bool = False) -> NoReturn:
-        """Raise the error for valid syntax that has no valid meaning.
+        """Raise the error for a statement that follows the grammar but has no valid meaning.
 
-        In the 2020 dialect, a bad literal has its own status code.
-        """
+        In the 2020 dialect, the error points to `token`, and has a different status code if the cause is a bad literal
+        (`is_literal`)."""
         if self.next.kind == "invalid" and self._invalid:
             raise self._invalid
         if self.is_2020:
@@ -297,7 +299,7 @@ class Reader:
         return self.rest_of_path(ROOT, in_pattern=True)
 
     def rest_of_path(self, first: str, *, in_pattern: bool) -> str:
-        """Parse the nodes after the first one. Returns the whole path."""
+        """Parse the levels of a path that follow its first one, `first`, and return the whole path."""
         nodes = [first]
         while self.next.key == ".":
             self.take()
@@ -307,14 +309,14 @@ class Reader:
         return ".".join(nodes)
 
     def patterns(self) -> tuple[str, ...]:
-        """Parse patterns with commas between them."""
+        """Parse a comma-separated list of paths from root, which may have wildcards."""
         found = self.list_of(Reader.pattern)
         if self.is_strict and len(found) > MAX_PATHS:
             raise self.peek(-1).error(f"the list has more than {MAX_PATHS} items")
         return found
 
     def path(self) -> str:
-        """Parse the path of one device or series."""
+        """Parse the path of one device or series. Only in the 2020 dialect are wildcards refused here."""
         token, path = self.next, self.pattern()
         if self.is_2020 and not WILDCARDS.isdisjoint(nodes_of(path)):
             raise token.error(f"unexpected {shown(path)}, a path with '*', expected a path from root")
@@ -350,7 +352,8 @@ class Reader:
 
 
 def checked_node(name: str) -> str:
-    """Return the name of a node that has no backticks; raises an error if it needs them."""
+    """Return a level of a path that was written without backticks. Raises an error if it contains `:`, `@`, `#` or `$`,
+    which need them."""
     if not _NEED_QUOTES.isdisjoint(name):
         raise_semantic_error(
             f"{name[:60]} is illegal, unquoted node name can only consist of digits, characters and underscore, "

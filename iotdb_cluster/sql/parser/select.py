@@ -111,7 +111,8 @@ def _into_nodes(reader: Reader) -> list[str]:
 
 
 def _is_by_device(reader: Reader) -> bool:
-    """Parse the last clause: ALIGN BY, GROUP BY DEVICE or DISABLE ALIGN."""
+    """Parse the optional last clause (ALIGN BY, GROUP BY DEVICE or DISABLE ALIGN), and tell whether the rows are
+    aligned by device."""
     if reader.accept_new("ALIGN", "BY"):
         return reader.expect_one_of("DEVICE", "TIME") == "DEVICE"
     if reader.accept_2020("GROUP", "BY", "DEVICE"):
@@ -175,7 +176,8 @@ def _group_by(reader: Reader) -> tuple[Grouping | None, tuple[int, ...], tuple[s
 
 
 def _grouping(reader: Reader) -> Grouping:
-    """Parse a grouping up to its last parenthesis."""
+    """Parse one grouping of GROUP BY (time windows, SESSION, VARIATION, CONDITION or COUNT), except for its closing
+    parenthesis."""
     if reader.accept_new("SESSION", "("):
         return tree.SessionGroups(reader.duration())
     if reader.accept_new("VARIATION", "("):
@@ -251,7 +253,8 @@ _AFTER_SORT_KEY = frozenset(
 
 
 def _order_and_fill(reader: Reader) -> tuple[tuple[SortKey, ...], GapFill | None, tuple[FillRule, ...]]:
-    """Parse ORDER BY, FILL, and FILL with types, in any order."""
+    """Parse ORDER BY and FILL, in any order. Returns the sort keys, the plain FILL, and the rules of the 2020 dialect's
+    FILL per data type, as in `FILL(double[linear])`."""
     order: tuple[SortKey, ...] = ()
     fill: GapFill | None = None
     rules: tuple[FillRule, ...] = ()

@@ -80,7 +80,8 @@ def _pattern(reader: Reader, default: str = "root.**") -> tuple[str, ...]:
 
 
 def _node(reader: Reader, default: str = ROOT) -> tuple[str, ...]:
-    """Parse an optional pattern as `_pattern` does, but refuse wildcards from clients of IoTDB 0.10."""
+    """Parse the optional path of SHOW CHILD or COUNT NODES, and return it, or `default`, as a tuple of one. Wildcards
+    are refused from clients of IoTDB 0.10."""
     (pattern,) = _pattern(reader, default)
     if reader.is_strict and WILDCARD in nodes_of(pattern):
         raise reader.peek(-1).error(f"{shown(pattern)} is not a node: name one without wildcards")

@@ -109,7 +109,8 @@ def _maintenance(reader: Reader) -> Statement:
 
 
 def _skip_nodes(reader: Reader) -> None:
-    """Parse `[ON CLUSTER | ON LOCAL]`. A flush is an entry of a group's log, so it always reaches all replicas."""
+    """Parse and ignore `[ON CLUSTER | ON LOCAL]`. A flush is an entry of a data group's Raft log, so it always reaches
+    all replicas."""
     if reader.accept_new("ON"):
         reader.expect_one_of("CLUSTER", "LOCAL")
 
@@ -137,7 +138,10 @@ def _kill(reader: Reader) -> Statement:
 
 
 def _without_effect(*parts: str) -> Callable[[Reader], Statement]:
-    """Return a parser for a statement about properties and labels, which had no visible effect in IoTDB 0.10 either."""
+    """Return a parser for a statement about properties and labels, which had no visible effect in IoTDB 0.10 either.
+
+    `parts` describes the rest of the statement. `name`, `pattern` and `label` stand for a token of that kind, and
+    anything else is a keyword."""
 
     def rest(reader: Reader) -> Statement:
         for part in parts:

@@ -43,7 +43,8 @@ def measurement(token: Token) -> str | None:
 
 
 def _suffix(token: Token) -> str | None:
-    """Return the stored form of a token as a path relative to those of FROM, or None if it cannot be one."""
+    """Return the stored form of the path that a token names, relative to the paths of FROM, or None if the token cannot
+    be a relative path."""
     if token.kind == "path":
         return None if token.text.startswith(f"{ROOT}.") else token.text
     is_path = token.key in WILDCARDS or (token.kind == "real" and _PATH_OF_INTEGERS.fullmatch(token.text))
@@ -76,7 +77,9 @@ def item(reader: Reader) -> Expression:
 
 
 def value(reader: Reader) -> Constant | None:
-    """Parse a value if one comes next. The text keeps its quotes, because the type of a series gives it its meaning."""
+    """Parse a value of the 2020 dialect, or return None if none comes next.
+
+    The constant's `text` keeps the quotes of a string, because the text is later converted to the type of a series."""
     time = reader.time_expression()
     if time is not None:
         return Constant(time, str(time))
@@ -101,7 +104,8 @@ def required_value(reader: Reader) -> Constant:
 
 
 def condition(reader: Reader, word: str = "OR") -> Expression:
-    """Parse terms with OR between them. Each of them consists of predicates with AND between them."""
+    """Parse a WHERE condition of the 2020 dialect: terms with OR between them, each of which consists of predicates
+    with AND between them. With `word` set to AND, parse only one such term."""
     terms: list[Expression] = []
     while not terms or reader.accept(word):
         terms.append(condition(reader, "AND") if word == "OR" else _predicate(reader))
@@ -190,10 +194,11 @@ def fill_rule(reader: Reader) -> FillRule:
 
 
 def filled_at(query: Query, rules: tuple[FillRule, ...], token: Token) -> Query:
-    """Return the query with `WHERE time = t` turned into the time at which to fill.
+    """Return the 2020 dialect's query `... WHERE time = t FILL(type[...])` with the time and the `rules` moved into
+    `fill_at`.
 
-    Its items lose their functions, as in IoTDB 0.10.
-    """
+    As in IoTDB 0.10, aggregate functions in the SELECT list are dropped, which leaves their paths. Raises `ParseError`
+    at `token` for any other condition, or for clauses that this FILL does not allow."""
     items = [each.arguments[0] if isinstance(each, Call) else each for each in (it.expression for it in query.items)]
     has_paths = all(isinstance(each, Path) for each in items) and all(
         each.name in v2020.FUNCTIONS for it in query.items if isinstance(each := it.expression, Call)
@@ -245,7 +250,7 @@ def check_query(query: Query, items: Sequence[Token], clauses: Mapping[str, Toke
 
 
 def check_patterns(patterns: Sequence[str], token: Token) -> None:
-    """Raise `ParseError` for the wildcard `**`."""
+    """Raise `ParseError` at `token` if a pattern has the wildcard `**`, which IoTDB 0.10 does not know."""
     for pattern in patterns:
         if ANY_NODES in nodes_of(pattern):
             raise token.error(f"{shown(pattern)}: leave out '**'; a path also matches all series below it")
