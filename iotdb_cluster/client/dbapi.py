@@ -48,7 +48,10 @@ DATETIME = TypeObject({"TIMESTAMP"})
 ROWID = TypeObject(())
 
 Description = tuple[str, str, None, None, None, None, bool]
-"""Label, type code (the name of a data type, which is INT64 for the time), and whether it can be None."""
+"""One item of `Cursor.description`: a column's label, its type code, four unused fields, and whether it can be None.
+
+The type code is the name of a data type, which is INT64 for the time.
+"""
 
 
 class Connection:
@@ -190,7 +193,7 @@ class Cursor:
         self.close()
 
     def _statements_of(self, operation: str, sets: Iterable[Sequence[object]]) -> tuple[list[str], str | None]:
-        """Fill in each set of parameters, and warn as `Session` does if an INSERT would lose or misplace rows.
+        """Return a statement for each set of parameters, and warn if an INSERT would lose or misplace rows.
 
         Also returns these warnings for `Session.warning`.
         """

@@ -1,4 +1,4 @@
-"""The exceptions of PEP 249. Each has the `code` of the interface, and the original error as its cause."""
+"""The exceptions of PEP 249. Each has the server's status `code`, and the original error as its cause."""
 
 import builtins
 from collections.abc import Iterator
@@ -80,7 +80,7 @@ _BY_CODE: dict[StatusCode, type[Error]] = {
 
 @contextmanager
 def translated() -> Iterator[None]:
-    """Raise errors of this project as those of PEP 249."""
+    """Convert this project's errors within the `with` block to the exceptions of PEP 249."""
     try:
         yield
     except ClusterError as error:

@@ -1,4 +1,4 @@
-"""Puts the parameters of DB-API into statements, with the rules for times and gaps that `Session` has for rows."""
+"""Puts the parameters of DB-API into statements, and treats timestamps and missing values as `Session` does in rows."""
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from datetime import datetime, tzinfo
@@ -69,7 +69,10 @@ def _as_time(value: object) -> object:
 
 
 def _plain(parameters: Any, zone: tzinfo) -> Any:
-    """Copy parameters, with None for each gap, and a zone for datetimes with `fold=1`, which no literal can state."""
+    """Copy parameters, and replace each missing value by None.
+
+    A datetime with `fold=1` and no zone gets `zone`, because no literal can state the fold.
+    """
     if isinstance(parameters, Mapping | str | bytes):
         return parameters  # `with_parameters` refuses these.
     plain = [None if is_missing(value) else value for value in parameters]

@@ -13,7 +13,7 @@ from iotdb_cluster.types.devices import STRONG_READS, DeviceScan
 from iotdb_cluster.types.status.refused_writes import CAUSE_MAX_CHARACTERS, ONLY_WRITES, REPORTS_REFUSALS
 
 Route = Failover[Login]
-"""The connection to a node. If that node cannot be reached, it leads to one of the session's other nodes."""
+"""The connection to a node. If that node cannot be reached, calls go to one of the session's other nodes."""
 
 _NOT_FORWARDED: Mapping[str, str] = MappingProxyType({})
 
@@ -23,8 +23,9 @@ class InternalSession(Session):
 
     Each public method of `Session` must keep working in all later releases. So a new internal call belongs here.
 
-    It issues no `DataWarning`, suggests no names, and neither refuses late times nor checks for other threads. The
-    programs that use it check their input by the rules of their own protocols, and a restore must write any time.
+    It issues no `DataWarning`, suggests no names, and neither refuses timestamps after the year 2286 nor checks for
+    other threads. The programs that use it check their input by the rules of their own protocols, and a restore must
+    write any time.
     """
 
     _is_for_users = False
@@ -64,16 +65,16 @@ class InternalSession(Session):
     # -- routes --------------------------------------------------------------------------------------------------------
 
     def write_to_leaders(self, *, is_wanted: bool) -> None:
-        """Turn the option `direct` of the session on or off."""
+        """Turn on or off the option `direct`, which sends rows straight to the leaders of their data groups."""
         self._logins.is_direct = is_wanted
 
     @property
     def default_route(self) -> Route:
-        """The route of the calls that concern no device."""
+        """The connection for the calls that concern no device."""
         return self._logins.failover_for()
 
     def routes_of(self, devices: Sequence[str]) -> Sequence[Route]:
-        """Return the route of each device. With `direct`, it leads to the leader of the device's data group."""
+        """Return for each of these sorted devices a connection that tries its data group's leader first."""
         (routes,) = self._logins.failovers_for([devices])
         return routes
 
@@ -119,7 +120,7 @@ class InternalSession(Session):
 class TransferSession(InternalSession):
     """A session for programs that choose the size of their calls themselves, such as `import`.
 
-    Its `timeout_ms` limits silence, and not a whole call. So it works over any link.
+    Its `timeout_ms` limits the time without progress, and not a whole call. So it also works over a slow network.
     """
 
     _limits_only_silence = True

@@ -16,7 +16,10 @@ log = structlog.get_logger()
 
 INTERVAL_S = 60.0
 SOON_S = 5.0
-"""News is reported after so long. So a wait that an election causes usually ends before it becomes a warning."""
+"""The delay before a new state or a loss of data is reported.
+
+So a wait that an election causes usually ends before it becomes a warning.
+"""
 RETRY_S = 15.0
 TIMEOUT_MS = 5_000
 
@@ -64,7 +67,10 @@ class JobReporter:
         self.counts: Mapping[str, int] = {}
         """Up to 16 numbers with lower-case words as names. SHOW JOBS lists them."""
         self.progress: int | None = None
-        """The time up to which the work is done, in the cluster's unit. None keeps the one that the cluster has."""
+        """The timestamp up to which the work is done, in the cluster's unit.
+
+        None keeps the progress that the cluster has.
+        """
         self._session = session
         self._kind = kind
         self._name = _short_name(name)
@@ -98,7 +104,7 @@ class JobReporter:
         self._last_drop = _Noted(text, self._now_s())
 
     def note_drop_if_restarted(self, text: str) -> None:
-        """Record a drop as `note_drop` does, but only if an earlier run of this job has made progress.
+        """Record a loss of data as `note_drop` does, but only if an earlier run of this job has made progress.
 
         The next report finds out whether it has.
         """
@@ -140,7 +146,7 @@ class JobReporter:
         self.report_now()
 
     def _report_drop_of_restart(self) -> None:
-        """Report the drop that `note_drop_if_restarted` has announced, if SHOW JOBS has progress of an earlier run.
+        """Report the loss that `note_drop_if_restarted` announced, if SHOW JOBS has progress of an earlier run.
 
         This is only called after a successful report, because a query has the session's longer timeout.
         """

@@ -62,14 +62,20 @@ class QueryHandle:
 
     login: Login
     first: Any
-    """The `QueryAnswer`. With `isAll`, there are no more rows, and the query is closed."""
+    """The node's first response, a `QueryAnswer`.
+
+    If it has `isAll`, there are no more rows, and the query is closed.
+    """
     timeout_ms: int
     on_message: Callable[[str | None], None] = lambda _: None
     """Gets the message of each later page, which may have new warnings."""
 
 
 class _BegunPage:
-    """A page that iteration hands out row by row. Another reader can take over the rows that are left."""
+    """A page of a result that iteration hands out row by row.
+
+    Another reading method can take over the rows that are left.
+    """
 
     def __init__(self, page: Page, *, has_time: bool) -> None:
         self._page = page
@@ -87,7 +93,7 @@ class _BegunPage:
         return length_hint(self._position)
 
     def take_rest(self) -> Page:
-        """Return the rows that are left, and end `rows`."""
+        """Return the rows that are left as a page, and end the iterator `rows`."""
         rest = self._page.rows_from(len(self._page) - self.left)
         self._first_column.clear()
         return rest
@@ -159,7 +165,7 @@ class Result:
         if len(self.types) != len(self.columns):
             raise MalformedInput(f"{len(self.columns)} columns and {len(self.types)} types")
         self.type_names: tuple[str, ...] = tuple(opened.first.types or answer.dataTypeList or ())
-        """The types as current clients know them, such as BLOB."""
+        """The name of each column's type as clients of Apache IoTDB 2 know it, such as BLOB."""
         self.has_time: bool = not answer.ignoreTimeStamp
         self.operation: str = answer.operationType or ""
         distinct = dict(zip(self.columns, self.types, strict=True))
@@ -183,7 +189,9 @@ class Result:
             yield from self._begun.rows
 
     def read(self) -> Page:
-        """Return all remaining rows. Issues a `DataWarning` if an earlier reader took them all, or `close` did.
+        """Return all remaining rows as one page.
+
+        Issues a `DataWarning` if an earlier read took them all, or if `close` has cut the result off.
 
         If the node fails before any row was returned, the query runs again on the next one.
         """
@@ -229,7 +237,10 @@ class Result:
             self._warn("this result was closed before its end, so rows are missing. Read it before you close it")
 
     def _next_page(self) -> Page | None:
-        """Return the page that `_take_page` does. Issues a `DataWarning` at an end that `close` has caused."""
+        """Return the next rows as `_take_page` does.
+
+        At the end, issue a `DataWarning` if `close` has cut the result off.
+        """
         page = self._take_page()
         if page is None:
             self._warn_if_cut_off()
@@ -256,7 +267,10 @@ class Result:
             return page
 
     def _check_unbroken(self) -> None:
-        """Refuse to go on after a read that failed. It has lost pages, which another reader would skip in silence."""
+        """Raise an error if an earlier read has failed.
+
+        That read has lost pages, which a later one would silently skip.
+        """
         if isinstance(self._failure, RequestError):
             raise self._failure
         if self._failure is not None:
@@ -293,7 +307,7 @@ class Result:
     def to_pandas(self, *, dates: bool = False) -> "DataFrame":
         """Return all remaining rows as a DataFrame that has the times as its index. This needs pandas.
 
-        Integers beside gaps are floats, or `Int64` if a float would round them. `dates` is as for `to_arrow`.
+        Integer columns with gaps become floats, or `Int64` if a float would round them. `dates` is as for `to_arrow`.
         """
         pandas = import_optional("pandas")
         table = self.to_arrow(dates=dates)
@@ -412,7 +426,7 @@ class Result:
 
 
 def import_optional(module: str) -> Any:
-    """Import an optional library. Raises `CommandRefused` with the command that installs it."""
+    """Import an optional library. If it is missing, raise `CommandRefused` with the command that installs it."""
     try:
         return import_module(module)
     except ImportError:
@@ -421,7 +435,7 @@ def import_optional(module: str) -> Any:
 
 @lru_cache
 def _arrow_time(zone: tzinfo, precision: Precision) -> pa.DataType:
-    """Arrow's type for times in a zone. It is in UTC if Arrow cannot name the zone, such as +08:00:30."""
+    """Return Arrow's type for timestamps in a zone, or in UTC if Arrow cannot name the zone, such as +08:00:30."""
     try:
         return pa.timestamp(precision.value, zone)
     except pa.ArrowInvalid:

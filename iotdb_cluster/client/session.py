@@ -159,7 +159,10 @@ class Session:
         self.warning: str | None = None
         """The warnings about the last statement, batch or write, if any: a line for each."""
         self._suggested: str | None = None
-        """The lines of `warning` about the names of the last query. They stay if a later page has other warnings."""
+        """The lines of `warning` that suggest names for the last query's unmatched paths.
+
+        They stay if a later page has other warnings.
+        """
         self._unmatched: Sequence[Sequence[str]] = ()
         """The names of the last query that match no series, as the node has reported them."""
         self._warnings = WarningIssuer()
@@ -416,8 +419,8 @@ class Session:
     ) -> None:
         """Write rows of many devices that are in columns already, in as few calls as possible.
 
-        For each series and time, the last row counts. Raises `RowsRefused` with the rows that were not written, or only
-        in part. Rows are numbered across all groups.
+        For each series and time, the last row counts. Raises `RowsRefused` with the rows that were not written, or were
+        written only in part. Rows are numbered across all groups.
 
         `tag_keys_version` is for writers of line protocol, whose devices follow from a response to `claim_tag_keys`.
         Unless a node confirms that version, it writes nothing, and `TagKeysChanged` is raised.
@@ -456,8 +459,8 @@ class Session:
     ) -> Refused:
         """Warn of the rows that a write would lose or misplace, and return the rows that must not be sent.
 
-        Those are the rows after the year 2286, in the current dialect. Raises `ValueRefused` if all rows are such, or
-        if any is and the write `is_atomic`.
+        In the current dialect, rows after the year 2286 must not be sent. Raises `ValueRefused` if that applies to all
+        rows, or if it applies to any and the write `is_atomic`.
         """
         if not self._is_for_users:
             return {}
@@ -545,7 +548,7 @@ class Session:
         return result
 
     def _add_suggestions(self, refusal: StatusError, sql: str) -> None:
-        """Append similar names to the refusal of a path without a match, unless there are none."""
+        """Append suggestions of similar names, if there are any, to the error about a path that matches no series."""
         from iotdb_cluster.client.statement_trees import selected_paths
         from iotdb_cluster.client.suggestions import NO_SERIES
 
@@ -565,7 +568,10 @@ class Session:
             raise
 
     def _suggestions(self, paths: Sequence[Sequence[str]]) -> list[str]:
-        """Return a hint for each path without a match. A path is the one after FROM, and the selected one."""
+        """Return a hint for each path that matches no series.
+
+        Each path is a pair: the path after FROM, and the selected path.
+        """
         from iotdb_cluster.client.suggestions import NameLookup
 
         def query(sql: str) -> Result:
@@ -597,7 +603,7 @@ class Session:
 
     @_takes_turn
     def execute_batch(self, statements: Sequence[str]) -> None:
-        """Run all statements in order, even if some fail. Raises `RowsRefused` with those that failed."""
+        """Run all statements in order, even if some fail. Raises `RowsRefused` with the statements that failed."""
         self.warning = None
         if not statements:
             return
@@ -719,9 +725,10 @@ class Session:
         device: str | None = None,
         check_answer: Callable[[Any], None] = lambda answer: check(getattr(answer, "status", answer)),
     ) -> Any:
-        """Send a call with the `args` for a session id, and check its status. Returns the answer.
+        """Call a Thrift method, check the status of the response, and return the response.
 
-        `device` is the device of the written rows.
+        `args` builds the arguments from the session id. `device` is the device of the written rows, whose leader gets
+        the call with `direct`.
         """
 
         def attempt(login: Login, timeout_ms: int) -> Any:
@@ -754,7 +761,7 @@ def _dialect_of_environment() -> SqlDialect | None:
 
 
 def _dialect_of(name: str | None, todays_sql: bool = False) -> SqlDialect | None:
-    """The dialect that the arguments or the environment choose, if any."""
+    """Return the SQL dialect that the arguments or the environment choose, or None."""
     if name is None:
         return SqlDialect.CURRENT if todays_sql else _dialect_of_environment()
     if name not in tuple(SqlDialect):

@@ -25,7 +25,7 @@ class InsertedRow(NamedTuple):
     device: str
     time: int
     values: dict[str, int]
-    """By measurement. Values that are not parameters are left out."""
+    """The position of each value's parameter, by measurement. Values that are not parameters are left out."""
 
 
 def labels_of_times(statement: str, dialect: str, labels: tuple[str, ...]) -> set[str]:
@@ -37,7 +37,7 @@ def labels_of_times(statement: str, dialect: str, labels: tuple[str, ...]) -> se
 
 
 def selected_paths(statement: str, dialect: str) -> list[tuple[str, str]]:
-    """Return each path after FROM of a query with each selected path. Other statements have none."""
+    """Return all pairs of a path after FROM and a selected path of a query. Other statements have none."""
     query = _parsed(statement, dialect)
     if not isinstance(query, Query):
         return []
@@ -47,7 +47,10 @@ def selected_paths(statement: str, dialect: str) -> list[tuple[str, str]]:
 
 @lru_cache(64)
 def inserted_rows(statement: str, dialect: str, parameter_count: int) -> list[InsertedRow]:
-    """Return the rows of an INSERT with question marks whose time is a parameter. Other statements have none."""
+    """Return those rows of an INSERT whose time is a `?` parameter, with the positions of their parameters.
+
+    Other statements have none.
+    """
     # The parser knows no question marks. They are where a statement with zeros differs from one with their numbers.
     blank, numbered = (
         _parsed(with_parameters(statement, numbers, RULES[dialect]), dialect)

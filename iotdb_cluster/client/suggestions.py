@@ -15,7 +15,10 @@ NO_SERIES = "matches no series"
 
 
 class NameLookup:
-    """Looks up the names of series with queries in one dialect. Patterns have the stored form."""
+    """Looks up the names of series with queries in one dialect.
+
+    Patterns are in stored form, which is how the nodes keep paths, and not as SQL quotes them.
+    """
 
     def __init__(self, query: Callable[[str], Result], dialect: str) -> None:
         self._query = query
@@ -41,7 +44,10 @@ class NameLookup:
         return f"{problem}; try {self.text(similar)}." if similar and self._count(similar) else f"{problem}."
 
     def hints(self, paths: Sequence[Sequence[str]]) -> list[str]:
-        """Return the hints for some pairs of a prefix and a suffix. If a lookup fails, the last hint says so."""
+        """Return the `hint` for each of the first `MOST_CHECKED` pairs of prefix and suffix that matches no series.
+
+        If a lookup fails, the last hint says so.
+        """
         hints: list[str | None] = []
         for prefix, suffix in paths[:MOST_CHECKED]:
             try:
@@ -53,7 +59,10 @@ class NameLookup:
         return list(dict.fromkeys(filter(None, hints)))
 
     def similar(self, pattern: str) -> str | None:
-        """Return the pattern with the most similar existing name at each level, up to its first wildcard."""
+        """Return the pattern with the most similar existing name at each level, up to its first wildcard.
+
+        Returns None if some level has no similar name.
+        """
         found, *nodes = nodes_of(pattern)
         for level, node in enumerate(nodes):
             if WILDCARD in node:

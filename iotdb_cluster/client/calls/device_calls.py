@@ -31,12 +31,15 @@ class DeviceBlock:
 
     devices: tuple[str, ...]
     positions: NDArray[np.int32]
-    """The position of each device among those of the scan."""
+    """The position of each device in the scan's list of devices."""
     counts: NDArray[np.int32]
     """The number of rows of each device, at least one."""
     times: Times
     columns: Mapping[ColumnKey, Column]
-    """By measurement and stored type. Strings are bytes. A column that none of the devices has may be missing."""
+    """The columns, by measurement and stored type.
+
+    Strings are bytes. A column that none of the devices has may be missing.
+    """
 
     def __len__(self) -> int:
         return len(self.times)

@@ -1,4 +1,4 @@
-"""Divides blocks among the leaders of their devices, and calls these leaders in parallel."""
+"""Divides blocks of rows among the leaders of their devices' data groups, and calls these leaders in parallel."""
 
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor, wait
@@ -16,7 +16,7 @@ from iotdb_cluster.storage.columns.blocks import Positions
 from iotdb_cluster.types.block import Block
 
 SHARE_MIN_BYTES = 32 * 1024
-"""Blocks are divided only if the leaders get this much on average, which is about 300 rows of 10 numbers.
+"""Blocks are divided only if the leaders get this many bytes on average, which is about 300 rows of 10 numbers.
 
 A small log entry costs nearly as much as a large one. A node joins small requests of many clients before it divides
 them, which makes fewer entries than if each client divided its own.
@@ -35,7 +35,11 @@ class NumberedBlock(NamedTuple):
 
 
 def by_leader(logins: Logins, blocks: Sequence[NumberedBlock]) -> dict[Failover[Login], list[NumberedBlock]]:
-    """Divide blocks among the connections that should send them. A device's rows stay in one list, in their order."""
+    """Divide blocks of rows among the connections to the leaders of their devices' data groups.
+
+    A device's rows stay in one list, in their order. Without `direct`, or if the blocks are too small to be worth
+    dividing, one connection gets all of them.
+    """
     if not logins.is_direct:
         return {logins.failover_for(): list(blocks)}
     targets = logins.failovers_for([each.block.devices for each in blocks])

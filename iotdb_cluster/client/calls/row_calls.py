@@ -23,7 +23,10 @@ Refused = dict[int, RequestError]
 
 
 class TagKeysChanged(RequestError):
-    """Raised if a node cannot confirm the version of the tag keys from which the caller has derived its devices."""
+    """Raised if a node cannot confirm the version of the tag keys from which the caller has derived its devices.
+
+    Tag keys say which tag of line protocol goes to which level of a device's path.
+    """
 
 
 class TextRow(NamedTuple):
@@ -36,7 +39,7 @@ class TextRow(NamedTuple):
 
 
 class RowCalls:
-    """Sends rows and blocks, and retries those that had no effect.
+    """Sends rows and blocks of rows to the nodes, and retries the writes that certainly had no effect.
 
     With `repeatable`, it also retries a call that may have had an effect.
     """
@@ -46,7 +49,11 @@ class RowCalls:
         self._repeatable = repeatable
 
     def insert_rows(self, rows: Sequence[TextRow]) -> Refused:
-        """Write rows. Those that had no effect are sent again, without the others."""
+        """Write rows, and return the refused ones with their errors.
+
+        Rows whose write had no effect are sent again, without the others. With `repeatable`, so are rows whose outcome
+        is unknown.
+        """
         refused: Refused = {}
         unsent = list(range(len(rows)))
 
@@ -78,7 +85,11 @@ class RowCalls:
         return refused
 
     def insert_blocks(self, parts: Sequence[TableBlock], tag_keys_version: int | None = None) -> Refused:
-        """Write blocks in their order. Raises an error only if no node has given a result for single rows."""
+        """Write blocks in their order, and return the refused rows with their errors.
+
+        Raises `TagKeysChanged` if any node cannot confirm `tag_keys_version`. Other errors are raised only if all calls
+        have failed without a result for single rows.
+        """
         shares = by_leader(self._logins, [NumberedBlock(part.block, part.rows) for part in parts])
         calls = {
             failover: _BlockCall(share, tag_keys_version, repeatable=self._repeatable)
@@ -106,7 +117,10 @@ class _BlockCall:
         self._tag_keys_version = tag_keys_version
         self._repeatable = repeatable
         self.refused: Refused | None = None
-        """By the last response that had a result for single rows."""
+        """The refused rows of the last response that had a result for single rows.
+
+        None until there is such a response.
+        """
 
     def _encode(self, blocks: Sequence[NumberedBlock]) -> None:
         self._blocks = blocks
@@ -116,8 +130,8 @@ class _BlockCall:
     def attempt(self, login: Login, timeout_ms: int) -> None:
         """Send the blocks once, and record the refused rows. Raises an error if all blocks should be sent again.
 
-        A repeatable call is also sent again if only some of its groups have failed. It goes whole, because the rows of
-        a device must keep their order.
+        A repeatable call is also sent again if only some of the data groups have failed. It is sent as a whole, because
+        the rows of a device must keep their order.
         """
         if self._tag_keys_version is not None and not supports(login.node_format, Feature.CHECKED_TAG_KEYS):
             raise TagKeysChanged("this node cannot check the version of the tag keys")

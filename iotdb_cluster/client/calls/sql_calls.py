@@ -13,7 +13,7 @@ from iotdb_cluster.protocol.wire.codec import ApplicationError
 
 BATCH_FAILED = -3
 STATEMENT_ID = 0
-"""Required by the interface. These sessions identify queries by their own ids."""
+"""The statement id that the Thrift interface requires. It is a constant, because the query id identifies a query."""
 
 
 class SqlCalls:
@@ -23,12 +23,12 @@ class SqlCalls:
         self._logins = logins
         self._timeout_ms = timeout_ms
         self._only_mirrored: set[Address] = set()
-        """Servers that only have the calls of IoTDB 0.10."""
+        """The addresses of servers that only have the calls of IoTDB 0.10, and so lack the call `query`."""
 
     def batch(self, statements: Sequence[str]) -> str:
         """Run all statements in order, even if some fail, and return the node's message.
 
-        Raises `RowsRefused` with those that failed.
+        Raises `RowsRefused` with the statements that failed.
         """
 
         def attempt(login: Login, timeout_ms: int) -> Any:

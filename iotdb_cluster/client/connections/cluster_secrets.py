@@ -1,4 +1,4 @@
-"""The secrets and the certificates that this process uses for the ports of nodes."""
+"""The cluster secrets and the TLS certificates that this process uses to connect to nodes, by address."""
 
 import os
 from collections.abc import Callable, Iterable
@@ -16,10 +16,10 @@ if TYPE_CHECKING:
     from iotdb_cluster.settings import Settings
 
 _known: dict[Address, str] = {}
-"""By the address of a meta port or data port, because a process may deal with several clusters."""
+"""The cluster secrets, by the address of a meta port or data port, because a process may deal with several clusters."""
 _known_tls: dict[Address, Tls | None] = {}
 tls_flags: list[str | None] = []
-"""The mode and the three files on the command line."""
+"""The TLS flags of the running command: the mode, and the files of the authority, the certificate and its key."""
 
 _certificates: Callable[..., Certificates] = lru_cache(32)(Certificates)
 
@@ -47,9 +47,9 @@ def remember_members(known: Address, members: Iterable[Address]) -> None:
 
 
 def remember_configuration(settings: "Settings", *other_meta_ports: Address) -> None:
-    """Use the secret and the certificates of a node for its own ports and those of its cluster.
+    """Remember the secret and the certificates in a node's settings, for connections to that node and its cluster.
 
-    If the node is on this machine, also connect to it where it listens.
+    If the node is on this machine, connections to it also go to the address on which it listens.
     """
     from iotdb_cluster.protocol.network.local_node import has_run_here, known_members, own_redirects
 

@@ -1,4 +1,4 @@
-"""Sends calls to one of several nodes, and repeats them only where that is safe."""
+"""Sends calls to one of several nodes, and retries a failed call only if it had no effect or is harmless to repeat."""
 
 import random
 import time
@@ -19,18 +19,25 @@ ATTEMPT_TIMEOUT_MS = 5_000
 """How long a repeatable call may make no progress before the next node is tried."""
 
 FIRST_CONTACT_S = 2.5
-"""If all nodes refuse the first connection so long, the addresses are probably wrong. Later, they may be restarting."""
+"""How long to try if all nodes refuse the very first connection, because the addresses are then probably wrong.
+
+Once a node has been reached, the whole timeout applies, because the nodes may be restarting.
+"""
 
 SLOW_S = 2.5
-"""If a patient call loses its answer after this time, the node may be busy with it rather than dead."""
+"""A `patient` call (see `Failover.run`) that loses its response after this time is not sent to the same node again.
+
+The node may be busy with the call rather than dead.
+"""
 
 OVERLOAD_WAIT_SHARE = 0.2
-"""An overloaded node lets a call wait for this part of the timeout. That leaves time to ask three nodes."""
+"""The share of the timeout for which an overloaded node may let a call wait. That leaves time to ask three nodes."""
 
 OVERLOAD_MARGIN = 2.5
-"""After a refusal for overload, the next attempt may wait as long. It needs so many times that wait to be left.
+"""After a refusal for overload, a retry needs this multiple of the refused attempt's duration before the deadline.
 
-Otherwise it would probably time out, and the caller would not learn that the call had no effect.
+The retry may have to wait just as long. With less time left it would probably time out, and the caller would not learn
+that the call had no effect.
 """
 
 EARLY_S = 0.01
@@ -47,7 +54,7 @@ class Connection(Protocol):
         """The time at which a call last made progress."""
 
     def allow_progress_until(self, latest_s: float) -> None:
-        """Let a call outlast its timeout while its bytes move, up to this time."""
+        """Let a call outlast its timeout while it still sends or receives bytes, but not beyond `latest_s`."""
 
     def close(self) -> None:
         """Close the connection. Closing it again does nothing."""
@@ -74,12 +81,13 @@ def parse_addresses(texts: Iterable[str]) -> list[Address]:
 
 
 class Failover(Generic[C]):
-    """Keeps a connection to one of several nodes. If it fails, the next node is used. For one thread at a time.
+    """Keeps a connection to one of several nodes, and moves to the next node if it fails. For one thread at a time.
 
     `connect(address, timeout_ms)` opens a connection.
 
     A user's `timeout_ms` limits a whole call with its retries. Our own programs choose the size of their calls, and
-    cannot know the link. So with `limits_only_silence`, a call goes on for as long as it makes progress.
+    cannot know the speed of the network. So with `limits_only_silence`, a call goes on for as long as it makes
+    progress.
     """
 
     def __init__(
@@ -187,7 +195,7 @@ class Failover(Generic[C]):
                 self._pause(pause_s)
 
     def reset(self) -> None:
-        """Return to the first node."""
+        """Make the next call go to the first address again, and close the connection to any other node."""
         if self._at % len(self._addresses):
             self.close()
             self._at = 0
@@ -221,7 +229,10 @@ class Failover(Generic[C]):
             self._progressed_at_s = connection.progressed_at_s
 
     def _choose_next(self, error: RequestError) -> None:
-        """Choose the node for the next attempt: the same one after a lost login, the next one if it cannot serve."""
+        """Choose the node for the next attempt.
+
+        It is the same node after a lost login, and the next one if this node cannot serve.
+        """
         if isinstance(error, Overloaded) and len(self._addresses) == 1:
             return  # A new login would add to the load, and end the open queries of the session.
         if error.code == StatusCode.NOT_LOGIN_ERROR:

@@ -22,12 +22,12 @@ if TYPE_CHECKING:
     from iotdb_cluster.types.status.report import Report
 
 SERVICE = "ClientExtension"
-"""Has the calls of `TSIService`, which every server knows, and those of this project."""
+"""The Thrift service of the client port. It has the calls of IoTDB's `TSIService`, and those that this project adds."""
 PROTOCOL_V1 = 0
 CLOSE_TIMEOUT_MS = 1_000
 REPORT_TIMEOUT_MS = 1_000
 LAYOUT_TIMEOUT_MS = 3_000
-"""The time for the report with the databases. It suffices to leave one silent node for the next."""
+"""The timeout for fetching the status report that lists the databases. It leaves time to skip one silent node."""
 
 T = TypeVar("T")
 
@@ -40,7 +40,10 @@ class Account:
     password: str
     time_zone: str
     dialect: SqlDialect | None = SqlDialect.V2020
-    """None if the user has chosen none. Then that of 2020 applies, and the node warns of differences."""
+    """The SQL dialect, or None if the user has chosen none.
+
+    Then the 2020 dialect applies, and the node warns of differences.
+    """
     tls: Tls | None = None
     configuration: Mapping[str, str] = field(default_factory=dict)
     """More entries for `openSession`."""
@@ -58,7 +61,7 @@ class Login:
     precision: Precision = Precision.MS
     """The unit of the cluster's times."""
     node_format: int = FORMAT_1
-    """The node reads the requests of this format, even while its cluster has an earlier one."""
+    """The newest format version whose requests the node understands, even if its cluster uses an earlier one."""
 
     @property
     def progressed_at_s(self) -> float:
@@ -73,7 +76,7 @@ class Login:
 
 
 class Logins:
-    """Holds the logins of one session, and chooses the one for each call.
+    """Holds the logged-in connections of one session, and chooses the connection for each call.
 
     Only one thread may use it at a time, but any thread may call `cancel`.
 
@@ -97,7 +100,7 @@ class Logins:
         self._limits_only_silence = limits_only_silence
         self._any = Failover(addresses, self._log_in, timeout_ms, limits_only_silence=limits_only_silence)
         self._for_reports = Failover(addresses, self._log_in, min(timeout_ms, LAYOUT_TIMEOUT_MS))
-        """A timeout ends a login with its open queries, so reports have their own."""
+        """A separate connection for status reports, because a timeout ends a login together with its open queries."""
         self._finder = RouteFinder(addresses, self._ask_layout, self._ask_node)
         self._by_leader: dict[Address, Failover[Login]] = {}
         self._precision: Precision | None = None
@@ -126,16 +129,16 @@ class Logins:
         return self._failover_at(self._routes().leader_of(device))
 
     def failovers_for(self, blocks: Sequence[Sequence[str]]) -> list[list[Failover[Login]]]:
-        """Return the connection for each of the sorted devices of some blocks.
+        """Return the connection to each device's leader, for several blocks given as sorted lists of devices.
 
-        A device gets the same one in all blocks.
+        A device gets the same connection in all blocks.
         """
         leaders = list(map(self._routes().leaders_of, blocks))
         failovers = {leader: self._failover_at(leader) for leader in set[Address | None]().union(*leaders)}
         return [list(map(failovers.__getitem__, own)) for own in leaders]
 
     def close(self) -> None:
-        """Log out everywhere."""
+        """Log out on all connections, and close them."""
         for failover in self._failovers():
             if failover.connection is not None:
                 _log_out(failover.connection, failover.connection.client)
@@ -175,7 +178,7 @@ class Logins:
         return self._finder.routes
 
     def _failover_at(self, leader: Address | None) -> Failover[Login]:
-        """The connection that tries a leader first, and then the given nodes."""
+        """Return the connection that tries `leader` first, and then the nodes that the user has given."""
         if leader is None:
             self._finder.note_miss()
             return self._any
@@ -209,10 +212,10 @@ class Logins:
             return Report.from_json(client.call("health", (False,), REPORT_TIMEOUT_MS).json)
 
     def _log_in_for_leader(self, address: Address, timeout_ms: int) -> Login:
-        """Log in at a leader, or at a given node in its place.
+        """Log in for writes that should go to a leader: at that leader, or at a fallback node that the user has given.
 
-        The user has not chosen the address of a leader. So only a node of the same cluster gets the password there, and
-        any failure only means that the given nodes take the call.
+        The user has not chosen the address of a leader. So the password is sent there only if the node belongs to the
+        same cluster, and any failure is raised as `Unreachable`, which passes the call on to the user's nodes.
         """
         if address in self._addresses:
             return self._log_in(address, timeout_ms, has_others=True)
@@ -264,7 +267,7 @@ def _set_consistency(client: ThriftClient, session_id: int, level: str, timeout_
 
 
 def _precision_of(answer: Any) -> Precision:
-    """The unit of the cluster's times. A server that names none counts in milliseconds."""
+    """Return the unit of the cluster's timestamps from the response to a login, or milliseconds if it names none."""
     name = (answer.configuration or {}).get("timestamp_precision", Precision.MS.value)
     try:
         return Precision(name)
@@ -273,7 +276,10 @@ def _precision_of(answer: Any) -> Precision:
 
 
 def _format_of(answer: Any) -> int:
-    """The newest format that a node names. Any node reads the requests of the first one."""
+    """Return the newest format version that a node names in its response to a login.
+
+    If it names none, return format 1, whose requests every node understands.
+    """
     with suppress(ValueError):
         return int((answer.configuration or {}).get(NODE_FORMAT, ""))
     return FORMAT_1

@@ -6,10 +6,10 @@ from threading import RLock
 from iotdb_cluster.errors import SessionInUse
 
 Turn = AbstractContextManager[None]
-"""Entered for each call of a session."""
+"""A context manager that a session enters for each call, to detect another thread that is in a call."""
 
 UNCHECKED: Turn = nullcontext()
-"""For the product's own sessions, whose owners keep their threads apart."""
+"""A `Turn` that checks nothing. It is for the project's own sessions, whose owners keep their threads apart."""
 
 
 class OneThreadAtATime:

@@ -15,19 +15,24 @@ if TYPE_CHECKING:
     from iotdb_cluster.types.status.report import Report
 
 ROUTES_FOR_S = 10.0
-"""Leaders change without notice, so the nodes are asked again after this time."""
+"""How long the known leaders are used before the nodes are asked again, because leaders change without notice."""
 AFTER_MISS_S = 0.5
-"""A write without a route may have created its database, so the nodes are asked sooner. This time doubles while that
-does not help."""
+"""How soon the nodes are asked again after a write that did not go to its leader.
+
+Such a write may have created its database, whose leader can now be found. The time doubles while writes keep missing
+their leader.
+"""
 SILENT_FOR_S = 60.0
-"""A node that did not answer is not asked again for this time, because each question holds up the caller."""
+"""How long a node that did not answer is not asked again, because each request holds up the caller."""
 
 
 class Routes:
-    """Maps each device to the client port of its leader, as some reports show it. None stands for an unknown leader.
+    """Maps each device to the client port of its data group's leader, according to the status reports of the nodes.
 
-    `layout` names the databases. `reports` are those of the nodes that this client can reach. An outdated route only
-    costs time, because every node forwards calls to the leader.
+    None stands for an unknown leader.
+
+    `layout` is the report that says which data groups store each database. `reports` are those of the nodes that this
+    client can reach. An outdated route only costs time, because every node forwards calls to the leader.
     """
 
     def __init__(self, layout: "Report | None", reports: "Mapping[Address, Report]") -> None:
@@ -64,7 +69,7 @@ class Routes:
 
 
 class RouteFinder:
-    """Keeps the routes of a session up to date. For one thread at a time.
+    """Keeps a session's `Routes`, the map from devices to their leaders, up to date. For one thread at a time.
 
     `ask_layout` returns the report of one of the `given` nodes, with its address. `ask_node` returns the report of any
     node without a login, and is called by several threads at once. Both raise `RequestError`.
@@ -102,7 +107,8 @@ class RouteFinder:
     def _learn(self) -> Routes:
         """Build new routes from the reports of all nodes, because a node knows only the leaders of its own groups.
 
-        A given address counts before the one that a node has in its cluster, which may lie behind a router.
+        An address that the user has given is preferred to the node's address within its cluster, which the client may
+        be unable to reach.
         """
         try:
             asked, layout = self._ask_layout()
@@ -118,9 +124,10 @@ class RouteFinder:
         return Routes(layout, self._reports_at(others, layout) | reports)
 
     def _reports_at(self, addresses: Iterable[Address], layout: "Report") -> "dict[Address, Report]":
-        """Fetch the reports of some nodes. All are asked at once, so that silent ones share one timeout.
+        """Fetch the status reports of some nodes in parallel, so that silent nodes share one timeout.
 
-        In the client's network, the address of a member may belong to a node of another cluster. That one is left out.
+        In the client's network, the address of a member may belong to a node of another cluster. Such a node is left
+        out, and so is one that has recently been silent.
         """
         due = [address for address in addresses if monotonic() >= self._silent_until_s.get(address, 0.0)]
         with ThreadPoolExecutor(max(1, len(due)), "routes") as threads:

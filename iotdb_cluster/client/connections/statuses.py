@@ -26,9 +26,10 @@ _KINDS: dict[int, type[RequestError]] = {
 
 
 def is_over_time_limit(error: RequestError) -> bool:
-    """True if a node has ended a query for its time limit. The code is that of any timeout.
+    """Tell whether a node has ended a query because of the query's time limit.
 
-    Earlier releases and the mirrored calls send no kind, so then the wording decides.
+    The status code is the same for all timeouts, so the `ErrorKind` decides. Earlier releases and the calls of IoTDB
+    0.10 send no `ErrorKind`, so then the wording of the message decides.
     """
     return (error.kind or kind_by_wording(error.code, error.message)) is ErrorKind.QUERY_TIMED_OUT
 
@@ -60,7 +61,10 @@ def error_of_status(status: Any) -> RequestError | None:
 
 
 def error_of_rows(refused: Any) -> RequestError:
-    """Return the error of a `RefusedRows`. Earlier releases send no kind, so then the wording decides the kind."""
+    """Return the error of a `RefusedRows` struct.
+
+    Earlier releases send no `ErrorKind`, so it is then derived from the wording.
+    """
     error = error_of_status(refused.status) or MalformedInput("rows were refused without a reason")
     sent_kind = next((kind for kind in ErrorKind if kind == refused.error_kind), None)
     error.kind = sent_kind or kind_by_wording(error.code, error.message)
@@ -73,7 +77,7 @@ def check(status: Any) -> None:
 
 
 def check_query(found: Any) -> None:
-    """Raise the error of a `QueryAnswer`."""
+    """Raise the error that the response to a query (a `QueryAnswer`) reports, if any."""
     if error := error_of_status(found.answer.status):
         if found.errorKind == ErrorKind.QUERY_TIMED_OUT:
             error.kind = ErrorKind.QUERY_TIMED_OUT
@@ -81,7 +85,10 @@ def check_query(found: Any) -> None:
 
 
 def check_tablet(answer: Any) -> None:
-    """Raise the error of a tablet. The code of a refused row says more than that of the whole answer, which is 500."""
+    """Raise the error that the response to a tablet write reports, if any.
+
+    The code of the first refused row is preferred, because that of the whole response is only 500.
+    """
     status = answer.status.statusType
     refused = (code for code in answer.result or () if code != StatusCode.SUCCESS_STATUS)
     if error := error_of(next(refused, status.code), status.message):

@@ -16,7 +16,7 @@ _OPTIONS = {
 
 
 def with_tls_flags(command: Callable[..., None]) -> Callable[..., None]:
-    """Add the flags to a command. While it runs, they count for all connections of the process."""
+    """Add the TLS flags to a command. While the command runs, they apply to all connections of the process."""
 
     @wraps(command)
     def run(**arguments: Any) -> None:

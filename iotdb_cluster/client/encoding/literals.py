@@ -83,6 +83,9 @@ def with_parameters(statement: str, parameters: Sequence[object], rules: Rules =
 
 @lru_cache(1)
 def _around_marks(statement: str, rules: Rules) -> list[str]:
-    """The parts of a statement between its question marks. Cached for `executemany`."""
+    """Split a statement at the question marks outside of quotes and comments.
+
+    The result is cached for `executemany`.
+    """
     marks = [start for _, start, end in pieces(statement, rules) if statement[start:end] == "?"]
     return [statement[before + 1 : after] for before, after in pairwise([-1, *marks, len(statement)])]

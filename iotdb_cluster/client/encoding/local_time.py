@@ -57,11 +57,12 @@ def machine_zone() -> MachineZone:
 
 
 def _chosen_zone() -> str | None:
-    """Return the zone name or plain offset that `TZ` has, or None.
+    """Return the zone name or plain offset in the environment variable `TZ`, or None.
 
     That is the user's choice, even if the C library lacks the right file for it.
 
-    `GMT-8` is neither. It means eight hours east in `TZ`, and eight hours west as the zone of a session.
+    `GMT-8` counts as neither a name nor an offset. It means eight hours east in `TZ`, and eight hours west as the zone
+    of a session.
     """
     value = os.environ.get("TZ", "").removeprefix(":")
     if value in packaged_names() or value.startswith(("+", "-")):
@@ -87,7 +88,8 @@ def _claimed_names() -> Iterator[str]:
 def _agrees(name: str) -> bool:
     """True if the zone has the C library's offset on every day of this year.
 
-    The system's files may be older than a change of the zone. So the last year that they fully know counts, too.
+    The system's files may be older than a change of the zone. So it is also enough if the zone agrees in the last year
+    that these files fully cover.
     """
     if name not in packaged_names():
         return False
@@ -105,9 +107,11 @@ def _zone_by_rules() -> str | None:
 
 @lru_cache(1)
 def _closest_zone(this_year: _Samples, history: _Samples) -> str | None:
-    """Return the zone that has the machine's offsets in this year, and for the longest time back. This reads all zones.
+    """Return the zone that has the machine's offsets throughout this year, and agrees with them furthest into the past.
 
-    Most data is recent, so no number of distant decades makes up for one wrong winter.
+    Returns None if no zone fits this year. This reads all zones.
+
+    Most data is recent, so a recent mismatch outweighs any agreement in earlier decades.
     """
     _, offset = this_year[0]
     # The fixed offset comes first, so that it wins a tie.

@@ -19,7 +19,7 @@ from iotdb_cluster.types.helpers.frozen import value
 from iotdb_cluster.types.schema import DataType
 
 AS_BYTES = "as bytes"
-"""A value that is not UTF-8 stays `bytes`."""
+"""A way to handle decoding errors (see `decode_rows`): a value that is not UTF-8 stays `bytes`."""
 
 _SHORT_ROWS = 1_000
 
@@ -66,7 +66,10 @@ class Page:
 
 
 def plain_floats(column: Any) -> Any:
-    """Convert an Arrow column of floats to the doubles with the same shortest text; return others as they are."""
+    """Convert an Arrow column of float32 to the doubles with the same shortest decimal form.
+
+    Return other columns unchanged.
+    """
     return column.cast(pa.string()).cast(pa.float64()) if column.type == pa.float32() else column
 
 
@@ -158,7 +161,10 @@ def side_by_side(series: Sequence[Page]) -> Page:
 
 
 def _is_matrix(data: Any, data_types: Sequence[DataType], rows: int) -> bool:
-    """True for short columns of numbers that have one type and no gaps. One conversion is enough for all of them."""
+    """Tell whether a page has short columns of one type other than TEXT, without gaps.
+
+    One conversion then decodes them all.
+    """
     return (
         rows <= _SHORT_ROWS
         and len(set(data_types)) == 1

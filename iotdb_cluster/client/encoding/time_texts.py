@@ -36,9 +36,9 @@ def format_timestamp(time: int, zone: tzinfo = UTC, precision: Precision = Preci
 
 
 def time_texts(column: pa.ChunkedArray) -> pa.ChunkedArray:
-    """Format timestamps in the zone of their column, as a statement takes them: 2024-02-01T10:00:00.000+01:00.
+    """Format timestamps in the zone of their column, in a form that statements accept: 2024-02-01T10:00:00.000+01:00.
 
-    Times outside the calendar are plain numbers.
+    Timestamps outside the years 1 to 9999 are written as plain numbers.
     """
     texts = pc.replace_substring(_with_offsets(column, ":"), " ", "T")
     seconds = _numbers(column) // _PER_SECOND[column.type.unit]
@@ -47,7 +47,7 @@ def time_texts(column: pa.ChunkedArray) -> pa.ChunkedArray:
 
 
 def _numbers(column: pa.ChunkedArray) -> np.ndarray:
-    """The timestamps as numbers, with 0 for a missing one."""
+    """Return the timestamps as integers, with 0 for a null."""
     if not len(column):
         return np.zeros(0, np.int64)
     numbers = column_from_arrow(column if isinstance(column, pa.ChunkedArray) else pa.chunked_array([column]), None)
@@ -101,13 +101,16 @@ def _offset_minutes(column: pa.ChunkedArray) -> np.ndarray:
 
 
 def _wall_clocks(column: pa.ChunkedArray, offset_minutes: np.ndarray) -> pa.ChunkedArray:
-    """The local times, as timestamps without a zone."""
+    """Add its offset from UTC to each timestamp, and return these local times as timestamps without a zone."""
     shifts = offset_minutes * 60 * _PER_SECOND[column.type.unit]
     return pc.add(column.cast(pa.int64()), _integers(shifts)).cast(pa.timestamp(column.type.unit))
 
 
 def utc_offsets_s(seconds: np.ndarray, zone: tzinfo) -> np.ndarray:
-    """Return the zone's offset at each time. It is looked up per day, and per time only on days with a clock change."""
+    """Return the zone's offset from UTC at each time, in seconds.
+
+    It is looked up per day, and per time only on days with a clock change.
+    """
 
     def offset_s(second: int) -> int:
         # In some zones, the first and the last day reach into years that Python does not have.

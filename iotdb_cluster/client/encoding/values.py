@@ -30,7 +30,7 @@ def type_of(data_type: DataType | str) -> DataType:
 
 
 def text_of(value: object) -> str:
-    """Format a value as the string that a row sends. The server can tell its type, because TEXT is in quotes.
+    """Format a value as the string that a row write sends. The server can tell the type, because TEXT is in quotes.
 
     Floats keep a decimal point: a series that is created for a number without one is INT64.
     """
@@ -49,7 +49,7 @@ def text_of(value: object) -> str:
 
 
 def time_of(time: object, zone: tzinfo, precision: Precision = Precision.MS) -> int:
-    """Convert a number or a datetime to a time in the cluster's unit. Raises `ValueRefused`.
+    """Convert an integer or a datetime to a timestamp in the cluster's unit. Raises `ValueRefused`.
 
     `zone` applies to a datetime that has no zone.
     """
@@ -69,7 +69,7 @@ def time_of(time: object, zone: tzinfo, precision: Precision = Precision.MS) -> 
 
 
 def typed_column(name: str, data_type: DataType, values: ArrayLike | Sequence[str]) -> NDArray[Any]:
-    """Convert the values of one series to the packed form of its type, or to bytes objects for TEXT.
+    """Convert the values of one series to the numpy type in which a tablet sends them, or to bytes objects for TEXT.
 
     Raises `ValueRefused` if the type cannot hold a value.
     """

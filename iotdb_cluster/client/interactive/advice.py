@@ -1,6 +1,6 @@
 """Advice for people who type statements: the node's warnings, and why a statement found nothing.
 
-The same path matches other series in the two dialects, so the prompt and the console both ask here.
+The same path matches other series in the two dialects, so the SQL prompt and the web console share this advice.
 """
 
 from collections.abc import Iterator

@@ -36,7 +36,10 @@ class Confirmation:
 
 
 class _Removal(NamedTuple):
-    """The points that a statement removes: from `first` to `last`, in the matching series that `chosen` accepts."""
+    """The points that a statement removes: from `first` to `last`, in the matching series that `chosen` accepts.
+
+    Without `chosen`, all matching series are meant.
+    """
 
     patterns: Sequence[str]
     first: int = LEAST_TIME
@@ -49,7 +52,7 @@ class _Count(NamedTuple):
 
     series: int
     points: str
-    """Such as `5 of 20 points`."""
+    """The number of removed points in words, such as `5 of 20 points`."""
     remark: str = ""
     """A sentence about the points that are not counted."""
 
@@ -92,7 +95,7 @@ def confirmation_for(session: Session, text: str) -> Confirmation | None:
 
 
 def _effects_of(session: Session, text: str) -> list[str]:
-    """Ask the node which continuous queries and pipes would follow a statement. Returns whole sentences."""
+    """Ask the node how a statement would affect continuous queries and pipes. Returns whole sentences for the user."""
     try:
         with session.query(f"EXPLAIN CHANGES {text}") as result:
             return [f"{effect[0].upper()}{effect[1:]}." for (effect,) in result]

@@ -28,30 +28,33 @@ def parsed(text: str, rules: Rules, session: Session) -> sql.Statement | None:
 
 
 class SchemaLookup(NameLookup):
-    """Asks about databases and series in the dialect of a session. Patterns have the stored form."""
+    """Looks up databases, series, point counts and TTLs with queries in the dialect of a session.
+
+    Patterns are in stored form, which is how the nodes keep paths, and not as SQL quotes them.
+    """
 
     def __init__(self, session: Session) -> None:
         super().__init__(session.query, session.dialect)
         self._session = session
 
     def below(self, path: str) -> str:
-        """The pattern for all series below a path."""
+        """Return the pattern that matches all series below a path in the session's dialect."""
         return path if self.rules.matches_below else f"{path}.{ANY_NODES}"
 
     def count(self, patterns: Sequence[str]) -> int:
-        """The number of series that at least one of the patterns matches."""
+        """Count the series that at least one of the patterns matches."""
         if len(patterns) == 1:
             return self._count(patterns[0])
         return len({path for each in patterns for path in self._column(f"SHOW TIMESERIES {self.text(each)}")})
 
     def databases(self, patterns: Sequence[str]) -> list[str]:
-        """The databases that the patterns name."""
+        """Return the databases whose paths match at least one of the patterns."""
         wanted = [Pattern.of_statement(pattern) for pattern in patterns]
         known = map(stored_path, self._column("SHOW DATABASES"))
         return [path for path in known if any(each.matches(path) for each in wanted)]
 
     def points(self, patterns: Sequence[str], first: int = LEAST_TIME, last: int = GREATEST_TIME) -> dict[str, int]:
-        """The number of points from `first` to `last` of each matching series that the user may read."""
+        """Count the points from `first` to `last` of each matching series that the user may read."""
         bounds = [f"time >= {first}"] if first > LEAST_TIME else []
         bounds += [f"time <= {last}"] if last < GREATEST_TIME else []
         where = f" WHERE {' AND '.join(bounds)}" if bounds else ""

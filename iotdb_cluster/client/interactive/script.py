@@ -34,7 +34,7 @@ def first_of(text: str, rules: Rules, start: int = 0) -> tuple[str, int]:
 
 
 def statements_in(text: str, dialect: SqlDialect) -> Iterator[str]:
-    """All statements and commands of a text, as `first_of` finds them."""
+    """Yield the statements and backslash commands of a text, as `first_of` finds them."""
     position = 0
     while True:
         statement, position = first_of(text, RULES[dialect], position)

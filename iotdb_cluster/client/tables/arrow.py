@@ -29,7 +29,7 @@ TIME_NAMES = ("Time", "time")
 DAY_MS = 86_400_000
 
 TYPE_NAME = b"iotdb_type"
-"""The key in the metadata of an Arrow field for the type of its series, as current clients know it."""
+"""The key in the metadata of an Arrow field for the type of its series, as clients of Apache IoTDB 2 know it."""
 
 
 class ArrowStream(Protocol):
@@ -73,7 +73,10 @@ def is_table(given: object) -> bool:
 
 
 def data_type_of(name: str, arrow: pa.DataType) -> DataType:
-    """The smallest type that holds all values of an Arrow type; raises `ValueRefused` if there is none."""
+    """Return the smallest series type that holds all values of an Arrow type.
+
+    Raises `ValueRefused` if there is none.
+    """
     if pa.types.is_dictionary(arrow):
         arrow = arrow.value_type
     if pa.types.is_boolean(arrow):
@@ -91,7 +94,10 @@ def data_type_of(name: str, arrow: pa.DataType) -> DataType:
 
 
 def type_name_of(field: pa.Field) -> str:
-    """The type of the series that a field was read from, or BLOB for other bytes; empty if unknown."""
+    """Return the type name of the series that an Arrow field was read from.
+
+    If the field does not state it, return BLOB for bytes, and otherwise an empty string.
+    """
     known: bytes = (field.metadata or {}).get(TYPE_NAME, b"")
     return known.decode() or (LogicalType.BLOB.name if is_bytes(field.type) else "")
 
@@ -133,9 +139,10 @@ def read_times(
 
 
 def _is_changed_by_arrow(time: object) -> bool:
-    """Return True for a datetime with `fold`, nanoseconds or a zone.
+    """Tell whether Arrow could change a time, because it is a datetime with `fold`, nanoseconds or a zone.
 
-    Arrow drops the first two. Beside a datetime with a zone, it would take those without one for UTC.
+    Arrow drops `fold` and nanoseconds. In a column that has a datetime with a zone, it takes the datetimes without a
+    zone for UTC.
     """
     return isinstance(time, datetime) and bool(time.tzinfo or time.fold or getattr(time, "nanosecond", 0))
 
@@ -148,7 +155,10 @@ def _time_array(given: Any) -> pa.Array:
 
 
 def _in_unit_of_cluster(name: str, column: pa.ChunkedArray, precision: Precision) -> tuple[Times, Times | None]:
-    """Convert timestamps or dates to numbers. Also returns the nanoseconds that this cuts off, if the unit is finer."""
+    """Convert timestamps or dates to integers in the cluster's unit.
+
+    Also returns the nanoseconds that this cuts off from each, or None if the column's unit is not finer.
+    """
     unit_ns = UNITS_NS[column.type.unit] if pa.types.is_timestamp(column.type) else UNITS_NS["s"]
     if unit_ns >= UNITS_NS[precision]:
         target = pa.timestamp(precision.value, getattr(column.type, "tz", None))
@@ -162,7 +172,8 @@ def _in_unit_of_cluster(name: str, column: pa.ChunkedArray, precision: Precision
 def _check_unit(name: str, numbers: Times, unit: str, precision: Precision) -> None:
     """Refuse timestamps that were made of numbers in a coarser unit, as `pandas.to_datetime` does by default.
 
-    One column has one unit. If only some of its times look mistaken, it rather counts the time since a start.
+    The column is refused only if all its timestamps look mistaken. If only some do, it more likely holds the time
+    elapsed since some start.
     """
     units = mistaken_units(numbers, UNITS_NS[unit], precision, time_ns())
     if units and len(units) == len(numbers):
@@ -188,7 +199,7 @@ def is_local(kind: pa.DataType) -> bool:
 def arrow_table(table: Table, time: str | None, *others: str) -> pa.Table:
     """Convert any table to Arrow; raises `ValueRefused` if that is impossible.
 
-    The times and the columns `others` may be in the index of a DataFrame.
+    The time column and the columns named in `others` may be in the index of a DataFrame.
     """
     if isinstance(table, pa.Table):
         return table
@@ -279,7 +290,7 @@ def _only_counts(index: "Index") -> bool:
 def with_blob_texts(table: pa.Table) -> pa.Table:
     """Replace the binary columns of a result's page by strings, which is the type that its schema has for a BLOB.
 
-    That is the text of a value that is UTF-8, or else its digits, such as 0x01ff.
+    A value that is UTF-8 is decoded, and any other is written in hexadecimal, such as 0x01ff.
     """
     for place, field in enumerate(table.schema):
         if pa.types.is_binary(field.type):

@@ -1,4 +1,7 @@
-"""Converts tables with a column of devices to blocks. Values keep their types."""
+"""Converts tables with a column of devices to blocks, the columnar form in which rows are sent.
+
+Values keep their types.
+"""
 
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass
@@ -34,7 +37,10 @@ from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.schema import DataType, LogicalType, Properties, properties_of
 
 BLOCK_BYTES = 8 * 1024 * 1024
-"""Far below the maximum size of a message. Larger blocks would not be faster."""
+"""The size at which a write is split into blocks.
+
+It is far below the maximum size of a message, because larger blocks would not be faster.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,7 +66,7 @@ class TableRows:
     device_of: NDArray[Any]
     """For each row, the position of its device."""
     warning: str | None = None
-    """Says if the wrong column has probably been taken for the times."""
+    """A warning that the wrong column has probably been taken for the timestamps, or None."""
 
     def checked(self) -> CheckedRows:
         """Describe the rows for the checks of a write."""
@@ -74,7 +80,7 @@ class TableRows:
             yield MeasuredValues(stored_node(name), with_value, fingerprints(_values(column, data_type)[with_value]))
 
     def blocks(self, rows_max: int | None, left_out: Collection[int] = ()) -> Iterator[TableBlock]:
-        """Convert the table part by part, without the rows at the positions `left_out`."""
+        """Yield blocks of up to about `BLOCK_BYTES` and `rows_max` rows, without the rows at `left_out`."""
         count = len(self.arrow)
         is_wanted = np.ones(count, np.bool_)
         is_wanted[list(left_out)] = False
@@ -151,7 +157,10 @@ def _read_time_column(
 
 
 def _lost_index(table: Any, time: str | None, clock: str, times: GivenTimes, precision: Precision) -> str | None:
-    """Return a warning if a column of elapsed times has won over an index of timestamps, by its name alone."""
+    """Return a warning if a column that looks like elapsed time was taken for the timestamps.
+
+    That happens if the column has the usual name of times, although the DataFrame has an index of timestamps.
+    """
     if time is not None or not len(times.numbers) or not has_index_of_times(table):
         return None
     if not is_early(times.numbers, UNITS_NS[precision]).all():

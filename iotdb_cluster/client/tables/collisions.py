@@ -55,7 +55,10 @@ def rows_that_share_a_time(times: Times, devices: NDArray[Any] | None) -> NDArra
 
 
 def fingerprints(values: NDArray[Any]) -> NDArray[np.int64]:
-    """Give equal values equal numbers: the hash of bytes, the bits of a decimal as a DOUBLE, or the integer itself."""
+    """Return an integer for each value, such that equal values get equal integers.
+
+    It is the hash of bytes, the bits of a float as a DOUBLE, or the integer itself.
+    """
     if values.dtype.hasobject:
         return np.fromiter(map(hash, values), np.int64, len(values))
     if values.dtype.kind == "f":

@@ -20,19 +20,19 @@ class GivenTimes:
     numbers: Times = field(default_factory=lambda: NO_ROWS)
     """The times that the caller gave as plain numbers, whose unit nobody has stated."""
     rests_ns: Times | None = None
-    """For each row, the nanoseconds that the cluster's unit has cut off. None if no row had finer digits."""
+    """For each row, the nanoseconds that the cluster's unit has cut off. None if the input cannot have finer digits."""
     clock_changes: ClockChanges | None = None
-    """None if no time was local."""
+    """The rows whose local times fall into a change of the clocks. It may be None if no time was local."""
 
 
 def read_single_times(
     given: Sequence[object], zone: tzinfo, precision: Precision, devices: DeviceNumbers = lambda: None
 ) -> GivenTimes:
-    """Convert Python numbers and datetimes, which may be mixed. Raises `ValueRefused` for anything else.
+    """Convert integers and datetimes, which may be mixed, to timestamps. Raises `ValueRefused` for anything else.
 
-    As in a table, the order of the rows tells the two hours of an autumn night apart. If any datetime has `fold=1`,
-    the caller has told them apart already. Such rows are often sent as they arrive, so a step back that may be a late
-    row does not begin the second hour.
+    When the clocks go back in autumn, one hour of local time occurs twice. If all values are datetimes without a zone
+    and none has `fold=1`, the order of the rows tells the two hours apart, as in a table. Single rows are often sent as
+    they arrive, so a step back in time that may be just a late row does not begin the second hour.
     """
     values = np.array([time_of(time, zone, precision) for time in given], np.int64)
     moments = {row: time for row, time in enumerate(given) if isinstance(time, datetime)}

@@ -1,4 +1,9 @@
-"""Converts local times to UTC. When the clocks are set back, local times of an hour come twice."""
+"""Converts local times to UTC, also around the changes to and from daylight saving time.
+
+When the clocks are set back, one hour of local time occurs twice: the *repeated hour*, with a *first hour* and a
+*second hour*. Only the order of a device's rows tells them apart. A *step* is the difference between the local times of
+two successive rows, and a *step back* is a negative one. A *night* stands for one change of the clocks.
+"""
 
 from collections.abc import Callable
 from dataclasses import dataclass, field
@@ -23,9 +28,15 @@ _ZONES_WITH_SUMMER_TIME = ("Europe/Berlin", "Europe/London", "Europe/Athens", "A
 """One zone for each common rule of setting the clocks back."""
 
 _CLEAR_STEP_SHARE = 25 / 60
-"""The share of the repeated hour by which a step back shows the change of the clocks. Half-hourly rows reach it."""
+"""A step back of at least this share of the repeated hour indicates the change of the clocks.
+
+Half-hourly rows reach it.
+"""
 _CLEAR_DIRECTION_FACTOR = 3
-"""Rows that fit both directions clearly have the one in which they take at most a third of the time."""
+"""The factor that decides the direction of rows that can be read both as oldest first and as newest first.
+
+A direction wins if the other one makes the rows span at least this many times as long.
+"""
 
 NO_ROWS = np.zeros(0, np.int64)
 
@@ -65,13 +76,13 @@ class _RepeatedRows:
     local: NDArray[np.int64]
     devices: NDArray[np.int64]
     nights: NDArray[np.int64]
-    """Equal for the rows of one change of the clocks."""
+    """For each row, the number of its night. The rows of one change of the clocks have the same number."""
     hour: int
     """How far the clocks go back, in the unit of the times."""
 
 
 class _Judgement(NamedTuple):
-    """The rows in the second hour as a mask, with the two flags that `RepeatedHours.settle` sets."""
+    """A mask of the rows in the second of two repeated hours, with the flags that `RepeatedHours.settle` sets."""
 
     is_second: NDArray[np.bool_]
     is_guessed: bool
@@ -80,19 +91,24 @@ class _Judgement(NamedTuple):
 
 @dataclass(slots=True)
 class RepeatedHours:
-    """Tells two equal hours apart by the order of each device's rows in that night.
+    """Converts local times to UTC, including those of the hour that repeats when the clocks go back.
 
-    The rows may come in pieces, and then each piece is first judged by itself. If `settle` finds that the whole says
-    something else, the caller reads the same pieces again after `rewind`.
+    The order of each device's rows decides whether such a time belongs to the first or the second occurrence.
+
+    The rows may come in pieces, and then each piece is first judged by itself. If `settle` finds that all rows together
+    give another result, the caller reads the same pieces again after `rewind`.
     """
 
     is_descending: bool = False
     splits_equal_times: bool = True
-    """Two rows with the same time belong to different hours. Otherwise, only a step back begins the second hour."""
+    """If True, two rows with the same time belong to different hours.
+
+    Otherwise, only a step back begins the second hour.
+    """
     expects_late_rows: bool = False
-    """A step back that may be just a late or repeated row does not begin the second hour."""
+    """If True, a step back in time that may be just a late or repeated row does not begin the second hour."""
     knows_direction: bool = False
-    """Rows outside the repeated hour support `is_descending`. Otherwise, the repeated rows may overrule it."""
+    """True if rows outside the repeated hour support `is_descending`. Otherwise, the repeated rows may overrule it."""
     span: tuple[int, int] | None = None
     """The least and the greatest local time of the table so far."""
     is_guessed: bool = False
@@ -145,7 +161,10 @@ class RepeatedHours:
         self._pieces, self._answers, self._position = [], [], 0
 
     def settle(self) -> bool:
-        """Judge all pieces together, after the last one. Returns True if that changes a time that was returned."""
+        """Judge the rows of all pieces together, after the last piece.
+
+        Returns True if that changes a time that was returned.
+        """
         if not self._pieces:
             return False
         whole = _RepeatedRows(
@@ -160,7 +179,7 @@ class RepeatedHours:
         return has_changed
 
     def _judged(self, rows: _RepeatedRows) -> _Judgement:
-        """Find the rows in the second hour, for each device and night."""
+        """Find the rows in the second occurrence of the repeated hour, separately for each device and night."""
         is_second, is_guessed = np.zeros(len(rows.local), np.bool_), False
         order = np.lexsort((rows.nights, rows.devices))
         is_next = (np.diff(rows.nights[order]) != 0) | (np.diff(rows.devices[order]) != 0)
@@ -181,7 +200,10 @@ class RepeatedHours:
         return _Judgement(is_second, is_guessed, is_unclear)
 
     def _may_be_late_row(self, local: NDArray[np.int64], hour: int) -> bool:
-        """Tell whether a late or repeated row could explain the longest step back of one device and night.
+        """Tell whether a late or repeated row could explain the longest step back in some local times.
+
+        `local` has the times of one device in the repeated hour of one night. The other explanation is the change of
+        the clocks.
 
         That is so if the step is short, or if dense rows jump forward again to where they were. But two single rows in
         a table that covers the whole night are hourly data.
@@ -197,10 +219,11 @@ class RepeatedHours:
 
 
 def _direction_within_hour(steps: list[NDArray[np.int64]], hour: int, *, is_descending: bool) -> tuple[bool, bool]:
-    """Tell whether rows that all lie in the repeated hour descend, and whether that is unclear.
+    """Tell whether rows that all lie in the repeated hour come newest first, and whether that is unclear.
 
-    `steps` has those of each device and night. In the right direction, only the change of the clocks is a step against
-    it. If that leaves both directions, the one that takes much less time wins, or else `is_descending`.
+    `steps` has the differences between successive local times, for each device and night. In the right direction, only
+    the change of the clocks is a step against it. If both directions fit, the one in which the rows span much less time
+    wins. If neither does, `is_descending` is returned.
     """
     backward, forward = (max(np.count_nonzero(each * sign < 0) for each in steps) for sign in (1, -1))
     if not backward or min(backward, forward) > 1:
@@ -222,7 +245,7 @@ def _device_numbers(devices: pa.Array | None, rows: NDArray[np.intp]) -> NDArray
 
 
 def _in_second_hour(local: NDArray[np.int64]) -> NDArray[np.bool_]:
-    """Mark the rows of the second hour among the repeated times of one device and night.
+    """Mark the rows that belong to the second occurrence of the repeated hour, among the rows of one device and night.
 
     In the order of time, the clock steps back once. In any other order, such as 02:00, 02:00, 02:15, 02:15, the second
     of two equal times is the later one.
@@ -242,7 +265,7 @@ def _in_second_hour(local: NDArray[np.int64]) -> NDArray[np.bool_]:
 
 
 def _after_step_back(local: NDArray[np.int64]) -> NDArray[np.bool_]:
-    """Mark the rows from the longest step back onwards, or none if there is no step back."""
+    """Mark the rows from the longest step back in local time onwards, or none if the time never steps back."""
     steps = np.diff(local, prepend=local[0])
     found: NDArray[np.bool_] = (np.arange(len(local)) >= steps.argmin()) & (steps.min() < 0)
     return found
@@ -254,7 +277,10 @@ def mostly_go_back(steps: NDArray[np.int64]) -> bool:
 
 
 def offset_before_gap(time_s: int, zone: tzinfo) -> str:
-    """Return the offset of winter time if the clocks were set forward in the hour before, or else an empty string."""
+    """Return the offset of winter time, such as `+01:00`, if the clocks were set forward in the hour before `time_s`.
+
+    Otherwise return an empty string.
+    """
     if not 0 < time_s < _ADVISED_END_S:
         return ""
     moment = datetime_at(time_s, UTC)
@@ -268,7 +294,7 @@ def ends_repeated_hour(time_s: int, zone: tzinfo) -> bool:
 
 
 def zone_that_repeats(time_s: int, zone: tzinfo) -> str:
-    """Name a zone that repeats the local time which `zone` shows at this moment.
+    """Return the name of a common zone in which the local time that `zone` shows at `time_s` occurs twice.
 
     Returns an empty string if there is none, or if `zone` itself repeats that local time.
     """
@@ -313,8 +339,9 @@ def place_local_times(
 ) -> tuple[NDArray[np.int64], ClockChanges]:
     """Convert the local times of a whole table to times since 1970 UTC.
 
-    If the rows of each device ascend or descend, their order tells the two hours of an autumn night apart. With
-    `expects_late_rows`, the rows stay in the first hour if their step back may be just a late or repeated row.
+    If the rows of each device ascend or descend, their order tells apart the two occurrences of the hour that repeats
+    when the clocks go back. With `expects_late_rows`, the rows stay in the first hour if their step back may be just a
+    late or repeated row.
     """
     if zone is UTC:
         return local, ClockChanges()
@@ -343,7 +370,7 @@ def place_local_times(
 def _steps_of_devices(
     local: NDArray[np.int64], is_repeated: NDArray[np.bool_], devices: NDArray[Any] | None
 ) -> tuple[NDArray[np.int64], NDArray[np.int64]]:
-    """Return the steps from each row to the next one of its device: those within a repeated hour, and the others."""
+    """Return the time differences between successive rows of each device: within a repeated hour, and elsewhere."""
     is_same_device = np.True_
     if devices is not None:
         order = np.argsort(devices, kind="stable")

@@ -46,7 +46,10 @@ def holds_objects(column: object) -> bool:
 
 
 def without_gaps(column: Any) -> tuple[Any, Mask | None]:
-    """Return the values that a column of any library has, and a mask of their rows. The mask is None without gaps."""
+    """Return the values of a column of any library without its gaps, and a mask of the rows that have a value.
+
+    The mask is None if there are no gaps.
+    """
     if holds_objects(column):
         if not _PLAIN_TYPES.issuperset(map(type, column)):
             is_valid = np.array([not is_missing(value) for value in column], np.bool_)

@@ -1,4 +1,8 @@
-"""Converts rows with different fields to blocks. For each series and time, the last row counts."""
+"""Converts rows with different fields to blocks. For each series and time, the last row counts.
+
+A *field* is a measurement with its type, and a row's *shape* is the list of its fields. A *block* is the columnar form
+in which rows are sent to a node.
+"""
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
@@ -45,17 +49,25 @@ Shape = tuple[Field | None, ...]
 
 @dataclass(frozen=True, slots=True)
 class MixedRows:
-    """Rows of any devices. `devices`, `times`, `shape_of` and `starts` have an item for each row."""
+    """Rows of any devices, where each row may have other measurements.
+
+    `shapes` holds the lists of measurements and types, and `shape_of` the number of each row's list. `devices`,
+    `times`, `shape_of` and `starts` have an item for each row.
+    """
 
     devices: Sequence[str]
-    """Paths in stored form."""
+    """The device of each row, as a path in stored form."""
     times: NDArray[np.int64]
     shapes: Shapes[Field]
     shape_of: Positions
     starts: Positions
     """Where the values of each row begin in `numbers`."""
     numbers: NDArray[np.int64]
-    """Integers and booleans as they are, FLOAT and DOUBLE as the bits of a float64, strings as positions in `texts`."""
+    """The values of all rows.
+
+    Integers and booleans are kept as they are, FLOAT and DOUBLE as the bits of a float64, and strings as positions in
+    `texts`.
+    """
     texts: Sequence[bytes]
 
     def __len__(self) -> int:
@@ -103,11 +115,17 @@ class DeviceColumns:
     """The device of each row, as a path in stored form."""
     times: NDArray[np.int64]
     columns: Mapping[str, NDArray[Any] | Sequence[str]]
-    """By measurement, in stored form: booleans, integers, floats or texts. New series get these types."""
+    """The values by measurement, whose name is in stored form: booleans, integers, floats or strings.
+
+    New series get these types.
+    """
 
 
 def _numbers_of(values: NDArray[Any] | Sequence[Any], texts: list[bytes]) -> tuple[NDArray[np.int64], Mask | None]:
-    """Convert a column as `MixedRows.numbers` has it, and mark its rows with a value. Strings are added to `texts`."""
+    """Encode a column as the integers of `MixedRows.numbers`, and mark its rows with a value.
+
+    Strings are added to `texts`.
+    """
     present, valid = without_gaps(values)
     if isinstance(values, np.ndarray):
         is_decimal = values.dtype.kind == "f"
@@ -119,7 +137,10 @@ def _numbers_of(values: NDArray[Any] | Sequence[Any], texts: list[bytes]) -> tup
 
 
 def rows_of_columns(groups: Sequence[DeviceColumns]) -> MixedRows:
-    """Join the rows of all groups, one group after the other. A row that has only gaps gets a shape without fields."""
+    """Join the rows of all `groups` into one `MixedRows`, in their order.
+
+    A row that has only gaps is kept, without fields.
+    """
     texts: list[bytes] = []
     shapes: list[Shape] = []
     tables, shape_numbers = [], []
@@ -140,7 +161,7 @@ def rows_of_columns(groups: Sequence[DeviceColumns]) -> MixedRows:
 
 
 def _shapes_of(full: Shape, masks: Sequence[Mask | None], count: int) -> tuple[list[Shape], Positions]:
-    """Return a shape for each pattern of gaps in some rows, and the position of each row's shape."""
+    """Return a shape (a list of fields) for each pattern of gaps in some rows, and the position of each row's shape."""
     if all(mask is None for mask in masks):
         return [full], np.zeros(count, np.intp)
     has_value = np.column_stack([np.ones(count, np.bool_) if mask is None else mask for mask in masks])
@@ -157,7 +178,7 @@ def _shape_of(columns: Mapping[str, NDArray[Any] | Sequence[str]]) -> Shape:
 
 
 def calls_of(rows: MixedRows, first: int = 0) -> Iterator[list[TableBlock]]:
-    """Convert rows to blocks, with positions from `first` on. Each list of blocks is small enough for one call."""
+    """Yield the rows as lists of blocks, each list small enough for one call. The rows are numbered from `first` on."""
     if not len(rows):
         return
     blocks = _blocks_of(_with_one_type_of_number(rows), first)
@@ -178,7 +199,10 @@ def _blocks_of(rows: MixedRows, first: int) -> list[TableBlock]:
 
 
 def _layouts_of(rows: MixedRows) -> list[BlockLayout]:
-    """Arrange rows as blocks. A small request usually repeats the devices and fields of an earlier one."""
+    """Return how the rows are arranged in blocks.
+
+    This is cached for small requests, which usually repeat the devices and fields of an earlier one.
+    """
     shapes = rows.shapes
     shaped = ShapedRows(rows.devices, shapes, rows.shape_of, rows.starts)
     if len(rows.numbers) > SHARED_MAX_VALUES:
@@ -195,7 +219,7 @@ def _layouts_of(rows: MixedRows) -> list[BlockLayout]:
 
 
 def _with_one_type_of_number(rows: MixedRows) -> MixedRows:
-    """Convert the integers of each series that also gets decimals.
+    """Convert INT64 values to DOUBLE in each series that also gets DOUBLE values, unless that would round them.
 
     The first value decides the type of a new series, and only DOUBLE takes both.
     """
@@ -224,7 +248,7 @@ def _with_one_type_of_number(rows: MixedRows) -> MixedRows:
 
 
 class _RowValues:
-    """The values of `MixedRows` as a `ValueSource`."""
+    """Supplies the values of `MixedRows` by position and type, to fill blocks. It implements `ValueSource`."""
 
     def __init__(self, rows: MixedRows) -> None:
         self._rows = rows

@@ -14,11 +14,14 @@ from iotdb_cluster.types.helpers.sizes import MIB
 
 ENTRY_BYTES = 700
 HARMLESS_BYTES = 64 * MIB
-"""A smaller footer is not what makes memory short, so it never stops a command."""
+"""A footer up to this size never stops a command, because it cannot be the cause of a memory shortage."""
 
 
 def while_footer_fits(row_groups: Iterable[pa.Table], remedy: str) -> Iterator[pa.Table]:
-    """Pass the row groups of one file on. Raise `CommandRefused` before its footer takes the machine's reserve."""
+    """Yield the row groups of one Parquet file unchanged, while estimating the size of the file's footer.
+
+    Raise `CommandRefused` before the footer would use up the machine's spare memory.
+    """
     footer_bytes = 0
     rows = 0
     for table in row_groups:

@@ -51,7 +51,10 @@ class RowBuilder:
         self._rows.append(row)
 
     def rows_at(self, times: Times) -> MixedRows:
-        """Return all rows with these times, one for each row. If a shape has a name twice, the last value counts."""
+        """Return all rows with these times, one for each row.
+
+        If a row has a measurement twice, the last value counts.
+        """
         shape_of = np.array([row.shape_number for row in self._rows], np.intp)
         shapes = Shapes.of(self.shapes)
         shapes = shapes.with_last_of_each([field.name for field in shapes.fields])

@@ -8,14 +8,17 @@ SECONDS = range(10**8, 10**11)
 """Whole numbers in this range are seconds: 1973 to 5138. As milliseconds they would all lie before April 1973."""
 
 _MICROSECONDS, _NANOSECONDS = 10**14, 10**17
-"""Whole numbers from here on are finer than milliseconds, which would be after the year 5138."""
+"""Whole numbers from these limits on are microseconds and nanoseconds.
+
+In the next coarser unit, they would be after the year 5138.
+"""
 
 _LIKELY_END_S = 4_102_444_800
 """The start of 2100."""
 
 
 def unit_of(number: float) -> str:
-    """Return the unit of times that have this size: milliseconds, unless the year would be unlikely."""
+    """Guess the unit of a timestamp from its magnitude: milliseconds, unless the year would then be unlikely."""
     if SECONDS.start <= abs(number) < SECONDS.stop:
         return "s"
     if abs(number) >= _NANOSECONDS:
@@ -24,14 +27,19 @@ def unit_of(number: float) -> str:
 
 
 def unit_mistaken_for(number: int, cluster: Precision) -> str | None:
-    """Return the unit in which a number is a time from 1973 to 2099, unless that is the unit of the cluster."""
+    """Return the unit in which a number is a time from 1973 to 2099.
+
+    Returns None if there is no such unit, or if it is the unit of the cluster.
+    """
     unit = unit_of(number)
     is_likely = SECONDS.start <= number * UNITS_NS[unit] // 10**9 < _LIKELY_END_S
     return unit if is_likely and unit != cluster else None
 
 
 def find_other_unit(numbers: Times, cluster: Precision) -> tuple[str, Times] | None:
-    """Find the numbers of a column that are times in another unit than the cluster's. Returns that unit and them.
+    """Find the numbers of a column that look like timestamps in another unit than the cluster's.
+
+    Returns that unit and these numbers, or None.
 
     Small numbers may also count from the start of a recording, or belong to a history that begins around 1970. So
     they only count as a coarser unit if all small numbers of the column fit that unit.

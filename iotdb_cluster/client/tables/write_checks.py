@@ -34,11 +34,18 @@ Rows = NDArray[np.intp]
 _UNIT_WORDS = {"s": "seconds", "ms": "milliseconds", "us": "microseconds", "ns": "nanoseconds"}
 
 _ENDS_OF_INTERVALS = "If each time is the end of an interval, as in hourly totals, subtract the length of the interval"
-"""Meters label the hour before a change with the clock that it began with. That label is skipped, or comes twice."""
+"""Advice for meters that label each interval with its end.
+
+They label the hour before a change of the clocks by the clock that the hour began with, so that label is skipped, or
+comes twice.
+"""
 
 
 class MeasuredValues(NamedTuple):
-    """The values of one measurement in some rows, as `collisions.fingerprints`. Rows with a gap are left out."""
+    """The values of one measurement in some rows, as comparable integers (`collisions.fingerprints`).
+
+    Rows with a gap are left out.
+    """
 
     measurement: str
     rows: Rows
@@ -55,7 +62,10 @@ class CheckedRows:
     device_of: NDArray[Any] | None
     """For each row, the position of its device. None if there is only one device."""
     values_in: Callable[[Rows], Iterable[MeasuredValues]]
-    """Returns the values of some rows, which ascend. It is only called if rows share a device and a time."""
+    """Returns the values of the rows at some ascending positions.
+
+    It is only called if rows share a device and a time.
+    """
 
 
 def number_devices(paths: Sequence[str]) -> tuple[list[str], NDArray[np.intp]]:
@@ -79,7 +89,9 @@ def check_single_rows(
     zone: tzinfo,
     precision: Precision,
 ) -> CheckedRows:
-    """Convert the times of rows that were given one by one, and describe the rows. Raises `ValueRefused`.
+    """Convert the times of rows that were given one by one, and describe the rows for the checks of a write.
+
+    Raises `ValueRefused`.
 
     `cells_of` returns the measurements of a row that have a value, each with that value as a string.
     """
@@ -116,7 +128,10 @@ def warnings_about(rows: CheckedRows, zone: tzinfo, precision: Precision, *, ref
 
 
 def may_be_misplaced(given: object, time: int, zone: tzinfo, precision: Precision) -> bool:
-    """Return False if a single row certainly needs no check, which spares most single rows the cost of arrays."""
+    """Tell whether a single row may get a wrong timestamp, and so needs the full checks of a write.
+
+    This quick test spares most single rows the cost of building arrays.
+    """
     if time > precision.latest:
         return True
     return is_skipped(given, zone) if isinstance(given, datetime) else unit_mistaken_for(time, precision) is not None
@@ -163,7 +178,11 @@ def _collisions(rows: CheckedRows, words: "_Wording") -> str | None:
 
 
 def _differ(times: GivenTimes, earlier: Rows, later: Rows) -> NDArray[np.bool_]:
-    """Mark the pairs of colliding rows that may be two moments. An exact copy of a row loses nothing."""
+    """Mark the pairs of rows with equal timestamps that may have been measured at different moments.
+
+    That is so if digits that were cut off differ, or if the local time occurs twice. An exact copy of a row loses
+    nothing.
+    """
     differ = np.zeros(len(earlier), np.bool_)
     if times.rests_ns is not None:
         differ |= times.rests_ns[earlier] != times.rests_ns[later]
@@ -221,7 +240,10 @@ class _Wording:
         )
 
     def collisions(self, count: int, series: str, rivals: Rows) -> str:
-        """`rivals` are the rows that have the device and the time of the example."""
+        """Return the warning that `count` rows would be overwritten, with `series` as the example.
+
+        `rivals` are the rows that have the device and the time of the example.
+        """
         time = int(self.times.values[rivals[0]])
         return (
             f"{self._count(count)} would be overwritten by later rows with the same time, such as {series} at "
