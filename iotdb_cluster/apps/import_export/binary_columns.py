@@ -10,7 +10,7 @@ from iotdb_cluster.client.tables.arrow import type_name_of
 from iotdb_cluster.types.schema import LogicalType
 
 PREFIX = "0x"
-"""The text of a BLOB in IoTDB is 0x0aff."""
+"""The prefix of hexadecimal bytes. IoTDB writes a BLOB as 0x0aff."""
 
 
 def with_binary(schema: pa.Schema, parts: Iterable[pa.Schema]) -> pa.Schema:
@@ -27,7 +27,7 @@ def with_binary(schema: pa.Schema, parts: Iterable[pa.Schema]) -> pa.Schema:
 
 
 def joined(schema: pa.Schema, tables: Sequence[pa.Table]) -> pa.Table:
-    """Join pages, which may differ in their binary columns."""
+    """Concatenate the pages of a result, and make a column binary if it is a BLOB or is binary in any page."""
     common = with_binary(schema, [table.schema for table in tables])
     return pa.concat_tables([table.cast(common) for table in tables])
 

@@ -17,8 +17,9 @@ def csv_of(
 ) -> Iterator[bytes]:
     """Yield CSV in chunks: first the headings, and then one chunk for each table. Bytes are written as 0x0aff.
 
-    The timestamps in the columns at `time_places` are written in ISO 8601. `guard` keeps a spreadsheet from computing
-    strings. It comes first, so that a time before the calendar, which is a negative number, gets no apostrophe.
+    The timestamps in the columns at `time_places` are written in ISO 8601. `guard` puts an apostrophe before strings
+    that a spreadsheet would run as formulas. That step comes first, so that a time before the year 1, which is a
+    negative number, gets no apostrophe.
     """
     if guard:
         schema, tables = guarded_tables(schema, tables)

@@ -1,4 +1,4 @@
-"""Keeps a spreadsheet from computing strings of a CSV file as formulas.
+"""Keeps a spreadsheet from running the strings of a CSV file as formulas.
 
 A string that begins like a formula gets an apostrophe in front. So does one with apostrophes before such a beginning,
 which makes the guard reversible.

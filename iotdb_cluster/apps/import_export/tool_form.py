@@ -30,7 +30,10 @@ def quoted(text: str) -> str:
 
 
 def write_tool_csv(schema: pa.Schema, tables: Iterator[pa.Table], out: BinaryIO) -> int:
-    """Write rows in the form of the tool, and return their number. Raises `CommandRefused` if it cannot hold them."""
+    """Write rows as CSV for the tool of IoTDB 0.10, and return their number.
+
+    Raises `CommandRefused` if that form cannot hold them.
+    """
     if TIME not in schema.names:
         raise CommandRefused("the form of IoTDB 0.10's CSV tool has a time in each row; this result has none")
     head = [TIME, *(name for name in schema.names if name != TIME)]

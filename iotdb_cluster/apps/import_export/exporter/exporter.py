@@ -1,4 +1,8 @@
-"""Exports series to a file, part by part. Parts beside the file let an export continue after an interruption."""
+"""Exports series or a query to a file.
+
+The fetched rows are first saved in *parts*, which are Parquet files in a directory beside the target, so that an export
+can continue after an interruption.
+"""
 
 import json
 import shutil
@@ -50,7 +54,7 @@ STATE_FILE = "state.json"
 
 @dataclass(frozen=True, slots=True)
 class State:
-    """How far an export has come. It is saved beside the parts, so that the export can be resumed."""
+    """How far an export has come. It is saved beside the rows fetched so far, so that the export can be resumed."""
 
     source: str
     columns: str = ""
@@ -97,7 +101,10 @@ class Parts:
         return self.state
 
     def add(self, table: pa.Table) -> None:
-        """Write one more part. After a crash it is either complete or not there."""
+        """Save more fetched rows as one Parquet file, and update the state.
+
+        After a crash, they count either fully or not at all.
+        """
         make_directories(self.directory)
         state = self.state
         with synced(self._path(state.parts).open("wb")) as out:
@@ -135,7 +142,8 @@ def export_query(
 
     The file appears when it is complete. `on_progress` is called with the number of fetched rows. After an
     interruption, `resume` continues. Series are read from the last time on. A query runs again and skips the rows that
-    are there. `guard` keeps spreadsheets from computing strings of a CSV file. `form` is its dialect.
+    were saved. `guard` keeps spreadsheets from running the strings of a CSV file as formulas. `form` is the dialect of
+    CSV.
     """
     kind = shape or target.suffix.removeprefix(".").lower()
     if kind not in FORMATS or (form != PLAIN and kind != CSV):
@@ -200,7 +208,10 @@ def _check_headings(schema: pa.Schema, kind: str) -> None:
 
 
 def _read_part(path: Path) -> pa.Table:
-    """Read a part of the export. Unlike `read_table`, this accepts columns with equal names."""
+    """Read one of the Parquet files that hold the fetched rows.
+
+    Unlike `read_table`, this accepts columns with equal names.
+    """
     with pa.parquet.ParquetFile(path) as file:
         return file.read()
 
@@ -238,7 +249,10 @@ def select_of(path: str, precision: Precision, first: int | None = None, last: i
 
 
 def skip_rows(tables: Iterable[pa.Table], rows: int, last_time: int | None) -> Iterator[pa.Table]:
-    """Skip `rows` rows; raises `CommandRefused` if the last of them has another time than before."""
+    """Skip the first `rows` rows, which an interrupted export has saved already.
+
+    Raises `CommandRefused` if there are fewer, or if the last of them does not have `last_time`.
+    """
     for table in tables:
         if rows > len(table):
             rows -= len(table)

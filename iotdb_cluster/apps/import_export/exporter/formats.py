@@ -24,9 +24,9 @@ CSV, JSON, PARQUET, LINES = FORMATS = ("csv", "json", "parquet", "lp")
 
 PART_ROWS = 100_000
 PART_BYTES = 64 * 1024 * 1024
-"""Pages are joined until they have so many rows or bytes."""
+"""Pages of a result are joined into one saved part or row group until they have `PART_ROWS` rows or this many bytes."""
 PART_TEXT_BYTES = 8 * 1024 * 1024
-"""Strings end a part sooner, because Parquet and the other formats make several copies of them."""
+"""A smaller limit for the strings in joined pages, because the writers make several copies of strings."""
 
 
 def write_csv(schema: pa.Schema, tables: Iterator[pa.Table], out: BinaryIO) -> int:
@@ -82,7 +82,7 @@ def write_json(schema: pa.Schema, tables: Iterator[pa.Table], out: BinaryIO) -> 
 Writer = Callable[[pa.Schema, Iterator[pa.Table], BinaryIO], int]
 
 WRITERS: dict[str, Writer] = {CSV: write_csv, JSON: write_json, PARQUET: write_parquet}
-"""The formats that hold any result."""
+"""The writer of each format that can hold any result. Line protocol is missing, because it holds only series."""
 
 
 def with_types(schema: pa.Schema) -> pa.Schema:

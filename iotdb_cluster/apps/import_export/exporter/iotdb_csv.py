@@ -32,10 +32,16 @@ _FORM = "the CSV of IoTDB's tool"
 _ESCAPES = {"\\": "\\\\", ",": "\\,", "\n": "\\n", "\r": "\\r"}
 _WORD = re.compile(r"[0-9A-Za-z_\u2e80-\u9fff]+")
 _NUMBER = re.compile(r"[0-9]+(?:e[0-9]+[df]?)?|0*[1-9][0-9]*[dfl]", re.IGNORECASE)
-"""IoTDB needs backticks for a name that is no word, or is a number of Java. Its tool fails on needless ones."""
+"""Names that Java reads as numbers.
+
+IoTDB needs backticks for these, and for names that do not match `_WORD`. Its tool fails on needless backticks.
+"""
 _RESERVED_NAMES = ("root", "time", "timestamp")
 _NOT_IN_HEADING = re.compile(r"[\s(]", re.ASCII)
-"""The tool removes the blanks of a heading, and takes what follows the first parenthesis for the type."""
+"""The characters that a heading cannot have.
+
+IoTDB's tool removes blanks, and takes what follows the first parenthesis for the type.
+"""
 
 
 def write_iotdb_csv(schema: pa.Schema, tables: Iterator[pa.Table], out: BinaryIO) -> int:
@@ -101,7 +107,7 @@ def _escaped(text: str) -> str:
 
 
 def _time_cells(times: pa.ChunkedArray) -> pa.ChunkedArray:
-    """Write finer times than milliseconds as numbers, because the tool would round their ISO 8601 by default."""
+    """Format timestamps in milliseconds as ISO 8601, and finer ones as numbers, which IoTDB's tool does not round."""
     return time_texts(times) if times.type.unit == "ms" else times.cast(pa.int64()).cast(pa.string())
 
 

@@ -9,7 +9,10 @@ from iotdb_cluster.types.paths import name_of, nodes_of, series_path
 from iotdb_cluster.types.tag_paths import split_keyed_name
 
 _NOT_IN_NAME = re.compile(r'[\r\n]|\\(?:[,= "]|\Z)|\A[\t\0]')
-"""Names have no escape for a line break or a backslash. Parsers differ on a backslash before a special character."""
+"""What a name in line protocol cannot contain.
+
+Names have no escape for a line break or a backslash, and parsers differ on a backslash before a special character.
+"""
 _RESERVED_KEYS = ("time", "_field", "_measurement")
 """InfluxDB drops fields and tags with these keys."""
 
@@ -27,22 +30,29 @@ class LineNames:
     def __init__(self, tag_keys: TagKeys) -> None:
         self._tag_keys = tag_keys
         self.database = ""
-        """The name of the node below `root`. Empty until the first device is named."""
+        """The name of the file's database, which is the node below `root`. Empty until the first device is named."""
         self.renamed: tuple[str, str] | None = None
         """The first device that an import would give another path, and its measurement."""
         self._heads: dict[str, tuple[str, str]] = {}
-        """By device: its measurement, and the first part of its lines."""
+        """For each device: its measurement in line protocol, and the start of its lines (with the tags)."""
         self._devices: dict[tuple[str, str], str] = {}
-        """By the first part of their lines and a field."""
+        """The first device that has used each pair of a line's start (measurement and tags) and a field.
+
+        It detects collisions.
+        """
         self._fields: dict[tuple[str, str], tuple[str, str]] = {}
         """By measurement and field: the type, and the first series that has it."""
 
     def head_of(self, device: str) -> str:
-        """Write the measurement and the tags of a device. Raises `CommandRefused`."""
+        """Return the start of a device's lines: its measurement and its tags. Raises `CommandRefused`."""
         return self._named(device)[1]
 
     def field_of(self, device: str, node: str, field_type: str) -> str:
-        """Write the key of a field. Raises `CommandRefused`."""
+        """Return the escaped field key of a series.
+
+        Raises `CommandRefused` if the series would collide with another one, or if the field has another type elsewhere
+        in the measurement.
+        """
         series = series_path(device, node)
         measurement, head = self._named(device)
         other = self._devices.setdefault((head, node), device)

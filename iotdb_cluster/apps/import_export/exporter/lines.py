@@ -30,9 +30,12 @@ _FIELD_TYPES = {
     **dict.fromkeys(("TEXT", "STRING", "DATE"), "string"),
 }
 _TIME_MAX_NS = GREATEST_TIME - 1
-"""InfluxDB takes the times from the negative of this up to this."""
+"""InfluxDB accepts timestamps up to this many nanoseconds before or after 1970."""
 _PIECE_CELLS = 1 << 17
-"""So many values are converted at a time. Each repeats the name of its field, so the text is many times larger."""
+"""The number of values that are converted at a time.
+
+Each repeats the name of its field, so the text is many times larger.
+"""
 
 
 class LineExport:
@@ -44,7 +47,10 @@ class LineExport:
         self._series_with_line_break = ""
 
     def write(self, schema: pa.Schema, tables: Iterator[pa.Table], out: BinaryIO) -> int:
-        """Write a line for each device and time, and return their number. Raises `CommandRefused`."""
+        """Write a line for each device and time that has a value, and return the number of lines.
+
+        Raises `CommandRefused`.
+        """
         columns = series_columns(schema, "line protocol")
         count = 0
         for table in tables:
@@ -61,7 +67,7 @@ class LineExport:
         return count
 
     def _notes(self) -> Iterator[str]:
-        """Say what the user must know before loading the file."""
+        """Yield what the user must know before loading the file: renamed devices, and line breaks in strings."""
         if self._names.renamed:
             device, measurement = self._names.renamed
             yield f"devices without tag keys are measurements of their own: {path_text(device)} is {measurement!r}"
@@ -100,7 +106,7 @@ class LineExport:
     def _fields(
         self, device: str, column: SeriesColumn, times: pa.ChunkedArray, values: pa.ChunkedArray
     ) -> pa.ChunkedArray:
-        """Write `,key=value` for each value."""
+        """Return the string `,key=value` for each value of one series, and null for each gap."""
         series = series_path(device, column.measurement)
         if pa.types.is_binary(values.type):
             values = _as_strings(series, column, values)
@@ -120,7 +126,7 @@ class LineExport:
 
 
 def _by_device(table: pa.Table, columns: list[SeriesColumn]) -> Iterator[tuple[str, list[SeriesColumn], pa.Table]]:
-    """Divide a table. Each part has the times, and then the values of some columns of one device."""
+    """Split a table by device. Yields each device, its columns, and a table with the times and then those columns."""
     if is_by_device(table.schema):
         ordered = table.take(pc.sort_indices(table.column(1)))
         runs = pc.run_end_encode(ordered.column(1).combine_chunks())

@@ -1,4 +1,4 @@
-"""Exports a query by device whose devices have the same measurement with different types.
+"""Exports a query with ALIGN BY DEVICE whose devices have the same measurement with different types.
 
 A column of a result has one type. So the cluster converts numbers, whose types an import could not restore, and refuses
 other mixtures. This runs one query for each set of devices that have the same series. A measurement then gets one
@@ -27,11 +27,14 @@ _BY_DEVICE = re.compile(
     r"(?P<rest>\s(?:WHERE\s(?:(?!\b(?:S?LIMIT|S?OFFSET|ORDER|GROUP|FILL)\b).)+?\s)?(?:GROUP|ALIGN)\s+BY\s+DEVICE)[\s;]*",
     re.IGNORECASE | re.DOTALL,
 )
-"""Only a query for raw points gives the same rows when it is divided."""
+"""Matches a query with ALIGN BY DEVICE for raw points.
+
+Only such a query gives the same rows when it is split by device.
+"""
 
 
 def split_by_types(session: Session, query: str) -> tuple[pa.Schema, Iterator[pa.Table]] | None:
-    """Run a query by device whose measurements have mixed types, and return its columns and rows.
+    """Run a query with ALIGN BY DEVICE whose measurements have mixed types, and return its columns and rows.
 
     Returns None for any other query.
     """
@@ -84,5 +87,8 @@ def split_by_types(session: Session, query: str) -> tuple[pa.Schema, Iterator[pa
 
 
 def _in_backticks(node: str) -> str:
-    """Write a name for both dialects. They differ on which names, such as numbers, need backticks."""
+    """Quote a name in backticks, which suits both SQL dialects.
+
+    They differ on which names, such as numbers, need backticks.
+    """
     return quoted(name_of(node))

@@ -13,7 +13,7 @@ from iotdb_cluster.sql.names import current_path_text, path_text
 from iotdb_cluster.types.paths import ROOT, split_series, stored_node, stored_path
 
 DEVICE = "Device"
-"""The column of devices in the result of a query by device."""
+"""The heading of the column of devices in the result of a query with ALIGN BY DEVICE."""
 
 
 class SeriesColumn(NamedTuple):
@@ -40,7 +40,11 @@ def path_in(text: str) -> str | None:
 
 
 def series_columns(schema: pa.Schema, form: str) -> list[SeriesColumn]:
-    """List the columns of values. Raises `CommandRefused`, which names the `form`, unless the rows are points."""
+    """List the columns of a result that hold values.
+
+    Raises `CommandRefused` if the rows have no time, or if a column is no series. `form` names the file format in that
+    message.
+    """
     if schema.names[:1] != [TIME]:
         raise CommandRefused(f"{form} has a time in each row; this result has none")
     has_devices = is_by_device(schema)
@@ -60,7 +64,7 @@ def series_columns(schema: pa.Schema, form: str) -> list[SeriesColumn]:
 
 
 def date_texts(numbers: pa.Array) -> pa.Array:
-    """Convert the values of a DATE series: 20240131 is 2024-01-31."""
+    """Convert the numbers of a DATE series to strings: 20240131 becomes 2024-01-31."""
     digits = pc.utf8_lpad(numbers.cast(pa.string()), 8, "0")
     return pc.replace_substring_regex(digits, r"(\d\d)(\d\d)$", r"-\1-\2")
 

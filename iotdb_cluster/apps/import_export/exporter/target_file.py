@@ -1,4 +1,7 @@
-"""Gives an exported file its name, without costing the only copy of the points that an earlier export has saved."""
+"""Puts an exported file in place, and keeps an earlier file of that name if the new export has no values.
+
+The earlier file may be the only copy of its points.
+"""
 
 import filecmp
 import os
@@ -19,7 +22,7 @@ from iotdb_cluster.system.new_files import sync_directory, sync_file
 from iotdb_cluster.types.paths import ROOT
 
 _EMPTY_MAX_BYTES = 1 << 20
-"""A larger file is taken to have rows, without being read."""
+"""An existing file above this size is assumed to have rows, without being read."""
 
 
 class TargetFile:

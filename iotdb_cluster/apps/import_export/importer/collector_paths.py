@@ -1,4 +1,8 @@
-"""Foresees the paths that the gateway gives to measurements with tags, without changing the cluster."""
+"""Predicts the device paths that the gateway gives to measurements with tags, without changing the cluster.
+
+A device path has the measurement and the values of its tags, but not their keys. So only one list of tag keys of each
+length *owns* the levels below a measurement's path. Lines with other keys get another path.
+"""
 
 from collections.abc import Collection, Iterator, Sequence
 
@@ -12,7 +16,8 @@ from iotdb_cluster.types.paths import ROOT, check_device, name_of, node_of, seri
 class CollectorPaths:
     """Chooses the device paths for the lines of one import.
 
-    As at the gateway, the tag keys that come first get the plain path.
+    As at the gateway, the first list of tag keys that is seen for a measurement gets the path with the measurement's
+    plain name.
     """
 
     def __init__(self, session: Session | None) -> None:
@@ -21,7 +26,10 @@ class CollectorPaths:
         self._owners: dict[str, dict[tuple[str, int], tuple[str, ...]]] = {}
 
     def database_path(self, database: str, policy: str) -> str:
-        """Find where the lines of a retention policy go; raises `PathIllegal` for a name that no database can have."""
+        """Return the path of the database that gets the lines of a retention policy.
+
+        Raises `PathIllegal` for a name that no database can have.
+        """
         path = f"{ROOT}.{node_of(database)}"
         check_device(path)
         if policy in DEFAULT_POLICIES:
@@ -31,20 +39,24 @@ class CollectorPaths:
         return own if self._session is None or self._session.claim_tag_keys(path, (), 0).separatesPolicies else path
 
     def propose(self, database: str, path: str, keys: tuple[str, ...]) -> tuple[str, ...]:
-        """Return the tag keys that own the levels below a measurement's path.
+        """Return the tag keys that name the levels below a measurement's path, for devices with `len(keys)` tags.
 
-        `keys` become the owners, unless other keys came first.
+        That is `keys`, which is then remembered, unless other keys of that number came first.
         """
         return self._owners_in(database).setdefault((path, len(keys)), keys)
 
     def devices_of(self, database: str, head: Head) -> list[str]:
-        """List the possible devices of a line, the best one first."""
+        """List the possible device paths for the measurement and tags of a line, the best one first."""
         if head.tag_keys and "," not in head.measurement:
             self.propose(database, f"{database}.{node_of(head.measurement)}", head.tag_keys)
         return DatabaseKeys(database, 0, self._owners_in(database)).devices_of(head)
 
     def devices_of_fields(self, database: str, fields: Sequence[tuple[Head, str]]) -> Iterator[str]:
-        """Yield the device of each field: the first one where its series lies neither above nor below another."""
+        """Yield the device path for each field of line protocol.
+
+        It is the first possible path at which the field's series lies neither above nor below another series, or else
+        the last possible path.
+        """
         series = set(self._stored_series(database, {_stem_of(head.measurement) for head, _ in fields}))
         inner = {above for path in series for above in _paths_above(path)}
         choices: dict[Head, list[str]] = {}
@@ -66,7 +78,7 @@ class CollectorPaths:
         return self._owners[database]
 
     def _stored_series(self, database: str, stems: Collection[str]) -> Iterator[str]:
-        """Yield the series that may be in the way of these measurements."""
+        """Yield the stored series whose paths may conflict with those of the measurements named in `stems`."""
         if self._session is None:
             return
         with self._session.query(f"SHOW TIMESERIES {path_text(database)}") as result:

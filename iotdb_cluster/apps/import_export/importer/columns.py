@@ -1,4 +1,7 @@
-"""Maps the columns of a file to series, as its layout says."""
+"""Maps the columns of a file to series, as its layout says.
+
+A row's *key* is the device and the measurement that its cells name. Each column of values has one series per key.
+"""
 
 import re
 from collections import Counter
@@ -33,7 +36,10 @@ _ESCAPED = re.compile(r"\\([,= ])")
 
 
 class Key(NamedTuple):
-    """What the cells of a row say about its series, in stored form. A part is empty if the heading says it."""
+    """The device and the measurement that the cells of a row name, in stored form.
+
+    Either is empty if it comes from the column's heading or the prefix instead.
+    """
 
     device: str = ""
     measurement: str = ""
@@ -41,7 +47,10 @@ class Key(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class ValueColumn:
-    """A column with the values of one series, or of one series for each key. Its names have their stored form."""
+    """A column with the values of one series, or of one series for each device or measurement that the rows name.
+
+    Its names are in stored form.
+    """
 
     place: int
     heading: str
@@ -50,7 +59,10 @@ class ValueColumn:
     given: str
     """The type that an option or the heading gives; empty for none."""
     declared: str
-    """The type that it has in the file; empty if its strings decide."""
+    """The type that the file itself declares for the column, as Parquet does.
+
+    Empty if the type is detected from the strings.
+    """
     aliases: tuple[str, ...]
     """The names by which --types may call it."""
 
@@ -68,14 +80,17 @@ class Columns:
     """The column that names the measurement, if there is one."""
     measured: tuple[ValueColumn, ...]
     unnamed: tuple[int, ...]
-    """These must be empty. A separator at the end of each line makes such a column."""
+    """The columns without a heading, whose cells must be empty.
+
+    A separator at the end of each line makes such a column.
+    """
     prefix: str
     tag_list: int | None
     """The position among `devices` of a column that has several tags in each cell."""
 
     @classmethod
     def of(cls, layout: Layout, table: Table) -> "Columns":
-        """Assign the roles that a layout describes.
+        """Find the role of each column of a table from its layout: timestamps, devices, series names or values.
 
         Raises `ValueRefused` or `PathIllegal` with the name of the column.
         """
@@ -112,7 +127,10 @@ class Columns:
         return cls(times, devices, series, measured, tuple(at for at in rest if not rest[at]), prefix, tag_list)
 
     def key_of(self, cells: Sequence[str]) -> Key:
-        """Make the key of a row from its cells in the columns `devices` and `series`. Raises `PathIllegal`."""
+        """Return the device and the measurement that a row names.
+
+        `cells` are the row's cells in the device columns, and then in the series column. Raises `PathIllegal`.
+        """
         names, measurement = list(cells[: len(self.devices)]), "".join(cells[len(self.devices) :])
         if (self.devices and not any(names)) or (self.series and not measurement):
             raise PathIllegal("it has no device" if self.devices and not any(names) else "it has no name of a series")

@@ -33,13 +33,16 @@ class Candidate(NamedTuple):
 
     names: tuple[str, ...]
     is_likely: bool = False
-    """The headings are those of a table of tag, time and value."""
+    """True if the headings suggest a table of tag, time and value, in which this column is the tag."""
     is_safe: bool = False
-    """They have names that repeat, so they may be taken without asking."""
+    """True if the columns have short names that repeat, so they may be taken as the device without asking the user."""
 
 
 def find_devices(layout: Layout, sample: Sequence[pa.Array], has_choice: bool) -> list[Candidate]:
-    """Set the device columns and skipped columns that are certain, and return candidates for more device columns."""
+    """Set the certain device columns and skipped columns in `layout`, and return candidates for more device columns.
+
+    Without `has_choice`, the options have named the devices, and only skipped columns are set.
+    """
     given = [*layout.time_columns, *(layout.device_columns or ()), *layout.skip_columns, layout.series_column]
     taken = {
         layout.place_of(name, "--skip-column" if name in layout.skip_columns else "--device-column")
@@ -80,7 +83,10 @@ def find_devices(layout: Layout, sample: Sequence[pa.Array], has_choice: bool) -
 
 
 def _find_flux_devices(layout: Layout, free: Sequence[str]) -> None:
-    """Take the measurement and the tags of a table that a query has reshaped, for example with `pivot` or `keep`."""
+    """Set the device and series columns of a table that a Flux query has reshaped, for example with `pivot` or `keep`.
+
+    The device columns are the measurement and the tags.
+    """
     measurement = ["_measurement"] * ("_measurement" in free)
     others = set(free) - {"_measurement"}
     tags = others.intersection(layout.group_key) - {"_value"}
@@ -131,7 +137,7 @@ def _candidates(layout: Layout, columns: dict[str, pa.Array], free_count: int) -
 
 
 def _counts_rows(heading: str, place: int, column: pa.Array) -> bool:
-    """True for the index of a DataFrame or the row number of a logger."""
+    """Tell whether a column only numbers the rows, as the index of a DataFrame or the row number of a logger does."""
     is_index = _ROW_NUMBERS.fullmatch(heading) and (place == 0 or len(heading) > 1)
     if not is_index or not (pa.types.is_string(column.type) or pa.types.is_integer(column.type)):
         return False

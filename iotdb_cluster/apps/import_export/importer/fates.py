@@ -36,13 +36,16 @@ _SKIPPED = {
 
 
 def with_excluded(fates: Fates, emptied: int) -> dict[Fate, int]:
-    """Correct the counts of a file in which --skip-lines has emptied so many lines."""
+    """Move the lines that --skip-lines has emptied from the count of blank lines to that of excluded lines."""
     moved = min(emptied, fates[Fate.BLANK])
     return dict(fates + Counter({Fate.BLANK: -moved, Fate.EXCLUDED: moved}))
 
 
 def account_of(lines: Mapping[Fate, int], unit: str, stored: str) -> str:
-    """Put the counts into words. `unit` is `line` or `row`, and `stored` says what happens to the good rows."""
+    """Put the numbers of stored, refused and skipped lines into words.
+
+    `unit` is `line` or `row`, and `stored` says what happens to the good rows.
+    """
     counts = Counter(lines)
     parts = [f"{counts[Fate.STORED]:,} {stored}", f"{counts[Fate.REFUSED]:,} refused"]
     if counts[Fate.CONTINUED]:

@@ -14,7 +14,7 @@ from iotdb_cluster.apps.import_export.importer.layout import Layout
 from iotdb_cluster.apps.import_export.importer.reader import Rows
 
 NARROW_COLUMNS_MAX = 3
-"""A narrow file has one column of values, and perhaps a quality and a unit."""
+"""The most columns of a narrow file, which has one column of values, and perhaps a quality and a unit."""
 
 _PUNCTUATION = re.compile(r"[\s_.,:#/()\[\]-]")
 _SENSOR_WORD = re.compile(
@@ -35,7 +35,7 @@ _ADDRESS = re.compile(r"\d+(?:\.\d+){3}")
 _COLUMNS_MAX = 5
 _ROTATION_CHANGES_SHARE = 0.75
 _IDS_MAX = 100_000
-"""A column with more different cells numbers the rows."""
+"""A column with more distinct cells than this is taken for row numbers, and not for ids of sensors."""
 
 
 def is_sensor_heading(heading: str) -> bool:
@@ -54,7 +54,10 @@ def is_plain_value_heading(heading: str) -> bool:
 
 
 def possible_ids(layout: Layout, sample: Sequence[pa.Array], declared: Mapping[int, str]) -> dict[int, bool]:
-    """Find the columns that could have ids, the likeliest first. A column maps to True if it could be measured, too."""
+    """Find the columns that could have ids of sensors, by position and the likeliest first.
+
+    A column maps to True if it could also have measured values.
+    """
     if not layout.prefix:
         return {}  # A database like this one has written the file, and its headings say what the series are.
     if layout.is_of_influxdb and sample and layout.headings[1] == "tags" and sample[1].null_count < len(sample[1]):
@@ -77,7 +80,10 @@ def possible_ids(layout: Layout, sample: Sequence[pa.Array], declared: Mapping[i
 
 
 def _first_texts(heading: str, cells: pa.Array) -> list[str] | None:
-    """Return the first values of a column as strings, or None if the column has states or cannot have ids."""
+    """Return the first values of a column as strings.
+
+    Returns None if the column cannot have ids of sensors, for example because it has states such as on and off.
+    """
     is_plain = pa.types.is_string(cells.type) or pa.types.is_integer(cells.type) or pa.types.is_floating(cells.type)
     if not is_plain or is_series_heading(heading) or is_value_heading(heading) or _STATE_WORD.search(heading):
         return None
@@ -95,19 +101,19 @@ def _are_quantities(texts: Sequence[str]) -> bool:
 
 
 class IdColumn:
-    """Tracks how the cells of a column change from one row to the next row of the same series."""
+    """Tracks how a column that may have sensor ids changes from one row to the next row of the same series."""
 
     def __init__(self, place: int, *, may_be_measured: bool) -> None:
         self.place = place
         self.may_be_measured = may_be_measured
-        """The cells are numbers, and nothing says that they are ids."""
+        """True if the cells are numbers that may be measured values, and nothing says that they are ids."""
         self.ids: Counter[str] = Counter()
         """The number of rows of each id."""
         self.changes = 0
         self.steps = np.zeros(2, np.int64)
         """How often the time goes forward and back where the id changes."""
         self._last: tuple[int, int, str] | None = None
-        """The key, the time and the id of the row before."""
+        """The previous row's key (the number of its device and measurement), time and id."""
 
     def take(self, rows: Rows) -> None:
         if len(self.ids) > _IDS_MAX:
@@ -126,7 +132,7 @@ class IdColumn:
         self.steps += [np.count_nonzero(steps > 0), np.count_nonzero(steps < 0)]
 
     def repeats(self, rows: int) -> bool:
-        """True if the column has several ids, which have several rows each."""
+        """Tell whether the column has several ids, with at least two of the `rows` per id on average."""
         return 1 < len(self.ids.keys() - {""}) <= min(rows // 2, _IDS_MAX - 1)
 
     def rotates(self, rows: int) -> bool:

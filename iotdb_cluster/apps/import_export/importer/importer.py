@@ -55,9 +55,9 @@ from iotdb_cluster.types.paths import name_of
 from iotdb_cluster.types.precision import Precision
 
 _REPEATS_LEFT_MAX = 0.05
-"""Columns keep rows apart if, with them as the device, at most this share of the overwritten rows remains."""
+"""Additional device columns solve the collisions if at most this share of the overwritten rows remains."""
 _MANY_REPEATS = 0.2
-"""If this share of all rows would be overwritten, the file has several devices rather than some corrections."""
+"""If at least this share of all rows would be overwritten, a file has several devices, not just corrections."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,7 +67,7 @@ class Plan:
     surveys: Sequence[ImportProfile]
     line_surveys: Sequence[LineSurvey]
     sources: Sequence[Source]
-    """The tables, and then the files of line protocol."""
+    """The files to read: first the tables, and then the files of line protocol."""
     names: Names
     types: SeriesTypes
     overlaps: Overlaps
@@ -97,9 +97,9 @@ class _File:
     table: Table
     layout: Layout
     is_descending: bool
-    """The newest row comes first."""
+    """True if the newest row comes first."""
     has_tags: bool
-    """Its device columns are the measurement and the tags of InfluxDB."""
+    """True if the device columns are the measurement and the tags of InfluxDB."""
     possible_ids: Mapping[int, bool]
 
 
@@ -111,10 +111,10 @@ class ImportJob:
     units: SeriesUnits
     tags: InfluxTags
     layouts: list[Layout] = field(default_factory=list)
-    """One for each file. After a refusal, they have what was found until then."""
+    """The layout of each file. After a refusal, the layouts have what was found until then."""
     plan: Plan | None = None
     refusal: RequestError | None = None
-    """Its message has the cause, and the option that solves it."""
+    """The error that stops the import, or None. Its message has the cause, and the option that solves it."""
 
     def accepted_plan(self) -> Plan:
         """Return the plan, or raise the refusal."""
@@ -136,7 +136,9 @@ def open_import(
     on_progress: Callable[[Progress], None] = lambda at: None,
     unpacked_max_bytes: int = UNPACKED_MAX_BYTES,
 ) -> Iterator[ImportJob]:
-    """Check files, given by the names that messages use. Temporary files last until the context ends.
+    """Read and check the files of an import, and yield the job that `loader.load` writes.
+
+    `sources` has the files by the names that messages use. Temporary files last until the context ends.
 
     `zone` is for local times, unless the options or the file name one. Without a `session`, no series exists and times
     are milliseconds. With `skip_bad`, rows that cannot be read are left out instead of refused.
@@ -165,7 +167,10 @@ def open_import(
 
 
 class _Planner:
-    """Surveys the files to make a plan, and tries other device columns if their rows would overwrite each other."""
+    """Reads all files to choose how they are imported.
+
+    It tries other device columns if rows would overwrite each other.
+    """
 
     def __init__(
         self,
@@ -251,7 +256,10 @@ class _Planner:
         self._job.plan = plan
 
     def _divide_joined_files(self, plan: Plan, options: ImportOptions, zone: str) -> bool:
-        """Give the parts of a file that state their own zones their own tables. Returns whether there were any."""
+        """Split concatenated files into tables where a later header states another time zone or date format.
+
+        Returns whether any file was split.
+        """
         files = []
         for file, survey in zip(self._files, plan.surveys, strict=True):
             parts = tables_of_parts(survey.reader, file.layout, options, zone)
@@ -260,9 +268,9 @@ class _Planner:
         return len(files) > len(plan.surveys)
 
     def _keep_results_apart(self, plan: Plan) -> bool:
-        """Make the name of the result a tag in the files of Flux whose results would share a series.
+        """Make the name of the Flux result a device column in each file whose results would share a series.
 
-        Returns whether there were any.
+        Returns whether any results would share a series.
         """
         shared = series_of_several_results(plan.surveys)
         for layout in (file.layout for file in self._files if file.layout.file in shared and file.layout.result_column):
@@ -284,7 +292,11 @@ class _Planner:
         self._fields.find_devices(self._paths, options.skip_columns)
 
     def _best_plan(self) -> tuple[Plan, Sequence[str]]:
-        """Return the best plan, and any columns that would keep its rows apart but are too uncertain to be taken."""
+        """Choose the device columns, and return the resulting plan.
+
+        Also returns the columns, if any, that would keep rows from overwriting each other, but are too uncertain to be
+        taken without asking.
+        """
         likely = next((each.names for each in self._candidates.values() if each.is_likely), ())
         plan = self._first_plan(likely)
         suggestion: Sequence[str] = ()
@@ -362,7 +374,10 @@ class _Planner:
             self._on_progress(Progress(done, total))
 
     def _show(self, plan: Plan) -> None:
-        """Complete the layouts. Raises `ValueRefused` if there is a problem with the types."""
+        """Fill in the job's layouts with what a plan has found.
+
+        Raises `ValueRefused` if there is a problem with the types.
+        """
         self._job.layouts[:] = [*map(summarise, plan.surveys), *map(LineSurvey.summarise, plan.line_surveys)]
         if plan.types.problems:
             raise ValueRefused(plan.types.problems[0])
@@ -375,12 +390,12 @@ def _survey_of(reader: Reader, file: _File) -> ImportProfile:
 
 
 def _keeps_rows_apart(with_devices: Plan, plan: Plan) -> bool:
-    """True if further device columns lose no row, and save nearly all that `plan` would overwrite."""
+    """Tell whether a plan with more device columns loses no row, and saves nearly all that `plan` overwrites."""
     return with_devices.rows >= plan.rows and with_devices.repeats.rows <= _REPEATS_LEFT_MAX * plan.repeats.rows
 
 
 def _is_clearly_better(with_devices: Plan, plan: Plan) -> bool:
-    """True if further device columns that keep the rows apart may be taken without asking."""
+    """Tell whether a plan with more device columns is so much better that it may be taken without asking."""
     if plan.repeats.rows >= _MANY_REPEATS * plan.rows:
         return True
     # In a file that is sorted by name, the time turns back only where the next name begins.

@@ -25,14 +25,14 @@ class InfluxTags:
         self._paths = paths
         self._prefix = prefix
         self._owners: dict[tuple[str, int], tuple[str, ...]] = {}
-        """The tag keys that the devices rely on, by their path and their number."""
+        """The tag keys that the imported devices rely on, by the path of their measurement and the number of keys."""
 
     def device_of(self, layout: Layout, columns: Columns, cells: Sequence[str]) -> str:
         """Find the path that the gateway gives to the row with these cells in its device columns."""
         return self._paths.devices_of(columns.prefix, _head_of(layout, columns, cells))[0]
 
     def take(self, layout: Layout, columns: Columns, cells: Sequence[str], device: str) -> str:
-        """Note the keys of a device. Raises `ValueRefused` if its path stands for other tags.
+        """Record the tag keys of a device. Raises `ValueRefused` if its path stands for other tags.
 
         Returns a note for the user if a collector would continue the device at another path, and otherwise "".
         """
@@ -60,7 +60,10 @@ class InfluxTags:
         return ""
 
     def store(self, session: Session) -> None:
-        """Claim the keys before any row is written. Raises `ValueRefused` if a collector has claimed others since."""
+        """Register the tag keys with the cluster before any row is written.
+
+        Raises `ValueRefused` if a collector has registered other keys since the check.
+        """
         if not self._owners:
             return
         claims = [(path, keys) for (path, _), keys in self._owners.items()]

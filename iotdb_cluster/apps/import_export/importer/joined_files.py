@@ -1,4 +1,4 @@
-"""Divides a file into several tables if its later parts state another time zone or another order of day and month."""
+"""Divides a concatenated file into tables if its later headers state another time zone or order of day and month."""
 
 from dataclasses import replace
 
@@ -12,7 +12,9 @@ from iotdb_cluster.errors import ValueRefused
 
 
 def tables_of_parts(reader: Reader, layout: Layout, options: ImportOptions, zone: str) -> list[tuple[Table, Layout]]:
-    """Return a table and a layout for each run of parts with equal statements, or none if the file is one such run.
+    """Split a concatenated file wherever a later header states another time zone or date format.
+
+    Returns a table and a layout for each piece, or an empty list if the file needs no split.
 
     `reader` has read the whole file with `layout`, and `zone` is the default zone. Raises `ValueRefused` if the parts
     cannot be read separately.

@@ -15,7 +15,7 @@ STORED_AS = {**DataType.__members__, **{kind.name: kind.stored_as for kind in Lo
 """The names of all types that a column can have."""
 
 PLAIN, TOOL, IOTDB = FORMS = ("plain", "tool", "iotdb")
-"""Dialects of CSV: the usual one, that of IoTDB 0.10's CSV tool, and that of later ones, which has backslashes."""
+"""The dialects of CSV: the usual one, that of IoTDB 0.10's tool, and that of later tools, which has backslashes."""
 INFLUX = "influx"
 """The CSV of InfluxDB, whose series get the paths of line protocol. It is only read."""
 IMPORT_FORMS = (*FORMS, INFLUX)
@@ -40,30 +40,36 @@ class ImportOptions:
     separator: str = ""
     decimal: str = ""
     skip_lines: str = ""
-    """The number of lines at the top, or ranges such as `3-4,90-`."""
+    """The lines to leave out: a number of lines at the top, or ranges such as `3-4,90-`."""
     header_line: int = 0
     names: Sequence[str] = ()
     """Headings for a file that has none, or that replace its own."""
     skip_columns: Sequence[str] = ()
     time_columns: Sequence[str] = ()
-    """Several columns are joined by a space, such as a date and a time of day."""
+    """The columns with the timestamp. Several columns are joined by a space, such as a date and a time of day."""
     time_format: str = ""
     time_zone: str = ""
     start_time: str = ""
-    """The time column counts from this moment, in the unit that `time_format` names. Or the date of times of day."""
+    """The moment from which the time column counts, in the unit that `time_format` names.
+
+    For a column of times of day, it is the date of the first row.
+    """
     year: int = 0
     """The year of the first row, for a `time_format` that has none."""
     device_columns: Sequence[str] | None = None
-    """Their values are the nodes of the device below `prefix`. None means detect them; empty means there are none."""
+    """The columns whose values are the nodes of the device below `prefix`.
+
+    None means detect them; empty means there are none.
+    """
     series_column: str = ""
-    """Names the measurement of each row, in a file with one column of values."""
+    """The column that names the measurement of each row, in a file with one column of values."""
     types: Mapping[str, str] = field(default_factory=dict)
-    """By heading, by path, or by the last node of the path."""
+    """The type of each series that the user has chosen, by heading, by path, or by the last node of the path."""
     no_value: Sequence[str] = ()
     keep_last: bool = False
-    """Rows may overwrite each other."""
+    """If True, rows may overwrite each other, and the last value of each timestamp is stored."""
     guard: bool = True
-    """Remove the apostrophe that keeps a spreadsheet from computing a string."""
+    """If True, remove the apostrophe that keeps a spreadsheet from running an exported string as a formula."""
 
     def __post_init__(self) -> None:
         self.separator = _SEPARATOR_NAMES.get(self.separator, self.separator)
@@ -103,7 +109,7 @@ class Layout(ImportOptions):
 
     file: str
     format: str = ""
-    """Such as `CSV`, `Parquet` or `JSON in gzip`."""
+    """The format of the file in words, such as `CSV`, `Parquet` or `JSON in gzip`."""
     headings: Sequence[str] = ()
     data_line: int = 0
     """The first line after the headings and their units."""
@@ -112,7 +118,7 @@ class Layout(ImportOptions):
     zone_above: str = ""
     """The time zone that the lines above the headings state, as they spell it."""
     zone_mentions: Sequence[str] = ()
-    """What the file says about its zone, if neither that nor an option has chosen `time_zone`."""
+    """What the file says about its time zone, if neither these remarks nor an option have determined `time_zone`."""
     date_form_above: str = ""
     """The form of dates that the lines above the headings state, such as `dd.mm.yyyy`."""
     units: Sequence[str] = ()
@@ -128,9 +134,9 @@ class Layout(ImportOptions):
     emptied_lines: int = 0
     """The number of lines that `skip_lines` leaves out."""
     lines: dict[Fate, int] = field(default_factory=dict)
-    """The number of lines with each fate, unless the cluster refuses some."""
+    """The number of lines that are stored, refused or skipped, by `Fate`, provided that the cluster refuses none."""
     account: str = ""
-    """The same in words."""
+    """The counts of `lines` in words, for the user."""
     rows: int = 0
     first: str = ""
     """The earliest time."""
@@ -140,12 +146,12 @@ class Layout(ImportOptions):
     devices: int = 0
     """The number of devices that the rows name."""
     below: str = ""
-    """The longest path that all of them are below."""
+    """The longest path that all devices of the file are below."""
     column_types: dict[str, list[str]] = field(default_factory=dict)
     """By heading: the types of the column's series. A column without values has none."""
     notes: list[str] = field(default_factory=list)
     preview: dict[str, list[Any]] = field(default_factory=dict)
-    """The first rows as they will be stored: `columns` has names, and `rows` a string for each."""
+    """The first rows as they will be stored: `columns` has the headings, and `rows` a list of strings for each row."""
 
     @classmethod
     def of(cls, file: str, options: ImportOptions) -> Self:
@@ -174,14 +180,14 @@ class Layout(ImportOptions):
         return heading if heading and self.headings.count(heading) == 1 else self.number_of(place)
 
     def number_of(self, place: int) -> str:
-        """Write the number of a column in a form that `place_of` does not take for a heading."""
+        """Return a column's number as a string, with `#` in front if `place_of` would take it for a heading."""
         number = str(place + 1)
         while number in self.headings:
             number = f"#{number}"
         return number
 
     def skipping(self, place: int) -> str:
-        """Write the option that leaves a column out, for a message."""
+        """Return the command-line option that leaves a column out, for a message."""
         return f"--skip-column {shlex.quote(self.number_of(place))}"
 
 

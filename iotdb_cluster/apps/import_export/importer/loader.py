@@ -25,7 +25,10 @@ from iotdb_cluster.types.messages.wording import counted
 STATE_SUFFIX = ".import-state"
 BAD_HEAD = ("line", "reason")
 _READ_BACK_FACTOR = 20
-"""If the points of a part lie among so many times as many others, sending them again is cheaper than finding them."""
+"""A resumed import stops comparing a batch with the cluster once it has read this many cells per point of the batch.
+
+Sending the points again is then cheaper than finding them.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,24 +47,24 @@ class ImportResult:
     """The totals of an import, including the runs before it was interrupted."""
 
     points: int
-    """A point that replaces another one of the same import does not count."""
+    """The number of points written. A point that replaces another one of the same import does not count."""
     bad: int
     expired: Sequence[str]
-    """For each time to live, what it has refused."""
+    """A message for each TTL that has refused rows, with their number and time range."""
     first_bad: str = ""
     """The number and the reason of the first bad row. The cluster may refuse lines of line protocol."""
     unit_note: str = ""
     """Why the units of the files were not stored. The points are written all the same."""
     lines: dict[Fate, int] = field(default_factory=dict)
-    """The number of lines with each fate."""
+    """The number of lines that were stored, refused or skipped, by `Fate`."""
     account: str = ""
-    """The same in words."""
+    """The counts of `lines` in words, for the user."""
 
 
 class StateFile:
     """Saves the progress of an import beside its first input, for `--resume`.
 
-    The file exists from the first written part until the import succeeds.
+    The file exists from the first written batch until the import succeeds.
     """
 
     def __init__(
@@ -117,7 +120,7 @@ def load(
 ) -> ImportResult:
     """Write the files of a job, or raise its refusal.
 
-    Refused rows go to the file `bad_rows`, with number and reason. With a `state_file`, the parts that an earlier run
+    Refused rows go to the file `bad_rows`, with number and reason. With a `state_file`, the batches that an earlier run
     has sent are compared with the cluster, and sent again only if it lacks one of their values. So the result is that
     of an import without interruption: what was refused is refused again, and what was deleted meanwhile comes back.
     """
@@ -146,7 +149,7 @@ def load(
 
 
 class _Loader:
-    """Writes all parts of a plan in one pass."""
+    """Writes all rows of an import in one pass, batch by batch, and counts what the cluster stores and refuses."""
 
     def __init__(
         self,
@@ -175,7 +178,7 @@ class _Loader:
         return max(0, self._points - replaced)
 
     def _write_parts(self) -> Iterator[Points]:
-        """Write each part, and yield those of its refused points that may occur twice."""
+        """Write each batch of rows, and yield its refused points at timestamps that may occur twice in the import."""
         before = self._state_file.state if self._state_file else State()
         rows = 0
         for part, done, total in all_parts(self._plan.sources, self._on_bad):
@@ -194,7 +197,7 @@ class _Loader:
                 yield refused
 
     def _confirm(self, part: SourcePart) -> Written:
-        """Write a part of an earlier run again, unless that would change nothing."""
+        """Write a batch of an earlier run again, unless the cluster is found to have all of its values."""
         points = part.points()
         pairs = read_back(self._session, points, self._plan.names, _READ_BACK_FACTOR * len(points))
         return Written(len(points)) if are_equal(pairs).all() else part.write(self._session, self._on_bad)

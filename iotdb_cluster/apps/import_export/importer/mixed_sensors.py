@@ -16,9 +16,12 @@ from iotdb_cluster.errors import ValueRefused
 from iotdb_cluster.sql.names import path_text
 
 _NUMBERED_SENSORS_MAX = 20
-"""A column with more different numbers, in no regular order, is taken for a measurement."""
+"""A column with more distinct numbers than this, in no regular order, is taken for values and not for sensor ids."""
 _ROWS_OF_TURN_MAX = 4
-"""Sensors that report side by side change after a few rows. A shift or a state lasts longer."""
+"""The most rows, on average, for which a column keeps its value if it names sensors that report alternately.
+
+A shift or a state lasts longer.
+"""
 
 
 def check_tags(surveys: Sequence[ImportProfile], layouts: Sequence[Layout], *, is_guessed: bool) -> None:
@@ -127,7 +130,9 @@ def _options_for(layout: Layout, *more: str) -> str:
 
 
 def note_on_interleaved(surveys: Sequence[ImportProfile]) -> str:
-    """Warn of two files or parts that write the same series in the same period, as the exports of two tags do.
+    """Return a warning if two files, or two sections of a concatenated file, write the same series in the same period.
+
+    The exports of two sensors with equal headings do that.
 
     Returns "" if there are none.
     """

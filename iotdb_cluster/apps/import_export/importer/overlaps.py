@@ -1,7 +1,7 @@
-"""Counts the points that have the same series and time as another one, with flat memory.
+"""Counts the points that have the same series and time as another one, in bounded memory.
 
-The survey marks the times that may occur twice. Most files have none. Otherwise, one more pass sorts the points at
-those times.
+The first pass over the files marks the timestamps that may occur twice. Most files have none. Otherwise, one more pass
+sorts the points at those timestamps.
 """
 
 from collections.abc import Callable, Iterable
@@ -21,7 +21,11 @@ from iotdb_cluster.storage.columns.values import Times
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME, Precision
 
 _SPANS = 4
-"""InfluxDB exports its shards in the order of their names: 1, 10, 100, 11, 2. Later ones fill the gaps."""
+"""The number of time ranges that are kept for each device or series.
+
+One would not do, because InfluxDB exports its shards in the order of their names (1, 10, 100, 11, 2), so later shards
+fill the gaps.
+"""
 
 
 class Example(NamedTuple):
@@ -43,15 +47,15 @@ class Repeats:
 
     points: int = 0
     rows: int = 0
-    """The number of rows of tables in which such a point has another value, which is lost."""
+    """The number of table rows that lose a value, because the point that replaces it has another one."""
     row_example: Example = _NO_EXAMPLE
     rounded: int = 0
-    """The number of points of lines whose timestamp differs from the later one below the unit of the cluster."""
+    """The number of points of line protocol that collide only because the cluster's unit shortens their timestamps."""
     rounded_example: Example = _NO_EXAMPLE
     finer_unit: Precision = Precision.US
-    """It would keep those apart."""
+    """The unit that would keep the points counted in `rounded` apart."""
     corrected: int = 0
-    """The number of points of lines to which a later line with the very same timestamp gives another value."""
+    """The number of points of line protocol to which a later line with the very same timestamp gives another value."""
 
     def take(self, earlier: Points, later: Points, names: Names) -> None:
         self.points += len(earlier)
@@ -84,12 +88,17 @@ class Overlaps:
         """By the hash of a time: whether it may occur twice."""
         self._firsts = np.zeros((0, _SPANS), np.int64)
         self._lasts = np.zeros((0, _SPANS), np.int64)
-        """By owner: spans that cover all of its times so far. Those of an owner without times end before they begin."""
+        """For each device or series, the ends of a few time ranges that cover all of its timestamps so far.
+
+        `_firsts` has their starts. Without any timestamps, the ranges end before they begin.
+        """
 
     def take(self, times: Times, keys: NDArray[np.intp], owners: NDArray[np.intp], points: int) -> None:
-        """Mark the times that occur twice with one key, or that lie among earlier times of the key's owners.
+        """Mark the timestamps of a batch that may collide with another point.
 
-        `owners` has a row for each key. Different keys stand for different series.
+        `keys` has a number for each timestamp, and different keys stand for different series. `owners` has a row for
+        each key, with the numbers of its devices or series. A timestamp is marked if it occurs twice with one key, or
+        if it lies among the earlier timestamps of the key's owners.
         """
         self.points_max += points
         if not are_ascending(times, keys):
@@ -116,7 +125,10 @@ class Overlaps:
             self._lasts = np.pad(self._lasts, more, constant_values=LEAST_TIME)
 
     def _add_spans(self, owners: NDArray[np.intp], lows: Times, highs: Times) -> None:
-        """Give each owner one more span, and join the two that are closest."""
+        """Add a time range to each device or series in `owners`.
+
+        The two closest ranges of each are then merged, so that the number of ranges stays fixed.
+        """
         order = np.argsort(owners)
         owners, begins = np.unique(owners[order], return_index=True)
         low = np.minimum.reduceat(lows[order], begins)[:, None]

@@ -1,4 +1,7 @@
-"""What the checks, the loader and the comparison need from a file of any format: its rows, a few megabytes a time."""
+"""What the checks, the loader and the comparison need from a file of any format.
+
+They read its rows in *parts*, which are batches of a few megabytes.
+"""
 
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
@@ -30,7 +33,7 @@ class Progress:
 
 @dataclass(frozen=True, slots=True)
 class Written:
-    """The result of writing one part: the number of stored points, and what the cluster has refused."""
+    """The result of writing one batch of rows: the number of stored points, and what the cluster has refused."""
 
     points: int
     refused_rows: int = 0
@@ -50,7 +53,10 @@ class SourcePart(Protocol):
         """How much of the file is read, in the unit of `Source.size`."""
 
     def points(self, wanted: TimeFilter | None = None) -> Points:
-        """List the points, or those at some times. Those of one series are in file order."""
+        """List the points, or only those whose timestamps `wanted` accepts.
+
+        The points of one series are in file order.
+        """
 
     def are_rounded(self) -> Mask:
         """True for each of the `points` whose value lacks digits that the file has."""
@@ -65,11 +71,11 @@ class Source(Protocol):
     def size(self) -> int: ...
 
     def parts(self, on_bad: BadRow) -> Iterator[SourcePart]:
-        """Yield all rows in file order. Those that the plan has refused go to `on_bad`."""
+        """Yield the rows in batches, in file order. Rows that cannot be read or converted go to `on_bad` instead."""
 
 
 def all_parts(sources: Sequence[Source], on_bad: BadRow) -> Iterator[tuple[SourcePart, int, int]]:
-    """Yield the parts of several files, each with how much is read then and how much there is."""
+    """Yield the batches of rows of several files, each with the amount read so far and the total amount."""
     total = sum(source.size for source in sources)
     before = 0
     for source in sources:

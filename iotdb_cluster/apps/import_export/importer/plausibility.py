@@ -22,11 +22,14 @@ from iotdb_cluster.types.messages.wording import plural
 from iotdb_cluster.types.precision import Precision
 
 _NUMBER_YEARS, _DATE_YEARS = range(1850, 2100), range(1700, 2200)
-"""The plausible years of numbers since 1970, and of written dates."""
+"""The plausible years for numeric timestamps, and for written dates."""
 _COUNTER_YEARS = range(1969, 1973)
-"""Row numbers and seconds since a start give these years."""
+"""The years that result when row numbers or elapsed seconds are mistaken for timestamps."""
 _EXAMPLE_MAX_MS = 20_000
-"""Larger numbers may be the days of a spreadsheet."""
+"""Timestamps below this, such as 1, 2, 3, are accepted as example data.
+
+Larger numbers may be the days of a spreadsheet.
+"""
 _EXAMPLE_ROWS_MAX = 10_000
 _FIRST_RECENT_YEAR = 1990
 _KEEP_LAST = "--keep-last stores the last value of each time. Nothing was written"
@@ -87,7 +90,7 @@ def check_line_times(survey: LineSurvey, options: ImportOptions) -> None:
 def check_repeats(surveys: Sequence[ImportProfile], repeats: Repeats, suggestion: Sequence[str]) -> None:
     """Raise `ValueRefused` if rows overwrite each other with other values, however few they are.
 
-    `suggestion` has the columns that would keep them apart.
+    `suggestion` has the columns that would keep the rows apart as device columns.
     """
     if not repeats.rows:
         return
@@ -128,7 +131,7 @@ def check_rounded(surveys: Sequence[LineSurvey], repeats: Repeats) -> None:
 
 
 def _unit_that_keeps_apart(surveys: Sequence[ImportProfile], repeats: Repeats) -> Precision | None:
-    """Find the coarsest unit in which the rows of the example have different timestamps, if there is one."""
+    """Find the coarsest unit that keeps the colliding rows of `repeats.row_example` apart, or None."""
     times_ns: list[int] = []
     for reader in (survey.reader for survey in surveys):
         own_keys = [

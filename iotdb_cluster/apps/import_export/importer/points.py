@@ -16,7 +16,10 @@ from iotdb_cluster.types.schema import DataType
 POINT = np.dtype(
     [("device", "i4"), ("measurement", "i4"), ("time", "i8"), ("value", "i8"), ("rest_ns", "i4"), ("type", "i1")]
 )
-"""Devices and measurements are numbered by `Names`, and a value is a fingerprint of that `DataType`.
+"""The numpy record of one point.
+
+`Names` numbers its device and its measurement. `value` is a fingerprint: an integer that is equal for equal values of
+the `DataType` in `type`.
 
 `rest_ns` is what the cluster's unit has cut off the timestamp of a line, or else `OF_TABLE`.
 """
@@ -56,7 +59,7 @@ def no_points() -> Points:
 
 
 def value_text(fingerprint: int, data_type: DataType) -> str:
-    """Show the number or the boolean that a fingerprint stands for."""
+    """Format the number or the boolean that a fingerprint (the value's encoding as a 64-bit integer) stands for."""
     bits = np.int64(fingerprint)
     return str((bits.view(np.float64) if data_type in DECIMALS else bits).astype(NATIVE[data_type])).lower()
 
@@ -71,9 +74,12 @@ def last_points(
     directory: Path,
     on_replaced: Callable[[Points, Points], None] = lambda earlier, later: None,
 ) -> Iterator[Points]:
-    """Yield the last point of each series and time. `on_replaced` gets the others, and the points that follow them.
+    """Yield the last point of each series and time, in batches.
 
-    Memory stays flat: at most `count_max` points are written into files by their hash, and each file is sorted alone.
+    `on_replaced` gets the other points, and the points that replace them.
+
+    To bound the memory, the points are spread over temporary files by their hash, and each file is sorted alone.
+    `count_max` is an upper bound on the number of points, which decides the number of files.
     """
     buckets = min(_BUCKETS_MAX, count_max // BUCKET_POINTS + 1)
     record = POINT

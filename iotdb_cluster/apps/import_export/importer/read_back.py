@@ -21,7 +21,7 @@ MISSING = -1
 
 _RANGES_MAX = 16
 _WIDE_GAP = 100
-"""A gap is not read if it is so many times as long as the usual step."""
+"""A gap between timestamps may be left out of the scans if it exceeds this multiple of the median step."""
 
 
 def read_back(session: Session, points: Points, names: Names, cells_max: float = np.inf) -> Points:
@@ -55,7 +55,10 @@ def are_equal(pairs: Points) -> Mask:
 
 
 def _ranges_of(times: Times) -> Iterator[tuple[int, int]]:
-    """Cover sorted times by a few ranges. One stray timestamp must not make each batch read years of points."""
+    """Cover sorted times by a few ranges that leave out the widest gaps.
+
+    Otherwise one stray timestamp would make each batch read years of points.
+    """
     steps = np.diff(times.astype(np.float64))
     wide = np.flatnonzero(steps > _WIDE_GAP * np.median(steps)) if len(steps) else np.zeros(0, np.intp)
     widest = wide[np.argsort(-steps[wide])[: _RANGES_MAX - 1]]
@@ -75,7 +78,7 @@ class _Index:
         self._types = np.full(len(self._keys), MISSING, np.int8)
 
     def devices_by_measurements(self, is_wanted: Mask) -> dict[tuple[int, ...], list[int]]:
-        """Group the devices of some points, so that no scan reads a series that has none of them."""
+        """Group the devices of the wanted points by their measurements, so that no scan reads other series."""
         of_device: dict[int, list[int]] = {}
         for key in self._series[np.flatnonzero(np.bincount(self._series_of[is_wanted]))].tolist():
             device, measurement = divmod(key, 2**32)

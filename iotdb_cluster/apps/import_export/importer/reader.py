@@ -1,4 +1,8 @@
-"""Reads the rows of a table as its layout says: their times, their devices, and their values."""
+"""Reads the rows of a table as its layout says: their times, their devices, and their values.
+
+A row's *key* is the device and the measurement that its cells name (`columns.Key`). The reader numbers the distinct
+keys.
+"""
 
 from bisect import bisect_left
 from collections import Counter
@@ -44,7 +48,10 @@ from iotdb_cluster.types.schema import DataType
 
 _BETWEEN_NAMES = "\x1f"
 _GAPS_AMONG_STRINGS = frozenset(["\\N", " "])
-"""SQL dumps and HOBO loggers write these into empty cells. Unlike other marks of --null, they apply to strings, too."""
+"""The strings that SQL dumps and HOBO loggers write into empty cells.
+
+Unlike other values of --null, they also mark gaps in series of strings.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,7 +69,7 @@ class Values:
 
 @dataclass(frozen=True, slots=True)
 class Rows:
-    """The good rows of a batch, with their timestamps, keys and converted values."""
+    """The readable rows of a batch, with their timestamps, keys (device and measurement) and converted values."""
 
     batch: Batch
     places: NDArray[np.intp]
@@ -84,18 +91,21 @@ class Rows:
 
 @dataclass(frozen=True, slots=True)
 class Readings:
-    """How the cells of one column are converted for each key."""
+    """How the cells of one column are converted, for each key (the device and measurement that a row names)."""
 
     distinct: Sequence[Reading | None]
-    """None is for series without values."""
+    """The distinct conversions. None is for series without values."""
     of_key: NDArray[np.intp]
     """For each key, a position in `distinct`."""
     remedies: dict[int, str]
-    """By key: what to do about a value that does not fit."""
+    """By the position of a key in `Reader.keys`: the advice for a value that does not fit the type of its series."""
 
 
 class Reader:
-    """Reads a table any number of times. Its rows have no values until `readings` is set."""
+    """Reads the rows of a table any number of times.
+
+    Values are converted only once `readings` says which types they get.
+    """
 
     def __init__(
         self, table: Table, layout: Layout, precision: Precision, tags: InfluxTags | None, *, is_descending: bool
@@ -113,22 +123,31 @@ class Reader:
         self.readings: dict[ValueColumn, Readings] = {}
         self.times = time_reader(layout, zone_of(layout.time_zone), precision, is_descending=is_descending)
         self.fates: Fates = Counter()
-        """What has become of the lines in the last whole pass."""
+        """The number of lines that the last whole pass has accepted, refused or skipped, by `Fate`."""
         self.later_parts: LaterParts | None = None
-        """The parts that the latest pass has found so far. Only a text file that is not from InfluxDB has parts."""
+        """The later sections of a concatenated file that the latest pass has found so far.
+
+        None unless this is a text file that is not from InfluxDB.
+        """
         self._key_places: dict[Key, int] = {}
         self._named: dict[str, int] = {}
-        """By the cells that name a device: the position of its key."""
+        """The position in `keys` for each combination of cells in the device and series columns."""
 
     def named_keys(self) -> Iterator[tuple[list[str], int]]:
-        """Yield each combination of cells in the device and series columns, with the position of its key."""
+        """Yield each combination of cells that was seen in the device and series columns.
+
+        Each comes with the position in `keys` of the device and measurement that it names.
+        """
         return ((name.split(_BETWEEN_NAMES), key) for name, key in self._named.items())
 
     def format_time(self, time: int) -> str:
         return format_timestamp(time, self.times.zone, self.precision)
 
     def rows(self, on_bad: BadRow | None) -> Iterator[Rows]:
-        """Yield all rows in file order. A row that cannot be read goes to `on_bad`, or else raises `UnreadableRow`."""
+        """Yield the readable rows in batches, in file order.
+
+        A row that cannot be read goes to `on_bad`, or else raises `UnreadableRow`.
+        """
         self.times.rewind()
         header = self.table.header if isinstance(self.table, TextTable) else None
         fates = Counter(header.fates if header else ())
@@ -183,7 +202,10 @@ class Reader:
         raise UnreadableRow(f"{where} {reason}")
 
     def _keys(self, batch: Batch, faults: dict[int, str]) -> NDArray[np.intp]:
-        """Find the position of each row's key. A row without a valid key gets -1, and an entry in `faults`."""
+        """Return for each row the position in `keys` of the device and measurement that it names.
+
+        A row without valid names gets -1, and an entry in `faults`.
+        """
         places = (*self.columns.devices, *self.columns.series)
         if not places:
             return np.zeros(len(batch.columns[0]), np.intp)
@@ -310,7 +332,7 @@ def are_no_dates(numbers: pa.Array) -> Mask:
 
 
 def _cell_text(cells: pa.Array, row: int) -> str:
-    """Write a cell for a message. Arrow formats dates itself, because those of Python end with the year 9999."""
+    """Format a cell for a message. Arrow formats dates itself, because those of Python end with the year 9999."""
     cell = cells[row : row + 1]
     return str((cast_in_zone(cell, pa.string()) if pa.types.is_temporal(cell.type) else cell)[0])
 

@@ -1,6 +1,7 @@
 """Restores the tag keys that the Parquet files of `export` and `publish` name.
 
-A path has only the values of its tags. Without the keys, the next line of a collector would give them their meaning.
+A path has only the values of its tags. Without the keys, the next line of a collector would decide which tag each level
+of the path stands for.
 """
 
 from collections.abc import Iterable, Sequence
@@ -19,7 +20,10 @@ from iotdb_cluster.types.paths import check_device, split_series
 
 
 def propose_tag_keys(table: Table, paths: CollectorPaths) -> list[PathKeys]:
-    """Let the later files of the import know the keys of a table. Returns the keys that own its paths."""
+    """Record the tag keys in a table's footer, so that later files of the import follow them.
+
+    Returns the keys that apply to each of these paths, which differ if other keys came first.
+    """
     owners = []
     for path, keys in _tag_keys_of(table):
         check_device(path)
@@ -34,7 +38,10 @@ def check_tag_keys(surveys: Sequence[ImportProfile], paths: CollectorPaths) -> N
 
 
 def store_tag_keys(surveys: Sequence[ImportProfile], session: Session) -> None:
-    """Claim the keys before any row is written. Raises `ValueRefused` if a collector has claimed others meanwhile."""
+    """Register the files' tag keys with the cluster before any row is written.
+
+    Raises `ValueRefused` if a collector has registered other keys meanwhile.
+    """
     owners: dict[PathKeys, list[tuple[str, ...]]] = {}
     for survey in surveys:
         if stated := _tag_keys_of(survey.reader.table):

@@ -18,7 +18,7 @@ from iotdb_cluster.storage.columns.frames import Mask
 from iotdb_cluster.types.precision import Precision
 
 _FLOAT_DIGITS, _DOUBLE_DIGITS = 6, 15
-"""These types keep every number with at most so many significant digits."""
+"""FLOAT and DOUBLE keep every number that has at most this many significant digits."""
 _ARITHMETIC_ERROR = 1e-15
 
 
@@ -75,7 +75,10 @@ def _lacks_digits(stored: float, text: str) -> bool:
 
 
 def note_on_rounded(count: int, example: str) -> str:
-    """Word the note for values that their series round. `example` names one of these series."""
+    """Return the note that `count` values will be rounded to the type of their series.
+
+    `example` names one of these series.
+    """
     values = "1 value has" if count == 1 else f"{count:,} values have"
     return (
         f"{values} more digits than their series can store, and will be rounded. To keep the digits of a FLOAT "

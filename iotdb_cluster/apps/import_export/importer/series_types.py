@@ -1,4 +1,8 @@
-"""Chooses the type and the decimal mark of each series from the surveys of all files."""
+"""Chooses the type and the decimal mark of each series, from what a first pass over all files has found.
+
+A *key* is the number of the device and measurement that a row names. *Kinds* are the bit flags of `cells.values` that
+describe the strings of a series.
+"""
 
 from collections.abc import Mapping, Sequence
 from functools import lru_cache
@@ -21,9 +25,12 @@ from iotdb_cluster.types.schema import DataType
 from iotdb_cluster.types.widening import can_widen
 
 _WIDTH = ("BOOLEAN", "INT32", "DATE", "FLOAT", "DOUBLE", "INT64", "TIMESTAMP", "TEXT", "STRING", "BLOB")
-"""If files differ in more than their type of numbers, the later type is tried. What does not fit is refused."""
+"""The order of types for a new series whose files disagree, and have no common numeric type.
+
+The type that comes later here is tried, and the values that do not fit are refused.
+"""
 _USUAL_DECIMAL = {",": ".", ";": ","}
-"""The decimal mark that comes with a separator."""
+"""The usual decimal mark for each separator of cells."""
 _OTHER = {".": ",", ",": "."}
 _MAYBE = {".": kind.MAYBE_POINT, ",": kind.MAYBE_COMMA}
 _DEVICES_ASKED_MAX = 20
@@ -40,13 +47,13 @@ class SeriesTypes:
     ) -> None:
         """Choose all types. `fields` are those of line protocol, and `layout` is that of the first file."""
         self.of_fields: dict[str, str] = {}
-        """The type of each series that lines write."""
+        """The type of each series that line protocol writes."""
         self.given_to_fields: set[str] = set()
-        """Those of them whose type an option names."""
+        """The series of line protocol whose type an option names."""
         self.problems: list[str] = []
         """Reasons to refuse the import."""
         self.needs_check = False
-        """Only reading shows whether all values fit their types."""
+        """True if another pass must convert the values to find out whether all of them fit their types."""
         self._detected: dict[str, str] = {}
         self._given: dict[str, str] = {}
         for survey in surveys:
@@ -76,7 +83,11 @@ class SeriesTypes:
             self.problems.insert(0, f"--types: {layout.file} has no column '{shown(min(unknown))}'; it has {headings}")
 
     def _type_of_field(self, series: str, fields: Sequence[LineField], types: Mapping[str, str]) -> str:
-        """Choose the type of a series of lines. In a new one, the first value decides, but DOUBLE takes all numbers."""
+        """Choose the type of a series that line protocol writes.
+
+        An option comes first, then the existing series, then the tables of the import. Otherwise the first value
+        decides, but a mixture of integers and decimals gives DOUBLE.
+        """
         name = name_of(fields[0].name)
         there = self.existing.get(series)
         if given := types.get(series) or types.get(name):
@@ -195,7 +206,7 @@ def given_type(survey: ImportProfile, column: ValueColumn, key: int) -> str:
 
 
 def _common_name(*names: str) -> str:
-    """Name the type that holds numbers of all these types. Returns "" if one of them is not a numeric type."""
+    """Return the name of the type that holds numbers of all these types, or "" if they have no common numeric type."""
     are_plain = all(name in DataType.__members__ for name in names)
     common = common_type([DataType[name] for name in names]) if are_plain else None
     return "" if common is None else common.name
@@ -207,12 +218,15 @@ def _type_for_both(one: str, other: str) -> str:
 
 
 def _is_narrower(name: str, other: str) -> bool:
-    """True if a series of the other type takes these numbers, as it does after a widening."""
+    """Tell whether `name` is a narrower numeric type than `other`, whose series then accept its values."""
     return name != other and bool(other) and _common_name(name, other) == other
 
 
 def _detected_types(survey: ImportProfile, column: ValueColumn) -> list[str]:
-    """Find the narrowest type that holds the values of each key. A key without values gets ""."""
+    """Find the narrowest type for each series of a column, in the order of `Reader.keys`.
+
+    A type that the file declares is taken as it is. A series without values gets "".
+    """
     layout, of_key = survey.reader.layout, survey.kinds(column)
     if column.declared:
         return [column.declared if kinds else "" for kinds in of_key]
@@ -238,7 +252,7 @@ def _has_only_t_and_f(survey: ImportProfile, column: ValueColumn) -> bool:
 
 @lru_cache(maxsize=1024)
 def type_for(kinds: int, separator: str, decimal: str, whole: str = "DOUBLE") -> str:
-    """Find the narrowest type for strings of these kinds, or "" if none of them is a value.
+    """Find the narrowest type for strings with the bit flags `kinds` of `cells.values`, or "" if none is a value.
 
     `whole` is the type of small integers.
     """
@@ -263,7 +277,7 @@ def type_for(kinds: int, separator: str, decimal: str, whole: str = "DOUBLE") ->
 
 
 def unit_count(kinds: int) -> int:
-    """Count the units among these kinds. Having no unit counts as one unit."""
+    """Count the distinct units in the bit flags of some numeric strings. Having no unit counts as one unit."""
     return (kinds // kind.NO_UNIT).bit_count()
 
 
@@ -278,7 +292,7 @@ def _marks_in(survey: ImportProfile) -> set[str]:
 
 
 def _holds(name: str, detected: str, *, is_declared: bool) -> bool:
-    """True if all values of a detected type certainly fit a type."""
+    """Tell whether all values of the `detected` type certainly fit the type `name`, so that they need no check."""
     if name in ("BLOB", "DATE", "TIMESTAMP") or is_declared:
         # A date of Parquet may lie beyond the year 9999, where a DATE ends.
         return is_declared and name == detected and name != "DATE"
@@ -306,7 +320,7 @@ def _existing_types(session: Session, series: set[str]) -> Mapping[str, DataType
 
 
 def type_change(series: str, present: DataType, wanted: str) -> str:
-    """Word the advice for a series that does not accept values of the wanted type."""
+    """Return the advice for a series that does not accept values of the wanted type."""
     if wanted in DataType.__members__ and can_widen(present, DataType[wanted]):
         return f"'ALTER TIMESERIES {path_text(series)} SET DATA TYPE {wanted}' widens the series, and keeps its points"
     return 'For another type, see "Change a type" in docs/corrections.md'

@@ -28,8 +28,8 @@ class _Statement(NamedTuple):
 class SeriesUnits:
     """Checks and stores the units of one import. A unit that a series already has is never replaced.
 
-    Two well-known units that differ, such as °C and °F, refuse the import. Other spellings only get a note, because
-    they may mean the same.
+    Two well-known units that differ, such as °C and °F, make the import fail. Other differences only get a note,
+    because they may mean the same.
     """
 
     def __init__(self, session: Session | None) -> None:
@@ -39,7 +39,7 @@ class SeriesUnits:
         """
         self._session = session
         self._new: dict[str, str] = {}
-        """By series: the units that the cluster lacks."""
+        """The units to store, for the series that have none in the cluster yet."""
 
     def check(self, surveys: Sequence[ImportProfile], layouts: Sequence[Layout]) -> None:
         """Compare the units of the files with each other, and with the stored ones. Raises `ValueRefused`."""
@@ -68,7 +68,10 @@ class SeriesUnits:
         self._new = {series: statement.unit for series, statement in first.items() if series not in stored}
 
     def store(self) -> str:
-        """Give the written series their units. Returns a note if that was refused, as for a collector's account."""
+        """Store the units of the series that had none.
+
+        Returns a note if the cluster refused, as it does for an account that may only write, and otherwise "".
+        """
         statements = [
             f"ALTER TIMESERIES {path_text(series)} ADD ATTRIBUTES unit={quoted(unit)}"
             for series, unit in self._new.items()

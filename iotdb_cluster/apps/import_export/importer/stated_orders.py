@@ -35,7 +35,10 @@ def date_form_in(lines: Sequence[str]) -> str:
 
 
 def stated_order(statement: str, texts: pa.Array) -> str:
-    """Return the order of day, month and year that a statement names, or "" unless the first dates match it."""
+    """Return the order of day, month and year that a heading or date pattern states, such as `dmy`.
+
+    Returns "" if it states none, or if the dates in `texts` do not match it.
+    """
     for order, form in _FORMS.items():
         if found := form.search(statement):
             return order if _have_mark(texts, found["mark"]) and _fits_best(texts, order) else ""
@@ -43,7 +46,7 @@ def stated_order(statement: str, texts: pa.Array) -> str:
 
 
 def _have_mark(texts: pa.Array, mark: str) -> bool:
-    """True if most dates have this mark between their parts.
+    """Tell whether most dates have the separator `mark` after their first number.
 
     A pattern without a mark, such as `ddmmyy`, fits any date.
     """

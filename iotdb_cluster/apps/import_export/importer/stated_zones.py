@@ -17,13 +17,13 @@ from iotdb_cluster.types.dates.time_zones import zone_of
 from iotdb_cluster.zone_rules import zone_names
 
 UNCLEAR_ZONES = ("CST", "IST", "BST", "AST")
-"""Each of these abbreviations has several meanings."""
+"""Abbreviations that each stand for several time zones."""
 
 _MENTIONS_MAX_COUNT = 20
 _LINE_MAX_CHARACTERS = 2_000
 _SHOWN_CHARACTERS = 100
 _MOMENTS_COUNT = 13
-"""So many moments between the first and the last time of a file are compared, which finds its summer time."""
+"""The number of moments in a file's time range at which offsets are compared, so that summer time is noticed."""
 _SECONDS = range(-2_000_000_000, 7_000_000_000)
 
 _AMOUNT = r"(?P<sign>[-+−]?) ?(?P<hours>\d\d?)(?::?(?P<minutes>\d\d)(?::00)?|\.(?P<fraction>\d+))?(?![\d.:])"
@@ -56,7 +56,10 @@ def mentions_in(lines: Sequence[str]) -> list[str]:
 
 
 def check_zone(layout: Layout, first_s: int, last_s: int) -> None:
-    """Raise `ValueRefused` unless all mentions agree with the zone of a file whose local times have this range."""
+    """Raise `ValueRefused` if a file mentions a zone that disagrees with the one in which its local times are read.
+
+    `first_s` and `last_s` are the file's time range.
+    """
     if not layout.zone_mentions:
         return
     first_s, last_s = (min(max(each, _SECONDS.start), _SECONDS.stop) for each in (first_s, last_s))

@@ -1,4 +1,4 @@
-"""Refuses an import in which a word such as `MM` or `error` would make a TEXT series of numbers.
+"""Refuses an import in which a word such as `MM` or `error` would turn a series of numbers into a TEXT series.
 
 A note would come too late, because a series keeps its type.
 """
@@ -16,7 +16,7 @@ from iotdb_cluster.sql.names import path_text
 
 _FEW_WORDS = 3
 _VALUES_PER_STRAY = 9
-"""Among so many values for each string, the strings are strays, however many different ones there are."""
+"""With at least this many numbers or booleans per string, the strings of a series are strays, however varied."""
 
 
 @dataclass(slots=True)
@@ -24,16 +24,16 @@ class _Mixture:
     """The numbers and words that all files together have for one series."""
 
     name: str
-    """What --types calls it."""
+    """The name by which --types refers to the series."""
     where: str = ""
     """The file and the column of its first word."""
     words: list[str] = field(default_factory=list)
     has_values: bool = False
-    """It has numbers or booleans."""
+    """True if the series has numbers or booleans."""
     has_mostly_values: bool = False
     is_text_anyway: bool = False
     has_prose: bool = False
-    """It has more strings than `words`."""
+    """True if the series has too many or too long strings to list them all in `words`."""
     value_count: int = 0
     string_count: int = 0
 
@@ -95,7 +95,10 @@ def _mixtures(surveys: Sequence[ImportProfile], existing: Collection[str]) -> Co
 
 
 def _detected(survey: ImportProfile) -> Iterator[tuple[ValueColumn, int, int]]:
-    """Yield the column, the key and the kinds of each series whose type is detected from its strings."""
+    """Yield each series whose type is detected from its strings.
+
+    Each comes as its column, its position in `Reader.keys`, and the bit flags that describe its strings.
+    """
     if survey.reader.layout.form == TOOL:
         return  # The tool marks strings by quotes, so they are meant as strings.
     for column in survey.columns:

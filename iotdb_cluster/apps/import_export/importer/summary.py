@@ -1,4 +1,4 @@
-"""Completes the layout of a file with what its survey has found: counts, types, notes and the first rows."""
+"""Completes the layout of a file with what the first pass has found: counts, types, notes and the first rows."""
 
 from collections.abc import Callable, Iterator
 from dataclasses import replace
@@ -104,7 +104,10 @@ def notes_on_repeats(repeats: Repeats, format_time: Callable[[int], str]) -> Ite
 
 
 def _notes(survey: ImportProfile, column: ValueColumn, cases: set[tuple[Reading | None, int]]) -> Iterator[str]:
-    """Say why a column has a type that its user may not expect. `cases` has the reading and the kinds of its series."""
+    """Yield notes on how a column is stored where its user may not expect it, such as why it is TEXT.
+
+    `cases` has for each of its series the conversion, and the bit flags that describe the strings.
+    """
     layout, found, name = survey.reader.layout, survey.columns[column], shown(column.heading)
     texts = [kinds for each, kinds in cases if each == Reading("TEXT") and not column.given and not column.declared]
     numbers = [kinds for kinds in texts if not kinds & (kind.TEXT | kind.BOOLEAN)]

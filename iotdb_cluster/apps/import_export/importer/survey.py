@@ -1,4 +1,8 @@
-"""One pass over a file that collects what the import must know before it writes."""
+"""One pass over a file that collects what the import must know before it writes.
+
+A *key* is the number of the device and measurement that a row names (a position in `Reader.keys`), so each column has
+one series per key. *Kinds* are the bit flags of `cells.values` that describe a string.
+"""
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Sequence
@@ -22,24 +26,30 @@ _USUAL = kind.NUMBERS | kind.BOOLEAN
 
 WORDS_MAX = 20
 _WORD_CHARACTERS_MAX = 40
-"""A series with more different strings, or with longer ones, has real text rather than marks for missing values."""
+"""A series with a longer string, or more than `WORDS_MAX` different ones, has real text, not marks for gaps."""
 
 
 @dataclass(slots=True)
 class ColumnSurvey:
-    """What one pass has found about the cells of a column, mostly for each key."""
+    """What one pass has found about the cells of a column, mostly for each of the column's series."""
 
     kinds: Kinds = field(default_factory=lambda: np.zeros(0, np.uint64))
-    """For each key, the union of the kinds of its cells. In a column with a declared type, any value is `TEXT`."""
+    """For each series of the column, the union of the bit flags that describe its cells.
+
+    In a column with a declared type other than TEXT, any value counts as `TEXT`.
+    """
     units: list[str] = field(default_factory=list)
     odd: tuple[int, str] | None = None
     """The line and the first string of a series that otherwise has mostly numbers or booleans."""
     words: dict[int, list[str]] = field(default_factory=dict)
-    """By key: the strings that are neither numbers, booleans nor known marks. Complete unless the key `has_prose`."""
+    """For each series of the column: the strings that are neither numbers, booleans nor marks for missing values.
+
+    The list is incomplete if the series `has_prose`.
+    """
     has_prose: Mask = field(default_factory=lambda: np.zeros(0, np.bool_))
-    """For each key, whether it has too many or too long strings for `words`."""
+    """For each series of the column, whether it has too many or too long strings to list them in `words`."""
     counts: NDArray[np.int64] = field(default_factory=lambda: np.zeros((0, 2), np.int64))
-    """For each key, the number of its numbers and booleans, and that of its other strings."""
+    """For each series of the column, two counts: its numbers and booleans, and its other strings."""
     unclear: str = ""
     """The first number that could have either decimal mark."""
     escaped: str = ""
@@ -59,13 +69,13 @@ class ImportProfile:
     last: int = -(2**63)
     used_keys: set[int] = field(default_factory=set)
     key_changes: int = 0
-    """How often a row has another key than the row before."""
+    """How often a row names another device or measurement than the row before."""
     steps: NDArray[np.int64] = field(default_factory=lambda: np.zeros(2, np.int64))
-    """How often the time goes forward and back from a row to the next one with the same key."""
+    """How often the time goes forward, and how often back, between adjacent rows of one device and measurement."""
     part_ranges: dict[int, tuple[int, int]] = field(default_factory=dict)
-    """The earliest and the latest time of each part of the file, by the first line of the part."""
+    """The earliest and the latest time of each part of a concatenated file, by the first line of the part."""
     results: set[tuple[int, str]] = field(default_factory=set)
-    """Each key with the names of the Flux results that its rows belong to."""
+    """The pairs of a position in `Reader.keys` and the name of a Flux result that occur together in a row."""
     rounded: int = 0
     """The number of values that a FLOAT series rounds. They are counted only in a pass that converts the values."""
     rounded_series: str = ""
@@ -76,7 +86,7 @@ class ImportProfile:
 
     @property
     def turns(self) -> int:
-        """The number of steps against the order of the file."""
+        """How often the time steps against the prevailing order of the file, between adjacent rows of one device."""
         return int(self.steps.min())
 
     def take(self, rows: Rows) -> None:
@@ -101,7 +111,10 @@ class ImportProfile:
             self._take_cells(rows, keys, row_counts, column, found)
 
     def kinds(self, column: ValueColumn) -> list[int]:
-        """Return for each key of the reader the union of the kinds of its cells in a column."""
+        """Return for each series of a column the union of the bit flags that describe its cells.
+
+        The series are in the order of `Reader.keys`.
+        """
         self._cover_keys(self.columns[column])
         return list(self.columns[column].kinds.tolist())
 
@@ -176,14 +189,17 @@ class ImportProfile:
 
 
 def _filled_counts(cells: pa.Array, keys: NDArray[np.intp], row_counts: NDArray[np.intp]) -> NDArray[np.intp]:
-    """Count the cells of each key that are not empty."""
+    """Count the cells that are not empty for each series of a column. `keys` has the number of each cell's series."""
     if not cells.null_count or len(row_counts) == 1:
         return row_counts - int(cells.null_count)
     return np.bincount(keys[mask_of(cells.is_valid())], minlength=len(row_counts))
 
 
 def _has_no_new_words(cells: pa.Array, keys: NDArray[np.intp], found: ColumnSurvey) -> bool:
-    """True if a batch cannot change what is known about the words of its keys. False also if that is costly to tell."""
+    """Tell whether a batch of cells certainly adds no new string to `found.words`.
+
+    Returns False also if that is costly to tell.
+    """
     if found.has_prose[keys].all():
         return True
     if len(keys) > 1:
@@ -193,7 +209,7 @@ def _has_no_new_words(cells: pa.Array, keys: NDArray[np.intp], found: ColumnSurv
 
 
 def _take_words(cells: pa.Array, keys: NDArray[np.intp], is_text: Mask, found: ColumnSurvey) -> None:
-    """Add the strings of a batch to the words of their keys. `keys` has the key of each cell."""
+    """Add the strings of a batch to the lists of words in `found`. `keys` has the number of each cell's series."""
     rows = np.flatnonzero(is_text & ~found.has_prose[keys])
     if not len(rows):
         return

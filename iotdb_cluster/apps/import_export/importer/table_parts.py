@@ -1,4 +1,4 @@
-"""The rows of a table as parts of an import."""
+"""Offers the rows of a table to the import in batches, which can be checked, written and compared."""
 
 from collections import Counter
 from collections.abc import Iterator
@@ -22,12 +22,12 @@ from iotdb_cluster.errors import RowsRefused, StatusCode
 from iotdb_cluster.storage.columns.frames import Mask
 
 TIME, DEVICE = "\0time", "\0device"
-"""Names of columns in a table for the cluster. No series can have them."""
+"""The names of the time and device columns in the tables that are passed to `insert_table`. No series can have them."""
 
 
 @dataclass(frozen=True, slots=True)
 class TablePart:
-    """A `SourcePart` of a table."""
+    """A batch of consecutive rows of a table, ready to be checked or written. It implements `SourcePart`."""
 
     reader: Reader
     rows: Rows
@@ -42,7 +42,10 @@ class TablePart:
         return self.rows.batch.done
 
     def mark(self, overlaps: Overlaps) -> None:
-        """Tell `overlaps` the times of each device. A row has all of its series, so they need no times of their own."""
+        """Report the timestamps of each device to `overlaps`, which looks for points that overwrite each other.
+
+        A row covers all series of its device, so the series need no timestamps of their own.
+        """
         columns = self.reader.columns
         is_used = np.bincount(self.rows.keys) > 0
         used = np.flatnonzero(is_used).tolist()
@@ -81,7 +84,7 @@ class TablePart:
         return np.concatenate([np.zeros(0, np.bool_), *masks])
 
     def write(self, session: Session, on_bad: BadRow) -> Written:
-        """Write the rows. Only a time to live may refuse some; any other error is raised."""
+        """Write the rows. Rows that are older than the TTL are counted as refused; any other error is raised."""
         places_by_reason: dict[str, set[int]] = {}
         refused_points = [no_points()]
         count = 0
@@ -104,7 +107,7 @@ class TablePart:
 
 @dataclass(frozen=True, slots=True)
 class TableSource:
-    """A `Source` of the rows of a reader."""
+    """A table as a `Source`: it yields the rows of its reader in batches."""
 
     reader: Reader
     names: Names

@@ -54,7 +54,7 @@ COMPACT_CLOCK_NAME = re.compile(
 _NUMBER = re.compile(r"[-+]?\d{1,19}(?:[.,]\d+)?", re.ASCII)
 
 _EXCEL_DAYS = range(32_874, 55_000)
-"""1990 to 2050."""
+"""The day numbers of a spreadsheet for the years 1990 to 2050."""
 YEAR_S = 31_557_600
 LOOKED_AT = 50
 
@@ -77,7 +77,7 @@ def is_time_name(heading: str) -> bool:
 
 
 def advice_on_start(layout: Layout) -> str:
-    """Word the advice for a file whose numbers may count from the start of a measurement."""
+    """Return the advice for a file whose numbers may count from the start of a measurement."""
     advice = "If the numbers count from a start, pass --start-time"
     try:
         parse_time(layout.time_above, UTC)
@@ -212,7 +212,10 @@ def _calendar_columns(headings: Sequence[str], sample: Sequence[pa.Array], free:
 
 
 def _is_day_of_year(year: int, day: int, headings: Sequence[str], sample: Sequence[pa.Array]) -> bool:
-    """True if two columns have a year and its day. A plain `day` is one only before a clock such as `hhmm`."""
+    """Tell whether two columns have a year and the day of that year.
+
+    A plain heading `day` counts only between the year and a column such as `hhmm`.
+    """
     is_before_clock = any(map(COMPACT_CLOCK_NAME.search, headings[day + 1 : day + 2]))
     is_plain_day = day == year + 1 and headings[day].lower().startswith("day") and is_before_clock
     if not _YEAR_NAME.match(headings[year]) or not (_DAY_OF_YEAR_NAME.match(headings[day]) or is_plain_day):

@@ -144,7 +144,11 @@ def is_descending(layout: Layout, sample: Sequence[pa.Array]) -> bool:
 
 
 def _find_zone(layout: Layout, description: str, default: str) -> None:
-    """Choose the zone: by the option, the `description` of the time columns, a label above the table, or by default."""
+    """Set the time zone of a layout.
+
+    The first that names a zone wins: the option, the heading and unit of the time columns (`description`), a label
+    above the table, and `default`.
+    """
     labelled = _exact_zone(layout.zone_above)
     chosen = layout.time_zone or _zone_in(description, labelled or default, layout.file) or labelled
     layout.time_zone = normalised(chosen or default)
@@ -153,7 +157,7 @@ def _find_zone(layout: Layout, description: str, default: str) -> None:
 
 
 def _check_format(layout: Layout) -> None:
-    """Raise `ValueRefused` unless the format, with the year, gives whole dates."""
+    """Raise `ValueRefused` unless --time-format is valid and, together with --year, gives complete dates."""
     form = layout.time_format
     option = f"--time-format '{shown(form)}'"
     if is_pattern(form) and "%" not in form:

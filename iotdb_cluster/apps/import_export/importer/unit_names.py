@@ -6,7 +6,10 @@ from collections.abc import Sequence
 
 _LABEL = re.compile(r"[#/ ]*(?:units?|einheit(?:en)?|unités?)\W*", re.IGNORECASE)
 _NO_UNIT = re.compile(r"[-–_/. ]*|n/?a|none|unitless|TS|RN", re.IGNORECASE)
-"""Campbell's loggers write TS and RN below the time and the number of a row."""
+"""Matches the cells of a row of units that name no unit.
+
+Campbell's loggers write TS and RN below the time and the row number.
+"""
 _UNIT_MAX_CHARACTERS = 40
 
 _SPELLINGS = (

@@ -17,7 +17,10 @@ _OF_SPELLING = {
     "header_line": ("--header-line", (CSV, WORKBOOK)),
     "member": ("--member", (JSON, WORKBOOK, "zip")),
 }
-"""By option: its flag, and the formats that use it. Other formats settle these matters themselves."""
+"""The options on how a file is written, each with its flag and the formats that use it.
+
+Other formats settle these matters themselves, so an unused option only gets a note.
+"""
 _OF_POINTS = {
     "skip_lines": ("--skip-lines", (CSV, JSON, WORKBOOK, LINE_PROTOCOL)),
     "names": ("--names", _TABLES),
@@ -28,7 +31,10 @@ _OF_POINTS = {
     "series_column": ("--series-column", _TABLES),
     "no_value": ("--null", _TABLES),
 }
-"""Without these, the import would store other points than its user has asked for."""
+"""The options that change which points are stored, each with its flag and the formats that use it.
+
+One that applies to no file is refused.
+"""
 
 
 def check_options(options: ImportOptions, layouts: Sequence[Layout]) -> None:

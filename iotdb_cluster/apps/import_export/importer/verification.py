@@ -1,4 +1,7 @@
-"""Compares the files of an import with the cluster, by the last value that they have for each point. It only reads."""
+"""Compares the files of an import with the cluster, without writing.
+
+If the files have several values for a series and time, the last one counts.
+"""
 
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
@@ -24,7 +27,7 @@ from iotdb_cluster.types.ttl_rules import expired_for
 
 BATCH_POINTS = 250_000
 EXAMPLES_MAX = 5
-"""So many missing points are shown, and as many different and rounded ones."""
+"""The most examples that are shown of missing points, and likewise of different and of rounded ones."""
 _ROUNDED = MISSING - 1
 """Replaces the stored type of a point whose stored value is the rounded number of the file."""
 
@@ -37,9 +40,12 @@ class Verdict:
     missing: int = 0
     different: int = 0
     rounded: int = 0
-    """The cluster has what an import would write, but the type of the series has cost these values digits."""
+    """The number of points that the cluster has as an import would write them, but rounded to the series' type."""
     expired: int = 0
-    """The cluster lacks these, too, but they are older than its time to live."""
+    """The number of points that the cluster lacks, but that are older than their TTL.
+
+    They do not count as `missing`.
+    """
     examples: list[str] = field(default_factory=list)
     bad: BadRows = field(default_factory=lambda: BadRows(None))
     """The rows that an import would refuse before it sends them."""
@@ -66,7 +72,10 @@ class _Comparison:
         return self._verdict
 
     def _pairs_that_may_repeat(self) -> Iterator[Points]:
-        """Read all points back. Those that no later row can replace are counted at once."""
+        """Read all points back, and yield those that a later row may replace, each with its stored value.
+
+        The others are counted at once.
+        """
         for points, is_rounded in self._batches():
             pairs = read_back(self._session, points, self._plan.names)
             if is_rounded.any():

@@ -20,7 +20,10 @@ ZONE_HOURS = {
     "JST": 9, "KST": 9, "AEST": 10, "AEDT": 11, "EST": -5, "EDT": -4, "CDT": -5, "MST": -7, "MDT": -6, "PST": -8,
     "PDT": -7,
 }  # fmt: skip
-"""Abbreviations of zones. CST, IST and BST are missing, because each has several meanings."""
+"""The offset from UTC in hours of each zone abbreviation.
+
+CST, IST and BST are missing, because each has several meanings.
+"""
 
 _MONTH_NAMES = (
     "jan janv januar january ene gen|feb februar february févr fév|mar march mär märz mrz mars mrt|apr april avr abr|"
@@ -45,7 +48,7 @@ PERIODS = (
     rf"^(.*?\d:\d\d[^/]*?){_UNTIL}(?:\d[-\d./:T ,+Z]*|{_DURATION})\s*$",
     rf"^\s*({_WHOLE_DAY}){_UNTIL}(?:{_WHOLE_DAY}|{_DURATION})\s*$",
 )
-"""`START/END`, `START - END` and `START/PT15M`, with the start as the only group."""
+"""Patterns for time intervals: `START/END`, `START - END` and `START/PT15M`. The start is the only group."""
 _REWRITES = (
     *((pattern, r"\1") for pattern in PERIODS),
     (r"^\s*((?:19|20)\d\d)([01]\d)([0-3]\d)[T_ -]*(\d|$)", r"\1-\2-\3 \4"),  # 20240314
@@ -62,7 +65,7 @@ _REWRITES = (
     (rf"{_DATE}(\d\d)(\d\d)(\d\d)(?:[.,](\d+)|(\d{{3}}))?(\D|$)", r"\1\2:\3:\4.\5\6\7"),  # 100000
     (rf"{_DATE}(\d\d)(\d\d)(\D|$)", r"\1\2:\3\4"),  # 1000
 )
-"""Other forms, and how to turn them into one that `_MOMENT` matches."""
+"""Other ways to write a date and time, each with the replacement that turns it into a form that `_MOMENT` matches."""
 
 _CENTURY_BEGINS = 69
 """Years of two digits are 1969 to 2068, as in POSIX."""
@@ -70,7 +73,10 @@ _ENOUGH_DATES = 40
 
 
 def moments_of(texts: pa.Array) -> pa.StructArray:
-    """Split each text that is a date, with or without a time of day, into its parts. Other texts give null."""
+    """Split each string that is a date, with or without a time of day, into its components (the groups of `_MOMENT`).
+
+    Other strings give null.
+    """
     parts = pc.extract_regex(texts, _MOMENT)
     for pattern, replacement in _REWRITES:
         if not parts.null_count:
@@ -88,9 +94,9 @@ def has_clock(parts: pa.StructArray) -> NDArray[np.bool_]:
 def local_times(
     parts: pa.StructArray, order: str, precision: Precision, years: range
 ) -> tuple[NDArray[np.int64], NDArray[np.bool_]]:
-    """Convert the parts of dates to local times, and return a mask of those that are valid.
+    """Convert dates that `moments_of` has split to local timestamps, and also return a mask of the valid ones.
 
-    `order` applies to the dates that do not show their own order.
+    `order`, such as `dmy`, applies to the dates that do not show their own order.
     """
     first, third = _numbers(parts, "first"), _numbers(parts, "third")
     second, is_named = _months(parts)
@@ -121,9 +127,11 @@ def local_times(
 
 
 def offsets_s(parts: pa.StructArray) -> tuple[NDArray[np.int64], NDArray[np.bool_], NDArray[np.bool_]]:
-    """Return the UTC offsets of moments in seconds, a mask of those that have one, and a mask of those that are valid.
+    """Return the UTC offsets in seconds of times that `moments_of` has split.
 
-    A moment is invalid if its zone is unknown, or if its offset is a day or more.
+    Also returns two masks: the times that have an offset, and the valid times.
+
+    A time is invalid if its zone is unknown, or if its offset is a day or more.
     """
     minutes = _numbers(parts, "offset_hour") * 60 + _numbers(parts, "offset_minute")
     named = _looked_up(_texts(parts, "zone"), {"": 0, **ZONE_HOURS})
@@ -137,7 +145,7 @@ def offsets_s(parts: pa.StructArray) -> tuple[NDArray[np.int64], NDArray[np.bool
 def order_of(pieces: Iterable[pa.Array]) -> str:
     """Find the order of day, month and year in a column, reading only until it is certain.
 
-    Raises `ValueRefused` if the whole column leaves it open.
+    Raises `ValueRefused` if the whole column leaves the order ambiguous.
     """
     dates: dict[tuple[int, int, int], str] = {}
     for texts in pieces:
@@ -179,7 +187,7 @@ def _orders(dates: dict[tuple[int, int, int], str]) -> list[str]:
 
 
 def _months(parts: pa.StructArray) -> tuple[NDArray[np.int64], NDArray[np.bool_]]:
-    """Return the middle part of each date as a number, and a mask of those that were the names of months."""
+    """Return the middle component of each date as a number, and a mask of those that are words, such as `Mar`."""
     texts = _texts(parts, "second")
     is_name = pc.utf8_is_alpha(texts)
     if not pc.any(is_name).as_py():

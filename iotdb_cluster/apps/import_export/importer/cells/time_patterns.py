@@ -1,11 +1,17 @@
-"""Reads times in a format of `strptime`, and mends what that function would get wrong without a word."""
+"""Reads times in a format of `strptime`, and handles what that function gets wrong.
+
+These cases are a missing year, 24:00, and a time of day without leading zeros.
+"""
 
 import re
 from collections.abc import Hashable
 from datetime import datetime, timedelta
 
 _COMPACT_CLOCKS = {"%H%M": 4, "%H%M%S": 6}
-"""Loggers write these as numbers without leading zeros, so that 130 is 01:30. `strptime` would make 13:00 of it."""
+"""The formats of a time of day without separators, with their number of digits.
+
+Loggers write these as numbers without leading zeros, so that 130 is 01:30. `strptime` would read it as 13:00.
+"""
 _END_OF_DAY = re.compile(r"24[0:.]*")
 LEAP_YEAR = 2000
 """Every day and month exists in this year."""
@@ -25,10 +31,10 @@ def _codes(pattern: str) -> set[str]:
 
 
 class PatternReader:
-    """Reads the times of one file in its order.
+    """Reads the times of one file with a format of `strptime`, in the order of the rows.
 
-    If the pattern has no year, the first row of each device is in `year`, and later rows follow it over New Year.
-    Without a `year`, such a pattern matches nothing.
+    If the pattern has no year, the first row of each device is in `year`, and the year of later rows changes where they
+    pass New Year. Without a `year`, such a pattern matches nothing.
     """
 
     def __init__(self, pattern: str, year: int, *, is_descending: bool) -> None:

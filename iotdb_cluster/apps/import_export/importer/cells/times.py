@@ -25,17 +25,17 @@ from iotdb_cluster.types.dates.datetimes import from_datetime
 from iotdb_cluster.types.precision import Precision
 
 UNITS = {"s": 1, "ms": 10**3, "us": 10**6, "ns": 10**9}
-"""Units of numbers, and how many of them a second has."""
+"""The units of numeric timestamps, each with how many of them make a second."""
 
 ELAPSED_UNITS_NS = {"h": 3_600 * 10**9, "min": 60 * 10**9, **{unit: 10**9 // count for unit, count in UNITS.items()}}
-"""Units of numbers that count from a start, in nanoseconds."""
+"""The units of elapsed times, which count from a given start, each with its length in nanoseconds."""
 
 EXCEL = "excel"
 """The format of spreadsheets: local days since 30 December 1899."""
 _EXCEL_1970 = 25_569
 
 _FIRST_S, _END_S = (round(datetime(year, 1, 2, tzinfo=UTC).timestamp()) for year in (1, 9999))
-"""Only local times in this range have an offset."""
+"""The range, in seconds since 1970, in which the offset of a local time can be looked up."""
 
 _YEARS, _YEARS_NS = range(2, 9999), range(1678, 2262)
 """The years that can be read. Nanoseconds in 64 bits hold fewer."""
@@ -43,7 +43,7 @@ _YEARS, _YEARS_NS = range(2, 9999), range(1678, 2262)
 _GREATEST = 2**63 - 1
 
 _DAY_FIRST = r"^(\d\d)\.(\d\d)\.(\d{4})", r"\3-\2-\1"
-"""Converts the most common other form to ISO 8601."""
+"""A pattern and its replacement that convert `dd.mm.yyyy`, the most common other form of dates, to ISO 8601."""
 _NUMBER = r"^\s*(?P<sign>[+-]?)(?P<whole>\d{1,19})(?:[.,](?P<fraction>\d+))?\s*$"
 _DECIMAL = r"^[-+]?(?:\d+\.?\d*|\.\d+)(?:[eE][-+]?\d{1,2})?$"
 
@@ -59,7 +59,7 @@ def is_pattern(form: str) -> bool:
 
 
 def as_texts(columns: list[pa.Array]) -> pa.Array:
-    """Join columns of any type by a space. A missing value is empty."""
+    """Convert columns of any type to strings, and join the cells of each row by a space. A missing value is empty."""
     texts = []
     for column in columns:
         if pa.types.is_floating(column.type):
@@ -87,7 +87,7 @@ class TimeReader:
     precision: Precision = Precision.MS
     hours: RepeatedHours = field(default_factory=RepeatedHours)
     start: int | None = None
-    """If set, the times are numbers that count from this one, and `form` is one of `ELAPSED_UNITS_NS`."""
+    """If set, the times are numbers that count from this timestamp, and `form` is one of `ELAPSED_UNITS_NS`."""
     year: int = 0
     """The year of the first row, for a format of `strptime` that has none."""
     first_day: date | None = None
@@ -171,7 +171,10 @@ class TimeReader:
         return self._parsed(self._days.with_dates(texts, names), devices)
 
     def _since(self, start: int, texts: pa.Array) -> tuple[Times, Mask]:
-        """Read numbers that count from a start. They are rounded, because 0.3 is a little less as a binary number."""
+        """Read elapsed times as timestamps after `start`, and also return a mask of the bad strings.
+
+        The numbers are rounded, because 0.3 is a little less as a binary number.
+        """
         texts = pc.replace_substring(pc.utf8_trim_whitespace(texts), ",", ".")
         numbers = pc.if_else(pc.match_substring_regex(texts, _DECIMAL), texts, "nan").cast(pa.float64())
         steps_per_unit = ELAPSED_UNITS_NS[self.form] * self.precision.per_second / 10**9
@@ -181,9 +184,10 @@ class TimeReader:
         return start + np.where(fits, steps, 0).astype(np.int64), ~fits
 
     def _excel_days(self, texts: pa.Array, devices: pa.Array | None) -> tuple[Times, Mask]:
-        """Read the day numbers of a spreadsheet.
+        """Read the day numbers of a spreadsheet as timestamps, and also return a mask of the bad strings.
 
-        Few decimals cannot hold a time exactly: 45365.416667 is the whole minute or second that rounds to it.
+        A few decimals cannot hold a time exactly. So 45365.416667 is read as the whole minute or second that rounds to
+        this number.
         """
         parts = pc.extract_regex(texts, r"^\s*(?P<days>\d{1,5})(?:[.,](?P<fraction>\d+))?\s*$")
         days, fraction = (pc.struct_field(parts, name).fill_null("") for name in ("days", "fraction"))
@@ -198,7 +202,7 @@ class TimeReader:
         return self._utc(found_ms.astype(np.int64) * self.precision.per_ms, devices), mask_of(parts.is_null())
 
     def _parsed(self, texts: pa.Array, devices: pa.Array | None) -> tuple[Times, Mask]:
-        """Read any mixture of numbers and dates."""
+        """Read any mixture of numbers and dates as timestamps, and also return a mask of the bad strings."""
         parts = moments_of(texts)
         local, is_real = local_times(parts, self.form, self.precision, self.years)
         offsets, has_offset, is_known = offsets_s(parts)
@@ -221,7 +225,10 @@ class TimeReader:
         return _YEARS_NS if self.precision is Precision.NS else _YEARS
 
     def scaled(self, numbers: NDArray[Any]) -> tuple[Times, Mask]:
-        """Convert whole numbers to the cluster's unit, and return a mask of those that do not fit. Those become 0."""
+        """Convert whole numbers to timestamps in the cluster's unit.
+
+        Also returns a mask of the numbers that do not fit into 64 bits, which become 0.
+        """
         given, wanted = UNITS.get(self.form, 1_000), self.precision.per_second
         self.has_numbers |= bool(len(numbers))
         factor, divisor = max(1, wanted // given), max(1, given // wanted)

@@ -1,4 +1,4 @@
-"""Gives a date to times of day, and follows them over midnight."""
+"""Adds dates to times of day, and advances the date when the times pass midnight."""
 
 from collections.abc import Hashable, Sequence
 from datetime import date
@@ -19,7 +19,9 @@ _ANY_DAY = "2000-01-01"
 
 
 def likely_steps(steps_ms: Times) -> Times:
-    """Choose the likelier direction of each step between times of day, which tells the order of a file.
+    """Read each difference between successive times of day as a step forward or back, whichever is likelier.
+
+    This tells whether a file has its newest rows first.
 
     From 14:00 to 12:00 is more likely 2 hours back than 22 hours ahead.
     """
@@ -33,7 +35,7 @@ class DayCounter:
         self._first_day = np.datetime64(first_day)
         self._direction = -1 if is_descending else 1
         self._last_ms: dict[Hashable, int] = {}
-        """For each device, its last time since the start of the first day."""
+        """For each device, its last time in milliseconds since the start of the first day."""
 
     def with_dates(self, clocks: pa.Array, devices: Sequence[Hashable]) -> pa.Array:
         """Put the date before each time of day. Any other text becomes empty."""

@@ -1,6 +1,7 @@
 """Tells what kind of value each string of a column is, and converts strings to values of a type.
 
-The kinds are bits. The union of the bits of a series says which type holds all of its values.
+A *kind* is a bit flag that describes a string, such as `WHOLE`, `BOOLEAN` or `COMMA` (it has a decimal comma). The
+union of the flags of all strings of a series says which type holds all of its values.
 """
 
 import re
@@ -35,13 +36,13 @@ MAYBE_POINT, MAYBE_COMMA = 1 << 12, 1 << 13  # 1.002; 1,002
 BY_COMMAS, BY_POINTS = 1 << 14, 1 << 15  # 1,234,567; 1.234.567
 DECORATED = 1 << 16  # has more than digits, a decimal mark and a usual sign
 NO_UNIT = 1 << 17
-"""Each further bit is a unit of the column."""
+"""The flag of a number without a unit. Each higher bit stands for one of the units found in the column."""
 
 UNITS_MAX = 46
 FRACTIONS = REAL | POINT | COMMA | MAYBE_POINT | MAYBE_COMMA
 NUMBERS = BIT | WHOLE | FRACTIONS
 SHOWS_MARK = {".": POINT | BY_COMMAS, ",": COMMA | BY_POINTS}
-"""The kinds that have only one meaning, by their decimal mark."""
+"""For each decimal mark, the flags of the numbers that prove that this mark is in use, such as 20.5 or 1,234,567."""
 
 NO_VALUE = frozenset(
     [
@@ -73,7 +74,11 @@ _UNIT = (
     r"|[kmMGh]?(?:Wh|W|V|Hz|Pa|bar)|[kmc]m|kg|mA|ms|ppm|rpm|lx|dBm?"
     r"|\s?[(\[](?=[^)\]]*[^\d.)\]])[^\s,;()\[\]]{1,12}[)\]]"
 )
-"""After a blank or in brackets, any word. Otherwise only well-known units, because 12A and 3rd are names."""
+"""Matches the unit after a number.
+
+After a blank or in brackets, any word is a unit. Directly after the digits only well-known units are, because 12A and
+3rd are names.
+"""
 _NUMBER = re.compile(
     rf"(?P<open>\()?(?P<sign>[{_MINUS}+])?(?P<money>[$€£¥])?(?(money) ?-?)"
     rf"(?P<digits>[.,]?[0-9](?:[0-9.,{_GROUPING}]*[0-9])?\.?)"
@@ -105,17 +110,17 @@ _FIRST = 32
 
 @dataclass(frozen=True, slots=True)
 class Reading:
-    """How the cells of a series become values."""
+    """How the cells of a series are converted to values: the type, the decimal mark, and whether a unit is dropped."""
 
     type_name: str
     decimal: str = "."
-    """Empty if the series has both marks."""
+    """The decimal mark. Empty if the series has both marks."""
     has_unit: bool = False
-    """All of its numbers have the same unit, which is dropped."""
+    """True if all numbers of the series have the same unit, which is dropped."""
 
 
 def kinds_of(texts: pa.Array, no_value: Sequence[str], units: list[str]) -> Kinds:
-    """Classify each string by its kind bits; null gets 0.
+    """Return the bit flags, such as `WHOLE` or `TEXT`, that describe each string. Null gets 0.
 
     `units` has the units of the column so far, and new ones are appended to it. A column has few shapes, such as 11.1
     for both 20.5 and 19.7, so only those are looked at one by one.
@@ -145,13 +150,19 @@ def are_given_marks(texts: pa.Array, no_value: Sequence[str]) -> Mask:
 
 
 def _pattern_of(mark: str) -> str:
-    """Make a regular expression for a placeholder. A whole number such as -999 also matches -999.0."""
+    """Make a regular expression for a string that marks a missing value.
+
+    A whole number such as -999 also matches -999.0.
+    """
     number = re.fullmatch(r"(-?\d+)(?:[.,]0+)?", mark)
     return rf"{number[1]}(?:[.,]0*)?" if number else re.escape(mark)
 
 
 def _shapes(texts: pa.Array) -> pa.Array:
-    """Replace digits by 1. These stay: the 0 that begins a number, and a digit that is alone or follows a letter."""
+    """Replace digits by 1, so that strings of the same form become equal.
+
+    A 0 that begins a number stays, and so does a digit that is alone or follows a letter.
+    """
     texts = pa.concat_arrays([texts]) if texts.offset else texts
     valid, ends, content = texts.buffers()
     offsets = np.frombuffer(ends, np.int32, len(texts) + 1)
@@ -167,7 +178,7 @@ def _shapes(texts: pa.Array) -> pa.Array:
 
 @lru_cache(maxsize=4096)
 def _kind_of(text: str) -> tuple[int, str]:
-    """Return the kind bits of a string, and its unit."""
+    """Return the bit flags that describe a string, such as `WHOLE` or `TEXT`, and the unit of a number."""
     lower = text.lower()
     if lower in NO_VALUE or _ERROR_VALUE.fullmatch(lower):
         return MARK, ""
@@ -220,14 +231,14 @@ def values_of(texts: pa.Array, arrow: pa.DataType, reading: Reading, no_value: S
 
 
 def plain_numbers(texts: pa.Array, reading: Reading) -> pa.Array:
-    """Rewrite strings that are all numbers with a decimal point, and without units and thousands separators."""
+    """Rewrite strings that are all numbers to have a decimal point, and no units or thousands separators."""
     if reading.decimal == "." and cast_or_none(texts, pa.float64()) is not None:
         return texts
     return _plain(texts, kinds_of(texts, (), []), reading.decimal)
 
 
 def _plain(texts: pa.Array, kinds: Kinds, decimal: str) -> pa.Array:
-    """Write numbers as Arrow reads them."""
+    """Rewrite numbers as Arrow parses them: with a decimal point, and without units or thousands separators."""
     found = int(np.bitwise_or.reduce(kinds))
     texts = pc.ascii_ltrim(pc.utf8_trim_whitespace(texts), characters="+")
     if found & DECORATED:

@@ -1,4 +1,7 @@
-"""Converts the values of lines to the types of their series. A value that does not fit is refused alone."""
+"""Converts the values of line protocol to the types of their series.
+
+A value that does not fit is refused, but the rest of its line is kept.
+"""
 
 from dataclasses import replace
 from typing import Any
@@ -77,7 +80,11 @@ def _values_of(numbers: NDArray[np.int64], data_type: DataType, texts: list[byte
 
 
 def _converted(values: NDArray[Any], own: DataType, wanted: DataType, *, is_given: bool) -> tuple[NDArray[Any], Mask]:
-    """Convert values, and tell which fit. Only an option turns strings into numbers, or rounds a large integer."""
+    """Convert values to the `wanted` type, and also return a mask of the values that fit.
+
+    Conversions from or to strings, and rounding a large integer, are allowed only if an option names the type
+    (`is_given`).
+    """
     if own is wanted:
         return values, np.ones(len(values), np.bool_)
     if own in NUMBERS and wanted is not DataType.TEXT:

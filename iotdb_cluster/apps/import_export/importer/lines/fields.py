@@ -29,10 +29,10 @@ class LineField:
     head: str
     """The measurement and the tags, as they are written."""
     name: str
-    """In stored form."""
+    """The name of the field, in stored form."""
     type_name: str
     is_beyond_double: bool = False
-    """A DOUBLE would round one of its integers."""
+    """True if a DOUBLE would round one of the field's integers."""
     device: str = ""
     """Empty until `find_devices` has run, and for a field that is left out."""
 
@@ -49,7 +49,11 @@ class LineFields:
         self._numbers: dict[tuple[str, str, Field], int] = {}
 
     def take(self, database: str, rows: MixedRows) -> tuple[Positions, NDArray[np.int64], NDArray[np.int64]]:
-        """Add the fields of some rows. Returns for each value its row, the number of its field, and its number."""
+        """Register the fields that some rows use.
+
+        Returns three arrays with an item for each value: its row, the position of its field in `all`, and the value
+        itself as `MixedRows.numbers` encodes it.
+        """
         forms = rows.shapes.fields
         row_of, form_of, positions = rows.shapes.cells(rows.shape_of, rows.starts)
         heads = pa.array(rows.devices, pa.string()).dictionary_encode()
@@ -103,7 +107,10 @@ class Targets:
         self.measurements = names.numbers_of(field.name for field in fields)
         self.own_types = np.array([TYPE_NAMES.index(field.type_name) for field in fields], np.intp)
         self.types = np.array(list(map(TYPE_NAMES.index, stored)), np.intp)
-        """Both are positions in `TYPE_NAMES`."""
+        """The type of each field's series, as a position in `TYPE_NAMES`.
+
+        `own_types` has the type in the file in the same form.
+        """
         self.data_types = np.array([STORED_AS[name] for name in stored], np.int8)
         forms: dict[tuple[str, str], int] = {}
         self.form_of = np.array(
@@ -111,7 +118,10 @@ class Targets:
             np.intp,
         )
         self.forms = [_form_of(*form) for form in forms]
-        """The distinct names with the types of their series."""
+        """The distinct pairs of a field's name and the type of its series.
+
+        `form_of` has each field's position in this list.
+        """
 
 
 def _form_of(name: str, type_name: str) -> Field:

@@ -24,7 +24,7 @@ from iotdb_cluster.types.precision import Precision
 
 _NO_TIME = -(2**63)
 _ONLY_NANOSECONDS = 5 * 10**15
-"""In any coarser unit, such a timestamp lies after the year 2128."""
+"""Timestamps from this number on must be nanoseconds. In any coarser unit, they would lie after the year 2128."""
 _STATISTICS = "_internal"
 
 
@@ -46,7 +46,7 @@ class LineFile:
         self.layout = layout
         self.size = path.stat().st_size
         self.fates: Fates = Counter()
-        """The lines that begin no row."""
+        """The counts of the lines that begin no row: statements, comments, blank lines and continued strings."""
         self.row_count = 0
         self.databases: dict[tuple[str, str], str] = {}
         """The path of each database and retention policy that has rows."""
@@ -72,12 +72,15 @@ class LineFile:
         self.times = LineTimes(unit, precision, self._fields, lambda: read_cells(self._parsed), is_sure=is_export)
 
     def batches(self) -> Iterator[Cells]:
-        """Yield all values, with times in nanoseconds."""
+        """Yield the parsed values in batches, with times in nanoseconds."""
         for cells in read_cells(self._parsed):
             yield self._checked(self.times.in_nanoseconds(cells))
 
     def report(self, origin: Origin, reasons: Mapping[int, str], on_bad: BadRow) -> None:
-        """Pass refused lines on with their text, which is read again for that."""
+        """Pass refused lines to `on_bad` with their text, which is read from the file again.
+
+        `reasons` is by line number.
+        """
         if not reasons or on_bad is ignore_row:
             return
         with self._path.open("rb") as file:
@@ -168,7 +171,10 @@ def note_joined_policies(files: Sequence[LineFile]) -> None:
 
 
 def _without_cut_line(cells: Cells, piece: LineChunk) -> Cells:
-    """Refuse the last line of an export if it lacks digits of its timestamp. It would be stored in the 1970s."""
+    """Refuse the last line of a truncated export if it lacks digits of its timestamp.
+
+    It would be stored in the 1970s.
+    """
     line = piece.lines_before + piece.data.count(b"\n") + 1
     is_cut = (cells.lines == line) & (cells.times < 10**18)
     if not is_cut.any():

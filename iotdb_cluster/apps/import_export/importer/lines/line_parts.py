@@ -1,4 +1,4 @@
-"""Parsed lines as parts of an import."""
+"""Offers a parsed file of line protocol to the import in batches, which can be checked, written and compared."""
 
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -30,7 +30,10 @@ from iotdb_cluster.types.schema import DataType
 
 @dataclass(frozen=True, slots=True)
 class LineSource:
-    """A `Source` of the lines of a file."""
+    """A file of line protocol as a `Source`.
+
+    It yields batches of lines, with values converted to the types of their series.
+    """
 
     file: LineFile
     targets: Targets
@@ -53,7 +56,7 @@ class LineSource:
 
 
 class LinePart:
-    """A `SourcePart` of a file of line protocol."""
+    """A batch of consecutive lines of line protocol, ready to be checked or written. It implements `SourcePart`."""
 
     def __init__(self, source: LineSource, cells: Cells, excluded: int) -> None:
         self._source = source
@@ -61,16 +64,17 @@ class LinePart:
         self._starts = cells.line_starts
         self.cells = cells
         self.times: Times = cells.times // self._unit_ns
-        """Those of the cells, in the unit of the cluster."""
+        """The timestamp of each value, in the unit of the cluster."""
         self.row_count = len(self._starts)
         self.done = cells.origin.end
         self.excluded = excluded
         """The number of lines that have only skipped fields."""
 
     def mark(self, overlaps: Overlaps, *, by_device: bool) -> None:
-        """Tell `overlaps` the times of each series, because an export has one field after the other.
+        """Report the timestamps of these lines to `overlaps`, which looks for points that overwrite each other.
 
-        Tables tell it the times of whole devices. So in an import with tables, the lines must do that, too.
+        They are reported per series, because an export has one field after the other. Tables report the timestamps of
+        whole devices, so an import that also has tables passes `by_device`.
         """
         if self.row_count:
             targets = self._source.targets
@@ -97,7 +101,10 @@ class LinePart:
         return np.zeros(len(self.times), np.bool_) if self.cells.is_rounded is None else self.cells.is_rounded
 
     def write(self, session: Session, on_bad: BadRow) -> Written:
-        """Write as the gateway does: what the cluster refuses of a line does not hold up the rest."""
+        """Write these lines as the gateway does.
+
+        If the cluster refuses one value of a line, the other values are still stored.
+        """
         if not self.row_count:
             return Written(0)
         cells, writer = self.cells, self._source.writer

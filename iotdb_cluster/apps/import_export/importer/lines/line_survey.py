@@ -35,7 +35,7 @@ class LineSurvey:
         """The number of values that a FLOAT series rounds."""
         self._rounded_series = ""
         self._first_rows: list[tuple[str, str, dict[str, str]]] = []
-        """The time, the head and the fields of each, as strings."""
+        """The first rows for the preview, as strings: the time, the measurement with its tags, and the fields."""
 
     def format_time(self, time: int) -> str:
         return format_timestamp(time, zone_of(self.source.file.layout.time_zone), self.source.precision)

@@ -24,11 +24,14 @@ _SCHEMA = pa.schema(
         "rest": pa.string(),
     }
 )
-"""One record has a whole `Cells`. The steps between lines and between times compress far better than they do."""
+"""The schema of the temporary file, in which one record holds a whole `Cells`.
+
+Line numbers and times are stored as differences, which compress far better.
+"""
 
 
 class Origin(NamedTuple):
-    """Where the text of some lines is, and where their points go."""
+    """The range of bytes in the file that some lines come from, and the database that their points go to."""
 
     start: int
     end: int
@@ -47,12 +50,15 @@ class Cells:
     fields: NDArray[np.int64]
     """Positions in `LineFields.all`."""
     numbers: NDArray[np.int64]
-    """As in `MixedRows`."""
+    """The values, encoded as integers as in `MixedRows.numbers`."""
     texts: Sequence[bytes]
     refused: dict[int, str]
     """Why a line, or a field of it, cannot be stored, by line number."""
     is_rounded: Mask | None = None
-    """Whether the conversion to the type of its series has cost a value digits. None if nothing was converted."""
+    """For each value, whether the conversion to the type of its series has rounded it.
+
+    None if nothing was converted.
+    """
 
     def where(self, is_kept: Mask) -> "Cells":
         if is_kept.all():

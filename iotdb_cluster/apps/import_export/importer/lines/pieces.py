@@ -31,7 +31,10 @@ _LINE_WITH_STRING = re.compile(
     % (_FIELD, _FIELD, _KEY, _OPEN_STRING),
     re.MULTILINE | re.DOTALL,
 )
-"""A whole line, or one whose string is still open at the end of the text. Quotes in names and tags open no string."""
+"""Matches a whole line that has a quote, or a line whose string is still open at the end of the text.
+
+Quotes in names and tags open no string.
+"""
 _LINES_LOOKED_AT = 50
 
 
@@ -40,7 +43,7 @@ class LineChunk(NamedTuple):
 
     data: bytes
     start: int
-    """Its position in the file."""
+    """The position of the first byte in the file."""
     lines_before: int
     database: str
     policy: str
@@ -51,7 +54,7 @@ class Pieces:
 
     def __init__(self, path: Path, size: int) -> None:
         self.fates: Fates = Counter()
-        """The statements, comments and blank lines so far."""
+        """The counts of the statements, comments and blank lines so far."""
         self.line_count = 0
         self.has_export_title = False
         self._path = path
@@ -80,7 +83,10 @@ class Pieces:
                         context[statement[1]] = statement[2].decode(errors="replace").strip()
 
     def _chunks(self) -> Iterator[tuple[int, bytes, bytes]]:
-        """Yield whole lines with their position, both as they are and without the line breaks of strings."""
+        """Yield the file in chunks of whole lines.
+
+        Each chunk comes as its position, its bytes, and its bytes with blanks for the line breaks in strings.
+        """
         with self._path.open("rb") as file:
             if file.read(len(codecs.BOM_UTF8)) != codecs.BOM_UTF8:
                 file.seek(0)
@@ -107,7 +113,7 @@ def joined_lines(text: bytes, *, may_continue: bool) -> bytes:
 
 
 def _skipped_lines(text: bytes) -> Fates:
-    """Count the comments and the blank lines. Only a line that begins with a sign up to `#` can be one."""
+    """Count the comments and the blank lines. Only lines whose first byte is at most that of `#` need a closer look."""
     data = np.frombuffer(text, np.uint8)
     starts = np.append(0, np.flatnonzero(data[:-1] == ord("\n")) + 1)[: len(data)]
     signs = Counter(

@@ -31,7 +31,7 @@ class LineTimes:
         Unless the unit `is_sure`, lines are refused if their timestamps look like recent ones in a coarser unit.
         """
         self.guessed_units_ns: set[int] = set()
-        """The smallest and the largest unit of each batch so far."""
+        """The smallest and the largest unit that was guessed in each batch so far, as lengths in nanoseconds."""
         self._unit = unit
         self._precision = precision
         self._fields = fields.all

@@ -40,7 +40,10 @@ _COMPRESSED: list[tuple[str, bytes, Callable[[IO[bytes]], Iterator[bytes]]]] = [
     ("xz", rb"\xfd7zXZ\0", xz_chunks),
 ]
 _TSFILE = re.compile(rb"TsFile(?:[\x03-\x08]|00000\d|v0\.8)")
-"""The magic string with the version of the format, which tells it from a heading that begins with that word."""
+"""The start of a TsFile: the magic string and the version of the format.
+
+The version tells it from a CSV heading that begins with that word.
+"""
 DAMAGE = (
     zipfile.BadZipFile,
     gzip.BadGzipFile,
@@ -52,18 +55,21 @@ DAMAGE = (
     OverflowError,
     struct.error,
 )
-"""What the readers of archives raise. A zip archive with a password or an unknown method gives `RuntimeError`."""
+"""The exceptions that the readers of archives raise for a bad file.
+
+A zip archive with a password or an unknown method gives `RuntimeError`.
+"""
 
 
 @dataclass(frozen=True, slots=True)
 class Input:
-    """A file that can be read any number of times."""
+    """One input of an import, unpacked to a path that can be read any number of times."""
 
     name: str
     path: Path
     kind: str
     archives: tuple[str, ...] = ()
-    """What it was packed in, from the inside out."""
+    """The formats of the archives that the file was packed in, such as `gzip`, from the inside out."""
 
 
 class Spool:
@@ -88,7 +94,10 @@ class Spool:
         return path
 
     def count_unpacked(self, name: str, size: int) -> None:
-        """Raise `ValueRefused` beyond the limit, because a small archive could fill the disk."""
+        """Add `size` to the unpacked bytes.
+
+        Raises `ValueRefused` beyond the limit, because a small archive could fill the disk.
+        """
         self._unpacked_bytes += size
         if self._unpacked_bytes > self._max_bytes:
             raise ValueRefused(

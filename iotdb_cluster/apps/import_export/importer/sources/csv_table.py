@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 
 PIECE_BYTES = 2 * 1024 * 1024
 RECORD_MAX_BYTES = 16 * 1024 * 1024
-"""A longer record probably has a quote that is never closed."""
+"""The maximum size of a record. A longer one probably has a quote that is never closed."""
 
 csv.field_size_limit(2 * RECORD_MAX_BYTES)
 
@@ -45,7 +45,10 @@ class Section(NamedTuple):
 
 
 class CsvTable:
-    """A `Table` of the records below a header."""
+    """The records of a CSV file below its header, which are read in batches of string columns.
+
+    It implements `Table`.
+    """
 
     def __init__(
         self,
@@ -66,14 +69,17 @@ class CsvTable:
         self._path = path
         self._header = header
         self.header = header if header.data_line == layout.data_line else None
-        """JSON has a header only in its copy as CSV."""
+        """The header of the file. None for JSON, which has a header only in its temporary copy as CSV."""
         self._headings = layout.headings
         self._layout = layout
         self._has_quotes = layout.has_quotes
         self.stray_quotes = StrayQuotes(header.separator, has_quotes=layout.has_quotes, is_padded=header.is_padded)
 
     def divided(self, lines: Sequence[int]) -> list["CsvTable"]:
-        """Divide a table of one section before each of these lines. All resulting tables have the same columns."""
+        """Split the table into several tables, one beginning at each of these line numbers.
+
+        All of them have the same columns. The table must have only one range of bytes.
+        """
         (whole,) = self._sections
         starts = [whole.start]
         with self._path.open("rb") as file:
@@ -139,7 +145,11 @@ class CsvTable:
         return Batch(columns, done, lambda row: records()[row], fates)
 
     def _regular_columns(self, piece: bytes) -> list[pa.Array] | None:
-        """Read a piece quickly with Arrow. Returns None if one of its records is unusual."""
+        """Read a piece of the file quickly with Arrow.
+
+        Returns None if a record needs the slower reader, for example because of a stray quote or a wrong number of
+        cells.
+        """
         if (self._header.is_padded and b' "' in piece) or self.stray_quotes.are_in(piece):
             return None
         names = [str(number) for number in range(len(self._headings))]
@@ -242,7 +252,7 @@ def start_of_line(path: Path, number: int) -> int:
 
 
 def _lines_without_record(piece: bytes, columns: Sequence[pa.Array], bad: Sequence[Sequence[str]]) -> Fates:
-    """Count the lines of a piece that begin neither one of its rows nor one of its bad records."""
+    """Count the lines in a piece of the file that begin no record: blank ones, and those inside a quoted string."""
     others = line_count(piece) - len(columns[0]) - len(bad)
     if others <= 0:
         return Counter()

@@ -1,7 +1,7 @@
 """Decompresses files and the members of zip archives in pieces, with bounded memory.
 
-The standard library gives an xz file any dictionary that it asks for. From a zip member in bzip2 or LZMA it unpacks
-some kilobytes at once, which can stand for gigabytes.
+The standard library gives an xz file any dictionary that it asks for. From a zip member in bzip2 or LZMA, it unpacks
+several kilobytes of input at once, which can expand to gigabytes.
 """
 
 import bz2
@@ -17,10 +17,13 @@ from typing import IO
 
 _PIECE_BYTES = 1024 * 1024
 DICTIONARY_MAX_BYTES = 256 * 1024 * 1024
-"""`xz -9` needs a quarter of this."""
+"""The largest dictionary that an xz or LZMA archive may ask for. `xz -9` needs a quarter of this."""
 
 _LZMA_HEAD = struct.Struct("<4xBI")
-"""After a version and a length: three parameters in one byte, and the size of the dictionary."""
+"""The header of an LZMA member of a zip archive.
+
+After a version and a length, it has three parameters in one byte, and the size of the dictionary.
+"""
 _XZ_MAGIC = b"\xfd7zXZ\0"
 
 Stream = IO[bytes] | BufferedIOBase

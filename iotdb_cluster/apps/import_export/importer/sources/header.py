@@ -1,4 +1,8 @@
-"""Finds the separator and the line of headings of a text file, by the content of its first lines."""
+"""Finds the separator and the line of headings of a text file, by the content of its first lines.
+
+*Names* means the line of headings. The *anchor* is the column in which the rows of data have a date, or else a number;
+it tells rows from other lines.
+"""
 
 import re
 from collections import Counter
@@ -30,7 +34,7 @@ _FULL_DATE = re.compile(r"(?<![\d.])(?:\d{4}[-./]\d\d?[-./]\d\d?|\d\d?[-./]\d\d?
 _TIME_OF_DAY = re.compile(r"(?<![\d:+-])\d\d?:\d\d(?::\d\d(?:[.,]\d+)?)?(?: ?[AP]M)?(?: ?(?:Z|UTC|[-+]\d\d:?\d\d))?")
 _ZONE_LABEL = re.compile(r"[#/* ]*(?:time[ _-]?zone|zeitzone|tz)\b[ :=]*(?P<value>.*)", re.IGNORECASE)
 _SECTION_TITLE = re.compile(r"\[[^\[\]]*\]|([-=*#])\1.*\1\1")
-"""Such as `[Channel 1]` or `*** Data ***`."""
+"""Matches the title of a section, such as `[Channel 1]` or `*** Data ***`."""
 _SHORT_TIME_NAME = re.compile(
     r"[#/ ]*(?:t|ts|utc|yy+(?:\W?mm\W?dd\w*)?|yr|year|jahr|day|doy|(?:observation )?period|interval)(?:[\W_].*)?",
     re.IGNORECASE,
@@ -49,12 +53,15 @@ class Header:
     headings: Sequence[str] = ()
     data_line: int = 1
     is_padded: bool = False
-    """Blanks follow the separators, so they are no part of the cells."""
+    """True if blanks follow the separators. These blanks do not belong to the cells."""
     has_comments: bool = True
     above: Mapping[tuple[str, ...], Fate] = field(default_factory=dict)
-    """The cells of the lines above the data. Loggers write them again after a restart."""
+    """The lines above the data, each as its cells, with what it is (header, comment or preamble).
+
+    Loggers write these lines again after a restart.
+    """
     fates: Fates = field(default_factory=Counter)
-    """The numbers of those lines."""
+    """The number of header, comment, preamble and blank lines above the data."""
     first_row: Sequence[str] = ()
     anchor: int = 0
     """The column in which the rows have a date, or else a number."""
@@ -63,11 +70,14 @@ class Header:
     defaults: Mapping[int, str] = field(default_factory=dict)
     """The values that the file gives to the empty cells of some columns, by position."""
     is_too_wide: bool = False
-    """The separator gives a line more than `COLUMNS_MAX` cells, so nothing was looked for."""
+    """True if the separator gives a line more than `COLUMNS_MAX` cells, so no header was looked for."""
 
 
 def find_header(head: Sequence[str], layout: Layout) -> Header:
-    """Find the first header among the first lines; raises `ValueRefused` if some rows have no names above them."""
+    """Find the header of the first table in a file's first lines.
+
+    Raises `ValueRefused` if some rows have no headings above them.
+    """
     header = _likeliest_header(head, layout)
     while row := _row_above(head, header, layout):
         if layout.header_line:
@@ -90,7 +100,10 @@ def _row_above(head: Sequence[str], header: Header, layout: Layout) -> int:
 
 
 def _earlier_header(head: Sequence[str], later: Header, row: int, layout: Layout) -> Header:
-    """Find the header of a row that stands above the likeliest table, as in a file that was joined from two."""
+    """Find the header for line `row`, which stands above the header `later`, as in a concatenated file.
+
+    Raises `ValueRefused` if there is none.
+    """
     if later.line > row and head[later.line - 1] in head[: row - 1]:
         first_names = head.index(head[later.line - 1]) + 1
         _, header = _guess(head, later.separator, replace(layout, header_line=first_names))
@@ -145,7 +158,7 @@ def _has_rows_with_blanks(head: Sequence[str]) -> bool:
 
 
 def _other_width(head: Sequence[str], header: Header, layout: Layout) -> str:
-    """Word a remark for a file whose first line looks like names, but has another number of columns."""
+    """Return a remark for a message if the only line above the data has another width than the rows, or else ""."""
     above = list(lines_of(head[: header.data_line - 1], header.separator, quotes=layout.has_quotes))
     if len(above) != 1 or len(above[0].cells) == len(header.headings):
         return ""
@@ -285,7 +298,10 @@ def _usual_width(rows: Sequence[Line]) -> int:
 
 
 def _possible_names(lines: Sequence[Line], rows: Sequence[Line], anchor: int, separator: str) -> list[Line]:
-    """List the lines that could be headings: a later row has a cell for each name, and the line is not a remark."""
+    """List the lines that could have the headings.
+
+    A later row must have a cell for each heading, and the line must not be a remark.
+    """
     # For each shape of the rows, as the cells up to the last value and all cells: the last line that has it.
     last_lines = {(len(trimmed(row.cells)), len(row.cells)): row.number for row in rows}
     # Rows of one cell are cut off or have another separator. Their own message says more than one about names.
@@ -334,7 +350,7 @@ def _names_among(above: Sequence[Line], anchor: int, used: int, width: int) -> L
 
 
 def _describes_columns(cells: Sequence[str], first_row: Sequence[str], anchor: int) -> bool:
-    """True for a line below the headings with units, types or serial numbers."""
+    """Tell whether a line below the headings describes the columns, with units, types or serial numbers."""
     if data_count(cells[anchor : anchor + 1]):
         return False
     # `S/N,,812345,812345` has mostly numbers, but no time, and a label where the rows have their number.

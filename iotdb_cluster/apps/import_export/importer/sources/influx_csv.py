@@ -28,7 +28,7 @@ class Annotations(NamedTuple):
 
     types: dict[int, str]
     group_key: list[int]
-    """The columns of strings that have one value in each series."""
+    """The columns of strings in Flux's group key, which have the same value in all rows of a series."""
     defaults: dict[int, str]
     """The values of empty cells."""
 
@@ -53,7 +53,7 @@ class Annotations(NamedTuple):
 
 @dataclass(slots=True)
 class InfluxTable:
-    """All rows of a file that have the same names and annotations."""
+    """All rows of a CSV file of InfluxDB that have the same headings and annotations."""
 
     header: Header
     annotations: Annotations
@@ -61,7 +61,10 @@ class InfluxTable:
 
 
 def influx_tables(path: Path, head: Sequence[str], layout: Layout) -> list[InfluxTable]:
-    """Divide a file into its tables. There are none unless it begins as InfluxDB writes it."""
+    """Divide a CSV file of InfluxDB into its tables.
+
+    Returns an empty list if the file does not begin as InfluxDB writes it, or if the options describe another layout.
+    """
     is_described = layout.names or layout.header_line or layout.separator not in ("", ",")
     if layout.form not in ("", INFLUX) or is_described or not _begins_with_header(head):
         return []
@@ -127,7 +130,10 @@ def _headers(path: Path) -> Iterator[tuple[int, int, int, list[str]]]:
 
 
 def _header_lines(path: Path) -> Iterator[tuple[int, int, bytes]]:
-    """Yield the position, the number and the text of each line of a header. A line inside a string is none."""
+    """Yield the byte position, the number and the text of each header line of InfluxDB.
+
+    Lines inside a quoted string are skipped.
+    """
     number = 1
     quotes = 0
     with path.open("rb") as file:

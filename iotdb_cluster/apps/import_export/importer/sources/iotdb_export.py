@@ -1,4 +1,4 @@
-"""The CSV of IoTDB's export tool since 0.13.
+"""Recognises and decodes the CSV that the export tool of IoTDB writes since release 0.13.
 
 A string stands in quotes, unless it begins with `root.`. The quotes inside it are not escaped. Instead, each comma,
 line break and backslash has a backslash before it, so a cell ends at the first comma without one. Files for earlier
@@ -25,7 +25,10 @@ from iotdb_cluster.apps.import_export.importer.sources.text_file import rewritte
 NAN = "NaN"
 
 _BEGINNING = re.compile(r"Time,root\..*\n-?\d|Time,Device,.*\n-?\d[^,]*,root\.")
-"""The first two lines. Our own export has its headings in quotes."""
+"""Matches the first two lines of an export of IoTDB.
+
+Our own export does not match, because it has its headings in quotes.
+"""
 _END = rb"(?=,|\r?$)"
 _OPENING = rb'"(?<![^,\n]")'
 # Early releases of Python 3.11 match `(?:...)*+` wrongly if a repetition fails halfway. An atomic group is safe.
@@ -35,9 +38,16 @@ _TOKEN = re.compile(
     % (_OPENING, _END, _OPENING, _REST_OF_STRING),
     re.MULTILINE,
 )
-"""Only what may tell the forms apart is in the group: an unusual string, or a quote or backslash outside of one."""
+"""Matches strings and paths.
+
+The group captures only what can tell IoTDB's CSV from standard CSV: an unusual string, or a quote or backslash outside
+of a string.
+"""
 _WITH_COMMAS = re.compile(rb'%b(?![^\\",\n]*+"%b)%b|\\[\\,]' % (_OPENING, _END, _REST_OF_STRING), re.MULTILINE)
-"""It skips the usual strings, which is much faster than a match for each."""
+"""Matches the strings and escapes that may have a comma inside a cell.
+
+It skips the usual strings, which is much faster than a match for each.
+"""
 _ESCAPE_OR_COMMA = re.compile(rb"\\.|,")
 
 _MASKED_COMMA = "\\c"
@@ -53,7 +63,7 @@ def begins_like_export(head: Sequence[str]) -> bool:
 
 
 def form_of(path: Path, layout: Layout) -> str:
-    """Decide whether a file that begins like an export of IoTDB really is one, and return its form.
+    """Return the dialect of CSV, `IOTDB` or `PLAIN`, of a file that begins like an export of IoTDB.
 
     A program such as pandas may have written it as standard CSV.
     """
@@ -79,7 +89,7 @@ def _runs_with_strings(path: Path) -> Iterator[bytes]:
 
 
 def _sign_of(token: bytes) -> str:
-    """Classify a match of `_TOKEN` by what it suggests about the form of the file."""
+    """Classify a match of `_TOKEN` by whether it suggests an export of IoTDB or standard CSV."""
     if len(token) == 1:
         return "misfit"
     escapes = set(_ESCAPE_OR_COMMA.findall(token))
@@ -143,7 +153,10 @@ class IotdbTable:
             yield replace(batch, columns=[_contents_of(column) for column in batch.columns], record=record)
 
     def _types_of(self, places: Sequence[int]) -> dict[int, str]:
-        """Detect the types that show only in the way the tool writes values. Other numbers are typed as in any file."""
+        """Detect the types that show only in how IoTDB's tool writes values: TEXT, BLOB, DATE, and DOUBLE with NaN.
+
+        Other columns are typed as in any file.
+        """
         possible: dict[int, set[str]] = {}
         with_nan = set()
         for batch in self._cells.batches(ignore_row):

@@ -18,14 +18,20 @@ from iotdb_cluster.errors import MalformedInput, ValueRefused
 JSON_BEGIN = re.compile(r'\s*(\[\s*)?\{\s*"|\s*\[\s*\]\s*\Z')
 _VALUE = re.compile(r"[^\s,\[\]]")
 _NOT_ONLY_TEXT = re.compile(r"nan|-?inf|", re.IGNORECASE)
-"""JSON has these numbers as strings."""
+"""Strings that do not make a column TEXT: the empty one, and NaN and infinities, for which JSON has no number."""
 
 KEYS_MAX = 10_000
 KEY_CHARACTERS_MAX = 1_000
-"""For a key together with those above it. Each inner key repeats them, so a small file could fill the memory."""
+"""The maximum length of a key together with the keys above it.
+
+Each inner key repeats those, so a small file could otherwise fill the memory.
+"""
 DEPTH_MAX = 50
 VALUES_MAX = 500_000
-"""For one outermost object, which is decoded at once. A value takes about 100 bytes then, however short it is."""
+"""The most values in one outermost object, which is decoded at once.
+
+A decoded value takes about 100 bytes, however short it is.
+"""
 
 Row: TypeAlias = dict[str, str | None]
 
@@ -37,7 +43,7 @@ class _Literal(str):
 
 
 def json_as_csv(path: Path, member: str, layout: Layout, spool: Spool) -> tuple[Path, dict[int, str]]:
-    """Convert JSON Lines, a list of objects, or an object around such a list.
+    """Convert a JSON file to CSV. It may have JSON Lines, a list of objects, or an object around such a list.
 
     `member` chooses among several lists by its keys, as in `energy.values`. Returns the new file, and the columns that
     have only strings.
@@ -69,19 +75,19 @@ class _Content:
     """The values and the lists of objects in one object, including those of its nested objects."""
 
     cells: Row = field(default_factory=dict)
-    """The keys of inner objects are joined with `_`."""
+    """The values by key. The keys of nested objects are joined with `_`."""
     lists: dict[str, list[Any]] = field(default_factory=dict)
     """The lists of objects, by all keys from the outermost object, which are joined with `.`."""
 
 
 class _JsonRows:
-    """The rows of a file. They can be read any number of times."""
+    """Iterates over the rows of a JSON file, any number of times."""
 
     def __init__(self, path: Path, name: str, member: str) -> None:
         self.row_lists: set[str] = set()
-        """The lists in which rows were found."""
+        """The key paths of the lists in which rows were found."""
         self.left_out: list[str] = []
-        """The keys of an object around the whole table."""
+        """The keys of an object around the whole table, whose values are not imported."""
         self._path = path
         self._name = name
         self._member = member
@@ -95,7 +101,11 @@ class _JsonRows:
             yield from self._rows_of(each, "", 0, is_whole_file=is_one_object)
 
     def _rows_of(self, value: object, path: str, depth: int, *, is_whole_file: bool = False) -> Iterator[Row]:
-        """Yield an object as one row, or else the rows of its list, each with the other values of the object."""
+        """Yield an object as one row.
+
+        If it has a list of objects, yield the rows of that list instead, each with the other values of the outer
+        object.
+        """
         if not isinstance(value, dict):
             raise ValueRefused(f"{self._name}: each row must be a JSON object, not '{shown(self._text(value, depth))}'")
         content = _Content()
@@ -150,7 +160,7 @@ class _JsonRows:
 
     @staticmethod
     def _joined(around: Row, row: Row, list_path: str) -> Row:
-        """Merge a row with the values around its list.
+        """Merge a row with the values of the object around its list.
 
         If both have a key, the row's key gets the list's name as a prefix.
         """

@@ -16,14 +16,17 @@ from iotdb_cluster.apps.import_export.importer.stated_orders import date_form_in
 from iotdb_cluster.apps.import_export.importer.stated_zones import mentions_in
 
 PARTS_MAX = 10_000
-"""Beyond this number, the remaining parts count as one when their time ranges are compared."""
+"""The most parts of a concatenated file whose time ranges are compared.
+
+The remaining rows count for the last of these parts.
+"""
 CHANGES_MAX = 1_000
 _LINES_MAX = 400
 _LINE_MAX_CHARACTERS = 2_000
 
 
 class TimeStatements(NamedTuple):
-    """What the lines above some rows say about how to read their timestamps. The fields are those of `Layout`."""
+    """What the lines above some rows say about the time zone and the date format. The fields are those of `Layout`."""
 
     zone_above: str
     zone_mentions: Sequence[str]
@@ -34,24 +37,30 @@ class TimeStatements(NamedTuple):
         return cls(zone_above(lines), mentions_in(lines), date_form_in(lines))
 
     def after(self, earlier: "TimeStatements") -> "TimeStatements":
-        """Complete these statements with those of the part before."""
+        """Fill in the zone or the date format from the `earlier` section of the file where this section states none."""
         zone = self if self.zone_above or self.zone_mentions else earlier
         return TimeStatements(zone.zone_above, zone.zone_mentions, self.date_form_above or earlier.date_form_above)
 
     def meaning(self) -> tuple[str, set[str], str]:
-        """Return a form for comparisons, in which `Start: 2024-03-14 10:00 UTC` equals the line of the next day."""
+        """Return the stated zone and date format without timestamps, for comparisons.
+
+        So `Start: 2024-03-14 10:00 UTC` equals the same line of the next day.
+        """
         return self.zone_above, {TIMESTAMP.sub("", line) for line in self.zone_mentions}, self.date_form_above
 
 
 class LaterParts:
-    """Collects the parts below the first one, during one pass over a file."""
+    """Collects the later parts of a concatenated file during one pass.
+
+    A part begins wherever a title, a comment or a repeated header interrupts the rows.
+    """
 
     def __init__(self, header: Header, separator: str) -> None:
         self.first_rows: list[int] = []
         """For each part, the number of good rows above it."""
         self.first_lines: list[int] = []
         self.changes: dict[int, TimeStatements] = {}
-        """The statements that differ from those of the part before, by the first line of their part."""
+        """The stated zone and date format of each part where they change, by the part's first line."""
         self.other_start: tuple[int, str] | None = None
         """The line and the text of the first time above a part that differs from the time above the first header."""
         self._separator = separator
@@ -81,7 +90,10 @@ class LaterParts:
             self._lines.append(re.sub(r"[,;|\s]+$", "", self._separator.join(cells)[:_LINE_MAX_CHARACTERS]))
 
     def finish(self, rows: int) -> None:
-        """Read the lines since the last row, if rows have followed them. `rows` is the number of good rows so far."""
+        """Evaluate what the lines since the last row state about zone and date format, if rows follow them.
+
+        `rows` is the number of good rows so far.
+        """
         lines, has_header = self._lines, self._has_header
         self._lines, self._has_header = [], False
         if not lines or rows == self._rows_above:

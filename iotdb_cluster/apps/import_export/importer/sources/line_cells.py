@@ -13,11 +13,14 @@ COLUMNS_MAX = 100_000
 DATE = re.compile(
     r"\d{1,4}[-./](?:\d\d?|[A-Za-z]{3})[-./]\d{1,4}(?![.\d])[^;|\t]*|(?:[^;|\t]{5,20}[ T])?\d\d?:\d\d(?:,?[^,;|\t]++)*+"
 )
-"""Loose on purpose: a row with a wrong date is a row of data, too."""
+"""Matches a cell that looks like a date or a time.
+
+It is loose on purpose: a row with a wrong date is a row of data, too.
+"""
 NUMBER = re.compile(r"[-+]?[.,]?\d[\d.,]*(?:[eE][-+]?\d+)?")
 DATA = re.compile(r"^[-+]?[.,]?\d|[ T]\d\d?:\d\d")
 COMMENT = re.compile(r"//|#(?!N/?[AV]$|\S*[!?]$|#{3,}$)")
-"""Error values of spreadsheets begin with `#`, too."""
+"""Matches the start of a comment, but not the error values of spreadsheets, which begin with `#`, too."""
 TIMESTAMP = re.compile(
     r"(?<![\d.])(?:\d{1,4}[-./](?:\d\d?|[A-Za-z]{3})[-./]\d{1,4}[ T_]\d\d?:\d\d(?::\d\d(?:[.,]\d+)?)?"
     r"|[12]\d{9}(?:\d{3}){0,3}(?!\d))"
@@ -25,7 +28,7 @@ TIMESTAMP = re.compile(
 """A date with a time of day, or a number since 1970, anywhere in a text."""
 SEPARATED_NUMBER = re.compile(r"\d[,;|\t]|[,;|\t]\s*-?\d")
 _HEADING_CHARACTERS_MAX = 40
-"""A longer cell that mentions the time is a sentence."""
+"""The length from which a cell that mentions the time is taken for a sentence rather than a heading."""
 
 
 class TooWide(Exception):
@@ -37,7 +40,7 @@ class Line(NamedTuple):
 
     number: int
     cells: list[str]
-    """Without surrounding blanks."""
+    """The cells, without surrounding blanks."""
     last_number: int
     is_padded: bool
 

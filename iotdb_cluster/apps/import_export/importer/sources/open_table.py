@@ -1,4 +1,4 @@
-"""Opens a file as the table that its content calls for, and fills in that part of its layout."""
+"""Detects a file's format from its content, opens it as a table, and records format and headings in its layout."""
 
 import re
 from collections import Counter
@@ -39,9 +39,12 @@ _BLANKS = re.compile(rb'("[^"\n]*")|(?<![^\n])[ \t]+|[ \t]+(?![^\r\n])|([ \t]+)'
 
 
 def open_tables(source: Input, layout: Layout, spool: Spool) -> list[tuple[Table | Path, Layout]]:
-    """Open the tables of a file. The first one has `layout`, and only CSV of InfluxDB has more.
+    """Open the tables of a file, and return each with its layout.
 
-    Line protocol is no table, so it gives the path of its text. Raises `ValueRefused` or `MalformedInput`.
+    The first one has `layout`, and only CSV of InfluxDB has more.
+
+    Line protocol is no table, so the path of its text is returned in place of one. Raises `ValueRefused` or
+    `MalformedInput`.
     """
 
     def found(kind: str) -> None:
@@ -111,7 +114,10 @@ def open_tables(source: Input, layout: Layout, spool: Spool) -> list[tuple[Table
 
 
 def _open_influx_tables(path: Path, tables: Sequence[InfluxTable], layout: Layout) -> list[tuple[Table, Layout]]:
-    """Give each table a layout. The unit of the timestamps and --skip-column are judged by the whole file."""
+    """Open the tables of a CSV file of InfluxDB, each with its own layout.
+
+    The unit of the timestamps and --skip-column are judged by the whole file.
+    """
     layouts = [layout, *(replace(deepcopy(layout), emptied_lines=0) for _ in tables[1:])]
     opened = [(_influx_table(path, table, own), own) for table, own in zip(tables, layouts, strict=True)]
     headings = {heading for own in layouts for heading in own.headings}
@@ -145,7 +151,7 @@ def _influx_table(path: Path, table: InfluxTable, layout: Layout) -> Table:
 
 
 def _apply_annotations(layout: Layout, annotations: Annotations) -> None:
-    """Name the columns that tell the series of a Flux query apart, unless the user leaves them out."""
+    """Record in `layout` the columns that tell the series of a Flux query apart, unless the user leaves them out."""
     skipped = {*layout.skip_columns}
     kept = {name for at, name in enumerate(layout.headings) if skipped.isdisjoint([name, f"{at + 1}", f"#{at + 1}"])}
     layout.group_key = [layout.headings[place] for place in annotations.group_key if layout.headings[place] in kept]
@@ -187,8 +193,8 @@ def _name_columns(layout: Layout, headings: list[str]) -> None:
 def _numbered(headings: Sequence[str], layout: Layout) -> list[str]:
     """Make equal headings different: `power`, `power_2`, `power_3`.
 
-    Whole paths and headings with a type name exactly one series, and each of several time columns may belong to other
-    values. Those stay equal, and are refused later.
+    Some headings stay equal, and are checked later. A whole path or a heading with a type identifies exactly one
+    series. And each of several time columns may belong to other values.
     """
     taken, numbered = set(headings), []
     last_numbers: dict[str, int] = {}

@@ -32,13 +32,16 @@ _TITLE_MAX_CHARACTERS = 2_000
 
 @runtime_checkable
 class TextTable(Protocol):
-    """A table that may have other lines than rows."""
+    """A table from a text file, which may also have lines that are not rows, such as comments and repeated headers."""
 
     header: Header | None
 
 
 class OtherLines:
-    """Judges the records that are no rows, in the order of one pass over a file."""
+    """Classifies the records of a text file that are no readable rows: as blank, header, comment, preamble or refused.
+
+    It must see them in file order.
+    """
 
     def __init__(self, header: Header, layout: Layout) -> None:
         self._header = header
@@ -50,9 +53,12 @@ class OtherLines:
         self._time_names = {names[place] for place in self._time_places} - {""}
         self._placeholders = NO_VALUE | {mark.strip().lower() for mark in layout.no_value}
         self._names_line = 0
-        """The line in which the names came last."""
+        """The number of the line in which the headings were last repeated."""
         self._doubtful: tuple[int, Sequence[str]] | None = None
-        """A repeated line of the preamble that looks like names. The real names must follow it."""
+        """A repeated line of the preamble that looks like headings, with its number.
+
+        The real headings must follow it.
+        """
         self._first_title: tuple[int, str] | None = None
         """The first line below the header that was skipped although nothing marks it as a comment."""
         self._forms_above = Counter(_form_of(cells) for cells in header.above)
@@ -61,7 +67,10 @@ class OtherLines:
         self._own_timestamp = _pattern_like(time) if DATE.fullmatch(time) else TIMESTAMP
 
     def fate_of(self, number: int, record: Sequence[str]) -> Fate:
-        """Judge a record that cannot be read as a row. Raises `ValueRefused` for the header of another table."""
+        """Classify a record that cannot be read as a row: as blank, header, comment, preamble or refused.
+
+        Raises `ValueRefused` for the header of another table.
+        """
         cells = trimmed([cell.strip(' \t\ufeff\x1a\0"') for cell in record])
         if not cells:
             return Fate.BLANK
@@ -91,7 +100,7 @@ class OtherLines:
         return Fate.REFUSED
 
     def finish(self, fates: Fates) -> None:
-        """Raise `ValueRefused` if the last rows stood below other names, or if no line was understood as a row."""
+        """Raise `ValueRefused` if the last rows stood below other headings, or if a file with data gave no row."""
         if self._doubtful and self._doubtful[0] < fates.total():
             raise self._other_header(*self._doubtful)
         if not fates[Fate.STORED] and not fates[Fate.REFUSED] and (text := self._unread_text()):
@@ -130,7 +139,10 @@ class OtherLines:
         return is_time_last or not is_message
 
     def _are_names(self, cells: Sequence[str]) -> bool:
-        """True for a line that names the time, or that has only words and resembles the first header."""
+        """Tell whether a line looks like headings.
+
+        It does if it has the heading of the time, or if it has only words and resembles the first header.
+        """
         if len(cells) == 1:
             cells = re.split(f"[{SEPARATORS}]", cells[0])
         if len(cells) < 2 or any(map(DATE.fullmatch, cells)):
@@ -147,7 +159,10 @@ class OtherLines:
         return any(_name_in(cell) in self._words or _is_time_heading(cell) for cell in cells)
 
     def _has_name_for_each_column(self, cells: Sequence[str]) -> bool:
-        """True for a header in an unknown language. A placeholder such as `NULL` is no name for the time."""
+        """Tell whether a line has a distinct cell for each column, as a header in an unknown language does.
+
+        A placeholder such as `NULL` does not count as the heading of the time.
+        """
         if not all(cells) or len(set(cells)) < len(cells) or self._time_cell(cells).lower() in self._placeholders:
             return False
         if self._layout.separator == " ":
@@ -173,7 +188,7 @@ class OtherLines:
 
 
 def _form_of(cells: Sequence[str]) -> str:
-    """Reduce a line to a form in which the titles of all parts of a file are equal, whatever their numbers."""
+    """Replace each number in a line by 0, so that titles that differ only in their numbers become equal."""
     return re.sub(r"\d+", "0", ",".join(cells)[:_TITLE_MAX_CHARACTERS])
 
 
@@ -190,5 +205,8 @@ def _name_in(cell: str) -> str:
 
 
 def _is_time_heading(cell: str) -> bool:
-    """A logger's message such as `sensor timeout` or `update failed` mentions no time."""
+    """Tell whether a cell mentions the time as a heading does.
+
+    A logger's message such as `sensor timeout` or `update failed` does not count.
+    """
     return mentions_time(re.sub("(?i)time[d ]*out|update", "", cell))

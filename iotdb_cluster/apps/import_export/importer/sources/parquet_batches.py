@@ -22,11 +22,17 @@ BATCH_ROWS = 50_000
 
 UNPACKED_BASE_BYTES = 128 * 1024 * 1024
 UNPACKED_BYTES_PER_FILE_BYTE = 1_000
-"""A row group may unpack to the base, and so many times the file. Arrow unpacks a page at once, whatever its size."""
+"""A row group may unpack to `UNPACKED_BASE_BYTES` plus this multiple of the file's size.
+
+The limit is needed because Arrow unpacks a page at once, whatever its size.
+"""
 
 _VALUE_BYTES = 8
 _SHARED_PREFIX_MAX_BYTES = 256 * 1024
-"""The length assumed for strings that begin like the one before. Their real length is known only after decoding."""
+"""The most bytes assumed for a string that shares a prefix with the one before (delta encoding).
+
+Its real length is known only after decoding.
+"""
 
 
 class ParquetLimitExceeded(Exception):
@@ -67,7 +73,7 @@ def batches_of(source: Path, file: Any) -> Iterator[pa.RecordBatch]:
 
 
 def _take_all(steps: list[pa.RecordBatch]) -> pa.RecordBatch:
-    """Join the steps, and empty their list, so that they do not stay in memory beside their copy."""
+    """Concatenate small record batches, and empty their list, so that they do not stay in memory beside their copy."""
     batch = steps[0] if len(steps) == 1 else pa.concat_batches(steps)
     steps.clear()
     return batch
@@ -112,7 +118,7 @@ def _step_rows(file: Any, number: int, leaves: list[int]) -> int:
 
 
 def _longest_repeated_string(file: Any, number: int, at: int) -> int:
-    """Bound the length of a string that many rows can share while the column stores it only once."""
+    """Estimate the greatest length of a string that many rows can share while the column stores it only once."""
     chunk = file.metadata.row_group(number).column(at)
     if {"DELTA_BYTE_ARRAY", "DELTA_LENGTH_BYTE_ARRAY"}.intersection(chunk.encodings):
         # Arrow cannot read these as dictionaries.
@@ -129,6 +135,6 @@ def _longest_repeated_string(file: Any, number: int, at: int) -> int:
 
 
 def _without_dictionaries(step: pa.RecordBatch) -> pa.RecordBatch:
-    """Decode the categories of pandas, so that the size of a step is what the importer will hold."""
+    """Decode dictionary columns, such as the categories of pandas, so that the batch shows its real size in memory."""
     columns = [each.dictionary_decode() if pa.types.is_dictionary(each.type) else each for each in step.columns]
     return pa.RecordBatch.from_arrays(columns, step.schema.names)

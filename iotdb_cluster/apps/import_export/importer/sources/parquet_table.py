@@ -26,7 +26,10 @@ from iotdb_cluster.types.series_footer import DamagedFooter, SeriesFooter
 
 
 class ParquetTable:
-    """A `Table` with typed columns. Directories such as `machine=press` give their files one more column."""
+    """A Parquet file or a directory of them, as a `Table` with typed columns.
+
+    Directories such as `machine=press` give their files one more column.
+    """
 
     unit = "row"
     declared: Mapping[int, str]
@@ -128,14 +131,17 @@ def _differing_columns(schemas: Sequence[pa.Schema]) -> set[str]:
 
 
 def _is_number_as_text(kind: pa.DataType) -> bool:
-    """True for numbers that may not fit a series. Their digits decide, as in a text file."""
+    """Tell whether an Arrow type (decimal or uint64) has numbers that may not fit a series.
+
+    They are read as strings, and their digits decide the type, as in a text file.
+    """
     return bool(pa.types.is_decimal(kind) or pa.types.is_uint64(kind))
 
 
 def _type_of(field: pa.Field) -> str:
     """Name the type of a column's series, or return "" if its values decide.
 
-    For a list or a struct, it is the name of the type in Arrow.
+    For a type that no series can hold, such as a list or a struct, it is the name of the type in Arrow.
     """
     kind = field.type
     if _is_number_as_text(kind) or pa.types.is_null(kind):

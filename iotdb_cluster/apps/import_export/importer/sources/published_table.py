@@ -27,7 +27,7 @@ _DEVICE, _TIME, _DATE = "device", "time", "date"
 
 
 class _Share(NamedTuple):
-    """The devices whose series in a column have one type, which is not that of the column."""
+    """The devices whose series in a published column have the type `type_name`, which is not the type of the column."""
 
     place: int
     type_name: str
@@ -43,7 +43,11 @@ def is_published(table: ParquetTable, layout: Layout) -> bool:
 
 
 class PublishedTable:
-    """A `Table` with the columns of the files, and then one for each `_Share`. It completes the layout."""
+    """The files of `publish` as a `Table`.
+
+    A column that holds series of several types is split into one column for each type. The constructor also sets the
+    time, device and skipped columns of the layout.
+    """
 
     def __init__(self, files: ParquetTable, layout: Layout) -> None:
         if files.differing:
@@ -92,7 +96,9 @@ class PublishedTable:
             yield replace(batch, columns=columns)
 
     def _find_shares(self, nodes: Mapping[int, str]) -> list[_Share]:
-        """Read the columns whose series the footers name, and keep each type that holds all its values.
+        """Find the devices whose series have another type than their column, according to the footers.
+
+        A type is kept only if it holds all values that these devices have in the column.
 
         An archive may have the points of a deleted series beside those of a new one with a narrower type.
         """

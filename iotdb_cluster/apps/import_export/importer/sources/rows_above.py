@@ -1,4 +1,7 @@
-"""Finds rows among the lines above a table. Such a line is never a preamble, however few values it has."""
+"""Finds rows of data among the lines above a table.
+
+Such a line must never be skipped as preamble, however few values it has.
+"""
 
 import re
 from collections.abc import Iterator, Sequence
@@ -39,7 +42,7 @@ def first_row_above(
 
 
 def _has_form_of(cells: Sequence[str], row: Sequence[str], anchor: int) -> bool:
-    """True for a line with a value, whose timestamp has the column and the form of that in `row`."""
+    """Tell whether a line looks like `row`: it has a value, and a timestamp of the same form in column `anchor`."""
     if len(cells) <= anchor or COMMENT.match(cells[0]) or _form_of(cells[anchor]) != _form_of(row[anchor]):
         return False
     if not data_count([cells[anchor]]):
@@ -56,7 +59,10 @@ def _has_form_of(cells: Sequence[str], row: Sequence[str], anchor: int) -> bool:
 
 
 def _rows_below_names(lines: Sequence[Line], headings: Sequence[str]) -> Iterator[int]:
-    """Find the rows of a table of its own: they have a timestamp below the name of a time, or follow these headings."""
+    """Yield the numbers of the lines that are rows of an earlier table.
+
+    Such a row has a timestamp below the heading of a time, or follows a copy of `headings`.
+    """
     time_places: list[int] = []
     has_same_names = False
     for line in lines:

@@ -15,7 +15,7 @@ BadRow: TypeAlias = Callable[[int, Sequence[str], str], None]
 
 SAMPLE_ROWS = 2_000
 SAMPLE_BYTES = 16 * 1024 * 1024
-"""A sample of very long rows has fewer of them."""
+"""The size at which sampling stops, so that a sample of very long rows has fewer of them."""
 
 
 class UnreadableRow(ValueRefused):
@@ -33,9 +33,9 @@ class Batch:
     done: int
     """How much of the table is read, in the unit of `Table.size`."""
     record: Callable[[int], tuple[int, Sequence[str]]]
-    """The number in the file and the cells of a row. It is slow, and meant for messages."""
+    """Returns the number in the file and the cells of the row at a position. It is slow, and meant for messages."""
     fates: Fates = field(default_factory=Counter)
-    """The lines that begin no record: empty ones, and those inside a string."""
+    """The counts of the lines that begin no record: empty ones, and those inside a string."""
 
 
 class Table(Protocol):

@@ -23,7 +23,10 @@ _MARKS = {
     codecs.BOM_UTF16_BE: "utf-16",
 }
 _NOT_WESTERN = re.compile(rb"[\x80-\xff]{4}|[\x81\x8d\x8f\x90\x9d]")
-"""Words of Western languages have few special letters in a row, and cp1252 lacks five bytes."""
+"""Matches bytes that suggest another encoding than cp1252.
+
+Words of Western languages have few special letters in a row, and five bytes are undefined in cp1252.
+"""
 _CONTROL = re.compile(rb"[\0-\x08\x0e-\x19]")
 _HEADER = re.compile(rb'(?:(?!\0*+"?\d)[^\n]*+\n){1,400}+\0*+(?="?\d)')
 """The lines above the first one that begins with a digit."""

@@ -22,15 +22,18 @@ from iotdb_cluster.errors import MalformedInput, ValueRefused
 
 ROWS_MAX_COUNT = 1_048_576
 COLUMNS_MAX_COUNT = 16_384
-"""Both are the limits of Excel."""
+"""The most rows and columns that a sheet of Excel can have."""
 WIDTH_ROWS = 1_000
-"""The widest of so many rows at the top gives the number of columns."""
+"""The number of rows at the top of a sheet whose widest one gives the number of columns."""
 
 TABLES_BASE_BYTES = 32 * 1024 * 1024
 TABLES_BYTES_PER_FILE_BYTE = 100
-"""The shared strings, styles and sheet names stay in memory. They may take the base, and so many times the file."""
+"""The shared strings, styles and sheet names stay in memory.
+
+They may take `TABLES_BASE_BYTES` plus this multiple of the file's size.
+"""
 _ENTRY_BYTES = 64
-"""What Python needs for an entry of such a table, besides its characters."""
+"""The memory that Python needs for a shared string, a style or a sheet name, besides its characters."""
 _FORMAT_MAX_CHARACTERS = 255
 """Excel allows no longer number format."""
 _RELATIONS_PART = "xl/_rels/workbook.xml.rels"
@@ -41,7 +44,7 @@ class Row(NamedTuple):
 
     number: int
     cells: dict[int, str]
-    """By column, from 0. Empty cells are left out."""
+    """The text of each cell by its column, counted from 0. Empty cells are left out."""
 
 
 def sheet_as_csv(file: Input, sheet: str, spool: Spool) -> tuple[Path, str]:
@@ -93,9 +96,12 @@ class _Workbook:
         self._counts_from_1904 = False
         self._strings: list[str] = []
         self._cell_types: dict[int, type[datetime | timedelta]] = {}
-        """By the number of a style, if its numbers are shown as times."""
+        """The type that a number stands for, by the number of the cell's style.
+
+        It has only the styles that show times.
+        """
         self.sheets: dict[str, str] = {}
-        """The part of each worksheet, by its name."""
+        """The path of each worksheet's XML file in the zip archive, by the name of the sheet."""
 
         worksheets: dict[str, str] = {}
         for key, (kind, part) in self._relations().items():
@@ -161,7 +167,7 @@ class _Workbook:
             return "#VALUE!"
 
     def _relations(self) -> dict[str, tuple[str, str]]:
-        """Return the kind and the name of each part that the workbook refers to, by its key.
+        """Return the type and path of each file in the zip archive that the workbook refers to, by relationship id.
 
         A part counts only once, because reading it again would not count against the limit on unpacked bytes.
         """

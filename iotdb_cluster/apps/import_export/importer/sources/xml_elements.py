@@ -6,9 +6,9 @@ from xml.parsers import expat
 
 DEPTH_MAX = 64
 NAMES_MAX_COUNT = 10_000
-"""Different names of elements and attributes. The parser keeps each until the end."""
+"""The most distinct names of elements and attributes in a document. The parser keeps each name until the end."""
 TOKEN_MAX_BYTES = 1024 * 1024
-"""A tag, a comment, or the text between two tags. A cell of Excel has at most 32,767 characters."""
+"""The maximum size of a tag, a comment, or the text between two tags. A cell of Excel has at most 32,767 characters."""
 _READ_BYTES = 32 * 1024
 
 
@@ -20,13 +20,13 @@ class XmlLimitExceeded(Exception):
 
 
 class Element(NamedTuple):
-    """An element that has ended. Its names have no namespace prefix."""
+    """An XML element whose end tag has been read. Its name and that of its parent have no namespace prefix."""
 
     name: str
     parent: str
     attributes: dict[str, str]
     text: str
-    """What follows its last child, or its whole content if it has none."""
+    """The text after the element's last child, or its whole content if it has no child."""
 
 
 class _Collector:
