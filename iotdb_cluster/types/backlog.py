@@ -22,7 +22,10 @@ class Backlog(NamedTuple):
         return self._replace(waiting=joined([*self.waiting, *spans]))
 
     def with_taken(self, spans: Iterable[MarkedSpan]) -> "Backlog":
-        """Return the backlog with additional taken spans, which the worker itself has found."""
+        """Return the backlog with more time ranges in `taken`, the part that is being processed.
+
+        The worker itself has found these ranges.
+        """
         return self._replace(taken=joined([*self.taken, *spans]))
 
     def blurred(self) -> "Backlog":
@@ -31,13 +34,13 @@ class Backlog(NamedTuple):
         )
 
     def without(self, done: Iterable[MarkedSpan]) -> "Backlog":
-        """Return the backlog without the finished spans, for a worker that processes its spans in any order."""
+        """Return the backlog with the `done` ranges removed from `taken`, for a worker that proceeds in any order."""
         return self._replace(taken=joined(subtracted(self.taken, done)))
 
     def after_step(self, until: int, *, takes: bool) -> "Backlog":
-        """Return the backlog of the next round, in which the taken times before `until` are done.
+        """Return the backlog of the next round, in which the times before `until` are removed from `taken`.
 
-        With `takes`, the waiting spans become taken.
+        With `takes`, the time ranges in `waiting` move to `taken`, so the worker processes them next.
         """
         left = [span._replace(first=max(span.first, until)) for span in self.taken if span.last >= until]
         if takes:

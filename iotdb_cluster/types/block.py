@@ -41,7 +41,9 @@ class BlockColumn:
 
 
 class NumberColumns(Sequence[BlockColumn]):
-    """Columns of `WIDE_NUMBERS` without gaps. `values` has one column after the other, as an entry has them.
+    """The columns of a block, if all are INT64 or DOUBLE and have a value in every row.
+
+    `values` has one column after the other, as in a log entry.
 
     Most blocks have only such columns, and code that knows this class needs no work for each of them.
     To all other code, this is a sequence of columns like any other.
@@ -89,7 +91,10 @@ CellKind = tuple[DataType, Properties]
 """The type of a value, and the properties of the series that it may create."""
 
 PLAIN_KINDS: tuple[CellKind, ...] = tuple([(data_type, ()) for data_type in DataType])
-"""The cell kinds without properties. The number of each kind is that of its type."""
+"""The cell kinds (pairs of a type and series properties) that have no properties.
+
+The position of each kind is the number of its type.
+"""
 SPECIAL_KINDS_MAX = 256 - len(PLAIN_KINDS)
 
 
@@ -103,7 +108,10 @@ class CellList:
     names: tuple[str, ...]
     """The measurements, sorted and distinct."""
     special_kinds: tuple[CellKind, ...]
-    """The kinds with properties. Their numbers follow those of `PLAIN_KINDS`."""
+    """The cell kinds (pairs of a type and series properties) that have properties.
+
+    Their numbers follow those of `PLAIN_KINDS`.
+    """
     ends: Packed
     """An i32 for each row: the end of its values."""
     name_of: Packed
@@ -112,7 +120,7 @@ class CellList:
     The positions ascend within a row, so no row has a measurement twice.
     """
     kind_of: Packed
-    """A u8 for each value: the number of its kind."""
+    """A u8 for each value: the position of its type and properties in `PLAIN_KINDS + special_kinds`."""
     values: Packed
     """An i64 for each value: an integer, 1 for true, the bits of a FLOAT or DOUBLE, or the size of a text."""
     texts: Packed
@@ -120,7 +128,10 @@ class CellList:
 
     @property
     def size_bytes(self) -> int:
-        """The approximate size in a log entry. The names count, because each value may have its own."""
+        """The approximate size in a log entry.
+
+        It includes the measurement names, because each value may have a different one.
+        """
         arrays = self.ends, self.name_of, self.kind_of, self.values, self.texts
         return sum(map(len, arrays)) + sum(map(len, self.names))
 
@@ -169,7 +180,7 @@ class Block:
 
     @property
     def size_bytes(self) -> int:
-        """The approximate size in a log entry, without the heads of the columns."""
+        """The approximate size in a log entry, without the names, types and properties of a table's columns."""
         return self.value_bytes + len(self.times) + len(self.row_ends) + sum(map(len, self.devices))
 
     @property
@@ -179,9 +190,10 @@ class Block:
 
 
 def must_be_divided() -> BlockMustBeSplit:
-    """Return the error that refuses a list of blocks, or a block for several databases.
+    """Return the error that refuses a list of blocks, or a block for several databases, and asks the sender to split
+    it.
 
-    Each is written whole or not at all.
+    Such a request is written whole or not at all, so the refused one had no effect.
     """
     return BlockMustBeSplit(f"{MUST_BE_DIVIDED} by storage groups; it had no effect")
 
@@ -189,9 +201,10 @@ def must_be_divided() -> BlockMustBeSplit:
 def database_runs(
     devices: Sequence[str], database_of: Callable[[str], str | None]
 ) -> Iterator[tuple[str | None, int, int]]:
-    """Divide sorted devices into runs of one database, by bisection. Yields the database, first position and end.
+    """Divide sorted devices into stretches of neighbours that belong to the same database, by bisection.
 
-    A database may come more than once. Each device without one comes alone, with None.
+    Yields the database, the first position and the end position of each stretch. A database may come more than once. A
+    device that is in no database comes alone, with None.
     """
     low = 0
     while low < len(devices):

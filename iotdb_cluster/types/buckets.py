@@ -1,4 +1,7 @@
-"""The devices of a spread database are divided into buckets, by a hash of their path that never changes."""
+"""Buckets: the hash partitions of a spread database, which is one that is divided among several data groups.
+
+A device belongs to one bucket, by a hash of its path that never changes.
+"""
 
 from collections.abc import Sequence
 from itertools import repeat

@@ -1,6 +1,7 @@
 """Reads stored files so that every kind of damage is a `Corruption`, and words the advice for it.
 
-No advice may cost an only copy. So it never deletes a file, and the way out for a single node begins with a backup.
+No advice may destroy the only copy of some data. So the advice never deletes a file, and the remedy for a single node
+begins with a backup.
 """
 
 import re
@@ -14,7 +15,7 @@ REWRITE_ADVICE = (
     "stop the writers of the database, make a backup, and try 'iotdb-cluster restore BACKUP --database PATH --as "
     "NEW_PATH --skip-damaged', which writes new files"
 )
-"""The advice for an invalid file that no replica can replace."""
+"""The advice for a file that has right checksums over wrong content, if no replica can replace it."""
 
 
 def read_stored(disk: Disk, path: str, offset: int = 0, length: int | None = None, *, uncached: bool = False) -> bytes:
@@ -32,7 +33,10 @@ def read_stored(disk: Disk, path: str, offset: int = 0, length: int | None = Non
 
 
 def rescue_advice(data_dir: str) -> str:
-    """Return the advice for a node that cannot start. Its damaged files may not tell whether it has replicas."""
+    """Return the advice for a node that cannot start because of damaged files.
+
+    The advice covers nodes with and without replicas elsewhere, because the damaged files may not tell which applies.
+    """
     return (
         "delete nothing. If two other nodes run with replicas of its data, run 'iotdb-cluster rejoin'. Otherwise run "
         f"'iotdb-cluster backup rescued --from-dir {shell_word(data_dir)}', which saves what the other files hold, "
@@ -68,5 +72,5 @@ def with_advice(damage: Corruption, data_dir: str) -> Corruption:
 
 
 def shell_word(path: str) -> str:
-    """Escape a path without quotes, because the whole command stands in quotes."""
+    """Escape a path for a shell with backslashes. It adds no quotes, because messages quote the whole command."""
     return re.sub(r"[^\w@%+=:,./-]", r"\\\g<0>", path)

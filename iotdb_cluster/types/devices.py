@@ -1,4 +1,8 @@
-"""Requests for the rows of many devices, and the kinds of devices."""
+"""Requests for the rows of many devices (scans), and the kinds of devices.
+
+The *kind* of a device is its set of measurements, types and tag keys. A *partial* is an aggregate over some of the
+points, which the caller combines with others. A *page* is one response to a scan.
+"""
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
@@ -34,7 +38,7 @@ class RowChoice(IntEnum):
     ALL = 1
     """The rows in which any readable measurement has a value."""
     NEWEST = 2
-    """The last of all rows of each device."""
+    """Only the newest row of each device, where a row is a time at which any readable measurement has a value."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,7 +66,8 @@ Condition = tuple[tuple[MeasurementTest, ...], ...]
 class RowLimit:
     """A hint that only the newest or the oldest `count` rows of all devices together are needed.
 
-    The scan returns at least these, and all others with the time of one of them. Their order is that of any scan.
+    The scan returns at least these rows, and all other rows with the same time as one of them. The limit does not
+    change the order of the rows.
     """
 
     count: int
@@ -91,15 +96,19 @@ class PartialFunction(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class Partial:
-    """A partial aggregate. It is null where the series have no point, even if it is a count."""
+    """One aggregate that a scan computes over a part of the points, for the caller to combine with others.
+
+    It is null where the series have no point, even if it is a count.
+    """
 
     function: PartialFunction
     series: tuple[str, DataType] | None = None
-    """The measurement and the stored type. None stands for the rows, which have only a count and the two times."""
+    """The measurement and the stored type. None aggregates the rows themselves, with `COUNT`, `MIN_TIME` or `MAX_TIME`.
+    """
 
     @property
     def column(self) -> tuple[str, DataType]:
-        """The key of its column in a page."""
+        """The name and type of the column that holds this aggregate in the response to a scan."""
         if self.series is None:
             return self.function.name, DataType.INT64
         measurement, data_type = self.series
@@ -146,13 +155,17 @@ class DeviceScan:
     aggregation: Aggregation | None = None
     """The aggregates to compute in place of rows.
 
-    They need `RowChoice.ALL`, and exclude `limit` and `resume`. `measurements` then has no effect.
+    Aggregates need `RowChoice.ALL`, and exclude `limit` and `resume`. `measurements` then has no effect.
 
-    From format 10 on, aggregates of series may choose `WITH_VALUES`. A window without their points may then be missing.
+    From format 10 on, aggregates of series may choose `WITH_VALUES`. A window without points of these series may then
+    be missing.
     """
 
     def of_devices(self, positions: Sequence[int]) -> "DeviceScan":
-        """Return the scan of the devices at some ascending positions. With `resume`, the first position must be 0."""
+        """Return the same scan for only the devices at these ascending positions in `devices`.
+
+        With `resume`, the first position must be 0.
+        """
         if len(positions) == len(self.devices):
             return self
         aggregation = self.aggregation

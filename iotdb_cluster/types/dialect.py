@@ -13,7 +13,9 @@ It means the 2020 dialect, also to nodes that do not know this value.
 WAIT_MAX = "wait_max_ms"
 """The key by which our client says how long an overloaded node may let a request wait."""
 NODE_FORMAT = "newest_format"
-"""The key with which our client asks for the newest format that the node reads. Nodes before format 8 do not answer it.
+"""The key with which our client asks for the newest format (the version of files and calls) that the node reads.
+
+Nodes before format 8 do not answer it.
 """
 PROGRESS_NOTES = "progress_notes"
 """The key with which our client says that empty frames may precede a response while its request advances."""

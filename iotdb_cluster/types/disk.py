@@ -13,28 +13,33 @@ class Wait(StrEnum):
     """Why deleted points still take space."""
 
     TURN = "turn"
-    """A flush or a compaction will free it soon."""
+    """A flush or a compaction will free the space soon."""
     ROOM = "room"
     """The flush or compaction that would free the space does not fit on the disk."""
     SCATTERED = "scattered"
     """The deleted points are too small a share of their file."""
     READERS = "readers"
-    """A query, a backup or another node still reads their files."""
+    """A query, a backup or another node still reads the files of the deleted points."""
     DAMAGE = "damage"
-    """Compaction leaves their files alone, because they are damaged, or their last job has failed."""
+    """Compaction leaves the files of the deleted points alone, because the files are damaged, or their last compaction
+    has failed.
+    """
     LOG = "log"
     """The replica refuses inserts from its leader, so the deletions after them have not arrived."""
 
 
 @dataclass(frozen=True, slots=True)
 class WaitingSpace:
-    """The estimated space of deleted points. It may be 0 for deletions that no flush has counted yet."""
+    """The estimated disk space that deleted points still take, and why it is not free yet.
+
+    The size may be 0 for deletions that no flush has counted yet.
+    """
 
     wait: str
     """A value of `Wait`. A later release may report others."""
     size_bytes: int = 0
     missing_bytes: int = 0
-    """With `Wait.ROOM`, the additional free space that the first job needs in order to run."""
+    """With `Wait.ROOM`, the additional free space that the first flush or compaction needs in order to run."""
 
 
 def summed_by_wait(spaces: Iterable[WaitingSpace]) -> tuple[WaitingSpace, ...]:
@@ -61,7 +66,7 @@ class AppendFile(Protocol):
         """Append all of `data`."""
 
     def write_durably(self, data: Bytes) -> None:
-        """Append all of `data` and make it durable. It does not cover earlier writes, so these must be durable."""
+        """Append all of `data` and make it durable. This does not sync earlier writes, so those must be durable."""
 
     def sync(self) -> None:
         """Make everything written durable. Do not use the file again after a failure."""
@@ -79,7 +84,7 @@ class AppendFile(Protocol):
         """Preallocate `count` more zero bytes after the end. The next `sync` makes them durable."""
 
     def cut(self) -> None:
-        """Durably remove the space after the end."""
+        """Durably remove the preallocated space after the end of the data."""
 
     def close(self) -> None:
         """Close without a sync."""
@@ -131,10 +136,10 @@ class Disk(Protocol):
     def reuse(self, old: str, new: str, data: Bytes) -> AppendFile:
         """Durably replace the beginning of a file that nobody needs any more by `data`, and give it a new name.
 
-        The rest stays behind the end until it is overwritten. That takes about half as long as to let a file grow,
-        because the file system need not record new space with each sync.
+        The rest of the old content stays as preallocated space until appends overwrite it. Overwriting takes about half
+        as long as to let a file grow, because the file system need not record new space with each sync.
 
-        Both names may be the same, to write a file's own content again without room for a copy.
+        Both names may be the same, to write a file's own content again when there is no disk space for a copy.
         """
 
     def write_durably(self, path: str, data: Bytes) -> None:

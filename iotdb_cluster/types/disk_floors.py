@@ -17,9 +17,15 @@ class DiskFloors:
     ample_bytes: int
     """The space that optional work must leave free, such as keeping the log for an absent member to save time later."""
     expiry_wait_bytes: int
-    """The space that copies and compactions leave free while expiry may wait, so that they never make the disk low."""
+    """The space that copies and compactions leave free while expired points may be kept for continuous queries.
+
+    A low disk would end that wait, so these jobs must never make the disk low.
+    """
     low_bytes: int
-    """The threshold for a low disk: `status` warns, expiry stops waiting, and queries get no temporary files."""
+    """The threshold for a low disk: `status` warns, and queries get no temporary files.
+
+    Expired points are no longer kept for continuous queries.
+    """
     reserve_bytes: int
     """The threshold for a full disk: the node refuses the writes of clients, and hands over its leaderships."""
     way_out_bytes: int

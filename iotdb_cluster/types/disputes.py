@@ -9,7 +9,9 @@ from iotdb_cluster.types.periods import Checksum
 from iotdb_cluster.types.spans import MarkedSpan, SpanLike, joined, overlapping, overlapping_sets
 
 UNDECIDED_DIRECTORY = "damaged/undecided"
-"""The directory for a node's notes on disputes that may have lost a side before a person chose one."""
+"""The directory for a node's notes on disputes (replicas with different points) in which one version of the points may
+have been lost before a person chose between them.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,7 +33,7 @@ class Difference:
 
 
 def excess_of(differences: Iterable[Difference]) -> Checksum:
-    """Return the checksum that identifies all points in which some time ranges differ."""
+    """Return the checksum that identifies all points in which two replicas differ, over all of these time ranges."""
     return sum((difference.excess for difference in differences), Checksum())
 
 
@@ -56,7 +58,11 @@ class Comparison:
 
 @dataclass(frozen=True, slots=True)
 class Verdict:
-    """What the comparisons of one replica have found in one database. `tests/models/disputes.py` searches the rules."""
+    """What a replica's comparisons with its peers have found in one database: where they differ, and where it is
+    outvoted.
+
+    `tests/models/disputes.py` is a model check of the rules.
+    """
 
     differences: Mapping[NodeId, Sequence[Difference]] = field(default_factory=dict)
     """The differences with each peer that has any, in the order of time."""
@@ -66,7 +72,7 @@ class Verdict:
     def after(self, comparisons: Mapping[NodeId, Comparison], peers: Sequence[NodeId]) -> "Verdict":
         """Return the verdict after comparisons with some of the other voters.
 
-        The differences with the remaining voters stay.
+        `peers` are all other voters. The earlier differences with the peers that were not compared stay.
         """
         latest = {**self.differences, **{peer: each.differences for peer, each in comparisons.items()}}
         differences = {peer: tuple(latest[peer]) for peer in peers if latest.get(peer)}
@@ -82,7 +88,7 @@ class Verdict:
         return joined(span for span, _ in _other_sides(self.differences))
 
     def minority_times(self, peer_count: int) -> tuple[MarkedSpan, ...]:
-        """Return the times at which this replica is outvoted, or equal to no other one."""
+        """Return the times at which this replica is contradicted by a majority, or differs from all of its peers."""
         alone = [span for span, sides in _other_sides(self.differences) if sides.total() >= peer_count]
         return joined([*self.outvoted, *alone])
 

@@ -30,7 +30,7 @@ class EntryKind(IntEnum):
     MEMBERSHIP = 16
     """Body: an encoded `Membership`, then data for the state machine (often none)."""
     NODE_STARTED = 17
-    """Meta log. Body: i32 identifier, i64 count, i64 random. All members remember this start of the node."""
+    """Meta log. Body: i32 identifier, i64 count, i64 random. All members remember this start of the node's process."""
     MOVE_STEP = 18
     """Meta log or data group's log: one step of a slot move."""
     ACCOUNT = 20
@@ -52,7 +52,10 @@ class EntryKind(IntEnum):
     CONTINUOUS_QUERY = 30
     """Meta log: a step of continuous queries."""
     SPREAD = 31
-    """Meta log: a database is spread, sizes, or a plan for moves. Data group's log: it adopts spread databases."""
+    """Meta log: a database is spread over data groups, a report of sizes, or a plan for moves.
+
+    In a data group's log: the group takes on its part of spread databases.
+    """
     PURGE = 32
     """Meta log: a data group has deleted what it had of dropped databases."""
     UNKNOWN_DATABASES = 33
@@ -62,13 +65,13 @@ class EntryKind(IntEnum):
     PIPE = 41
     """Meta log: a step of a pipe, at its edge or at its centre."""
     TIME_BASE = 42
-    """Meta log: the time that expiry trusts, and the jumps of the clock that it ignores."""
+    """Meta log: the time by which points expire, and the jumps of the clock that expiry ignores."""
     REPLACEMENT = 43
     """Meta log: an empty node replaces a member by itself, or a person has confirmed that."""
     TAG_KEY_CHANGES = 44
     """Meta log: the tag keys of many paths are claimed or freed."""
     HISTORY_ORDER = 45
-    """Meta log: a person has asked to order the history of earlier releases by series."""
+    """Meta log: a person has asked to rewrite the data files of earlier releases, sorted by series."""
     TAKEOVER = 46
     """Meta log: a new node takes its place on the ring, and the members that it replaces begin to leave."""
     PLAN_3 = 67
@@ -95,10 +98,13 @@ PLAN_FORMATS: Mapping[int, int] = {
     EntryKind.PLAN_10: FORMAT_10,
     EntryKind.PLAN_11: FORMAT_11,
 }
-"""The format whose rules apply to each kind of plan. Format 1 wrote PHYSICAL_PLAN, too."""
+"""The format whose rules apply to a plan (a logged change of data or schema), by the kind of its entry.
+
+Format 1 wrote PHYSICAL_PLAN, too.
+"""
 
 PLAN_KINDS: Mapping[int, int] = {number: kind for kind, number in PLAN_FORMATS.items()}
-"""The kind of the plans that a cluster of each format writes."""
+"""The entry kind with which a cluster of each format logs its plans (changes of data or schema)."""
 
 FIRST_FORMATS: Mapping[int, int] = {
     **PLAN_FORMATS,
@@ -118,7 +124,7 @@ FIRST_FORMATS: Mapping[int, int] = {
     EntryKind.HISTORY_ORDER: FORMAT_10,
     EntryKind.TAKEOVER: FORMAT_11,
 }
-"""The first format with each kind of entry. Format 2 has all other kinds."""
+"""The first format that has each kind of entry. The kinds that are not listed exist from format 2 on."""
 
 
 @value

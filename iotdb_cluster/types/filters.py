@@ -24,7 +24,7 @@ class CompareOp(IntEnum):
 
 
 class ValueClass(IntEnum):
-    """The class byte of a scalar on the wire."""
+    """The byte that gives the type of a constant on the wire."""
 
     LONG = 0
     DOUBLE = 1

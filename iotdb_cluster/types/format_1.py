@@ -1,8 +1,8 @@
-"""The names of format 1, and their stored form.
+"""Converts paths of format 1, the format of the first release, to the form in which paths are stored now.
 
 Format 1 kept names as clients wrote them. Only the last node of a path could be in quotes, `"` or `'`, which were part
-of its name. A backtick was an ordinary character. Such a name becomes what the same text of a client means now, so
-programs find their series again. A name in stored form stays as it is.
+of its name. A backtick was an ordinary character. Such a name is converted as if a client had sent the same text today,
+so programs find their series again. A name in stored form stays as it is.
 """
 
 from iotdb_cluster.errors import PathIllegal

@@ -5,17 +5,24 @@ from collections.abc import Iterable
 from iotdb_cluster.errors import SlotMoving
 
 Generation = int
-"""The index of the meta entry that created a database, or began its restore. So no two databases share one."""
+"""The index of the entry in the meta log that created a database, or began its restore. So no two databases share one.
+"""
 
 OLD_GENERATION: Generation = 0
 """The generation of all databases that were created before format 5."""
 
 Named = tuple[Generation, ...]
-"""The generations of the databases that a plan is meant for, ascending, and without `OLD_GENERATION`."""
+"""The generations of the databases that a plan (a logged change of data or schema) is meant for, ascending, and without
+`OLD_GENERATION`.
+"""
 
 
 class DatabaseChanged(SlotMoving):
-    """A plan was made for another generation of its database. It had no effect, and its sender routes it again."""
+    """A change of data or schema was meant for another generation of its database, that is, for an earlier or later
+    database with the same path.
+
+    The change had no effect, and its sender routes it again.
+    """
 
 
 class PurgeUnfinished(SlotMoving):
@@ -26,5 +33,8 @@ class PurgeUnfinished(SlotMoving):
 
 
 def named(generations: Iterable[Generation | None]) -> Named:
-    """Return generations in the form in which a plan lists them. None stands for a database that does not exist."""
+    """Return the generations as a logged change lists them: ascending, distinct, and without `OLD_GENERATION` or None.
+
+    None stands for a database that does not exist.
+    """
     return tuple(sorted({generation for generation in generations if generation}))

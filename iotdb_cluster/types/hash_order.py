@@ -25,13 +25,13 @@ def _hash(name: str) -> int:
 
 
 def bucket_of_hash(value: Hashes, size: int) -> Hashes:
-    """Return the bucket of a hash in a table, or that of each hash of an array."""
+    """Return the bucket of a hash in a Java hash table with `size` buckets. For an array of hashes, return an array."""
     bucket: Hashes = (value ^ (value >> 16)) & (size - 1)
     return bucket
 
 
 def table_size(count: int, size: int = _LEAST_SIZE) -> int:
-    """Return the number of buckets of a table that began with `size`, once it has grown to hold `count` names."""
+    """Return the number of buckets of a Java hash table that began with `size`, once it holds `count` names."""
     while 4 * count > 3 * size:
         size *= 2
     return size
@@ -60,7 +60,9 @@ def lists_in_hash_order(lists: Collection[tuple[str | None, ...]]) -> list[tuple
 
 
 def tree_order(paths: Sequence[str]) -> list[int]:
-    """Return the positions of paths in a walk through their tree, if each node lists its children in hash order."""
+    """Return the positions in `paths` in depth-first order of the path tree, with the children of a node in Java's hash
+    order.
+    """
     positions: dict[str, list[int]] = {}
     children: dict[str, dict[str, str]] = {}
     for position, path in enumerate(paths):

@@ -2,7 +2,8 @@
 
 Raft compares logs by term and index, and only where they still have entries. That is enough while no disk forgets
 anything. But an old copy of a disk can help to elect a leader that lacks committed entries, even in a term that had
-another leader before. Histories show both, also for entries that the logs have compacted.
+another leader before. Comparing histories reveals both the missing entries and the second leader, also for entries that
+the logs have compacted.
 """
 
 import struct
@@ -19,9 +20,12 @@ HISTORY_MAX_TERMS = 256
 
 NONCE_BYTES = 7
 NO_NONCE = 0
-"""The nonce of a term that began before the cluster had format 5."""
+"""The nonce (the leader's random number) of a term that began before the cluster had format 5."""
 UNKNOWN_NONCE = -1
-"""The nonce of a term whose first entry the log has never seen, so that the term may begin before its `index`."""
+"""The nonce (the leader's random number) of a term whose first entry the log has never seen.
+
+Such a term may begin before its `TermStart.index`.
+"""
 
 _TERM_START = struct.Struct(">qqq")
 TERM_START_BYTES = _TERM_START.size
@@ -42,7 +46,9 @@ History = tuple[TermStart, ...]
 
 @value
 class CommittedHistory:
-    """The history of a replica, and the last entry that it knows to be committed."""
+    """The history of a replica's log (where each term begins), and the last entry that the replica knows to be
+    committed.
+    """
 
     history: History
     commit_index: LogIndex
@@ -51,7 +57,8 @@ class CommittedHistory:
         return contradict(self.history, other.history, min(self.commit_index, other.commit_index))
 
     def proves(self, history: History, index: LogIndex) -> bool:
-        """Tell whether a log with this history has only committed entries up to `index`.
+        """Tell whether this committed history proves that another log, with `history`, has only committed entries up to
+        `index`.
 
         This follows from Raft's log matching property.
         """
@@ -61,7 +68,7 @@ class CommittedHistory:
 
 
 def contradict(one: History, other: History, index: LogIndex) -> bool:
-    """Tell whether two logs have different entries at `index`, or if a term has different leaders in them."""
+    """Tell whether two logs' histories show different terms at `index`, or different leaders for the same term."""
     terms = {_term_at(one, index), _term_at(other, index)} - {None}
     if len(terms) > 1:
         return True
@@ -80,7 +87,11 @@ def history_up_to(history: History, index: LogIndex) -> History:
 
 
 def history_of_snapshot(known: History, last: EntryId) -> History:
-    """Return the history of a snapshot that ends at `last`. `known` counts only if it leads to that entry."""
+    """Return the starts of the terms for a snapshot that ends at the entry `last`.
+
+    The `known` history is used only if it has the term of `last` at that index. Otherwise the result has only that
+    term, with an unknown nonce.
+    """
     if last.index == 0:
         return ()
     if _term_at(known, last.index) == last.term:

@@ -8,7 +8,7 @@ NodeId = NewType("NodeId", int)
 """The identifier of a node, an i32. It is never used again after its node was removed."""
 
 GroupId = NewType("GroupId", int)
-"""A Raft group: the identifier of a data group's header, or `META_GROUP`."""
+"""A Raft group: the identifier of a data group's header (its first node), or `META_GROUP`."""
 
 META_GROUP = GroupId(1 << 32)
 """The identifier of the meta group. It lies outside of the i32 range, so no data group's header can have it."""
@@ -110,7 +110,11 @@ class Node:
 
 @dataclass(frozen=True, slots=True, order=True)
 class Start:
-    """One start of a node. A directory that lacks the last known start is an old copy."""
+    """The identity of one start of a node's process.
+
+    The members remember each other's starts. A data directory that lacks the last known start of its node is an old
+    copy, such as a restored VM snapshot.
+    """
 
     count: int
     random: int

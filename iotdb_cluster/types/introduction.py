@@ -41,7 +41,9 @@ class Introduction:
     removes_replaced: bool | None = None
     """From a joining node: True if it will have the members removed that it replaces."""
     is_disk_low: bool | None = None
-    """True if less than twice `disk_reserve_mb` is free, so expiry must not wait. None before `Feature.WAITING_EXPIRY`.
+    """True if less than twice `disk_reserve_mb` is free, so expired points must not be kept for continuous queries.
+
+    None before `Feature.WAITING_EXPIRY`.
     """
     refusal: str | None = None
     """Why the caller is refused."""
@@ -50,9 +52,10 @@ class Introduction:
     removed_at: int | None = None
     """Set if the caller was removed: the last entry of the meta log applied by the answering node."""
     is_old_copy: bool = False
-    """True if the caller has lost a start that the answering node knows, so its directory is an old copy."""
+    """True if the caller's directory is an old copy: it lacks a start of the caller that the answering node remembers.
+    """
 
     @property
     def starts(self) -> tuple[Start, ...]:
-        """All remembered starts, the current one last."""
+        """The starts of the node's process that it remembers, the current one last."""
         return (*self.recent_starts, self.start)

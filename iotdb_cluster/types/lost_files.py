@@ -7,7 +7,10 @@ from iotdb_cluster.types.spans import MarkedSpan
 
 
 class FileLoss(NamedTuple):
-    """Damaged files without a replica, which were set aside together. An older copy may be the last of their rows."""
+    """Damaged files without a replica, which were set aside together.
+
+    An older copy, such as a backup, may now be the only one with their rows.
+    """
 
     id: bytes
     """The digest of the first file, which identifies the loss."""

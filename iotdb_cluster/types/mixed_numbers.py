@@ -1,4 +1,6 @@
-"""The type of a column for series with one name (docs/data-model.md, "Mixed numbers")."""
+"""The type of a column that holds series with the same measurement name, but different numeric types
+(docs/data-model.md, "Mixed numbers").
+"""
 
 from collections.abc import Iterable
 

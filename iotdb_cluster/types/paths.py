@@ -1,9 +1,9 @@
 """Paths of databases, devices and series, and the patterns that match them.
 
-A path is `root` followed by more nodes, joined by dots. A node holds one name, and has one stored form. A name with a
-dot, an asterisk or a quote of any kind is stored in back quotes, other names as they are. A back quote inside a name is
-doubled. Clients may use other quotes, or quotes that a name does not need. `stored_path` and `stored_node` convert the
-text of a client. All other functions accept the stored form only.
+A path is `root` followed by more nodes, joined by dots. A node is one level of a path. It holds one name, and has one
+stored form. A name with a dot, an asterisk or a quote of any kind is stored in back quotes, other names as they are. A
+back quote inside a name is doubled. Clients may use other quotes, or quotes that a name does not need. `stored_path`
+and `stored_node` convert the text of a client. All other functions accept the stored form only.
 
 In a pattern, the node `*` matches exactly one node. A pattern that ends above a series matches everything below it.
 """
@@ -39,7 +39,7 @@ _SHOWN_CHARACTERS = 80
 
 
 def node_of(name: str) -> str:
-    """Return the stored form of the node with this name."""
+    """Return the stored form of a path level: the name, in back quotes if it has a dot, an asterisk or a quote."""
     return f"`{name.replace('`', '``')}`" if _NEEDS_QUOTES.search(name) else name
 
 
@@ -96,7 +96,7 @@ def _unquoted(text: str) -> str:
 
 
 def nodes_of(path: str) -> tuple[str, ...]:
-    """Return the nodes of a stored path, unchecked."""
+    """Return the nodes (the dot-separated levels) of a path in stored form, without validating it."""
     return tuple(_STORED_NODE.findall(path) if "`" in path else path.split("."))
 
 
@@ -117,7 +117,7 @@ def series_path(device: str, measurement: str) -> str:
 
 
 def check_database(path: str) -> tuple[str, ...]:
-    """Return the nodes of a database. Raise `PathIllegal` if no database can have this path."""
+    """Split the path of a database into its levels. Raise `PathIllegal` if no database can have this path."""
     nodes = _checked(path, "database", least_levels=2, wildcards=False)
     found = _NOT_IN_DIRECTORY.search(path)
     if found:
@@ -129,7 +129,7 @@ def check_database(path: str) -> tuple[str, ...]:
 
 @lru_cache(maxsize=4096)
 def check_device(path: str) -> tuple[str, ...]:
-    """Return the nodes of a device.
+    """Split the path of a device into its levels.
 
     Raise `PathIllegal` if no device can have this path. Cached, because each row needs it.
     """
@@ -137,7 +137,7 @@ def check_device(path: str) -> tuple[str, ...]:
 
 
 def check_series(path: str) -> tuple[str, ...]:
-    """Return the nodes of a series. Raise `PathIllegal` if no series can have this path."""
+    """Split the path of a series into its levels. Raise `PathIllegal` if no series can have this path."""
     return _checked(path, "series", least_levels=3, wildcards=False)
 
 
@@ -149,7 +149,7 @@ def check_measurement(name: str) -> None:
 
 
 def check_pattern(path: str) -> tuple[str, ...]:
-    """Return the nodes of a pattern, prefix or full path. Raise `PathIllegal` if it can match nothing."""
+    """Split a pattern, prefix or full path into its levels. Raise `PathIllegal` if it can match nothing."""
     return _checked(path, "path", least_levels=1, wildcards=True)
 
 
@@ -187,7 +187,9 @@ def _checked(path: str, what: str, *, least_levels: int, wildcards: bool) -> tup
 
 
 def _check_quotes(path: str, nodes: tuple[str, ...], what: str, *, wildcards: bool) -> None:
-    """Raise `PathIllegal` unless each node has its stored form or is an allowed wildcard."""
+    """Raise `PathIllegal` unless each level of a path has back quotes exactly where it needs them, or is an allowed
+    wildcard.
+    """
     for node in nodes:
         if node_of(name_of(node)) != node and not (wildcards and node == WILDCARD):
             raise PathIllegal(

@@ -3,7 +3,8 @@
 `*` matches one node, `**` one or more, and `a*` a name that begins with `a`. A pattern of the current dialect must
 match the whole path. One of the 2020 dialect also matches all paths below a match.
 
-Plans and stores know only the patterns of the 2020 dialect, whose only wildcard is `*`.
+A *node* is one level of a path. Plans (logged changes) and stores (the storage of replicas) know only the patterns of
+the 2020 dialect, whose only wildcard is `*`.
 """
 
 from collections.abc import Sequence
@@ -32,7 +33,10 @@ class Pattern:
     @staticmethod
     @lru_cache(1024)
     def parse(path: str) -> "Pattern":
-        """Parse a pattern as plans and stores have it. Raises `PathIllegal` if it can match nothing."""
+        """Parse a pattern whose only wildcard is `*`, and which also matches all paths below a match.
+
+        Raises `PathIllegal` if it can match nothing.
+        """
         return Pattern(path, check_pattern(path))
 
     @staticmethod
@@ -50,7 +54,10 @@ class Pattern:
 
     @property
     def wide(self) -> str:
-        """A pattern for plans and stores that matches at least the same paths."""
+        """A pattern whose only wildcard is `*`, and which matches at least the same paths.
+
+        Logged changes and the storage layer know only such patterns.
+        """
         nodes: list[str] = []
         for node in self.nodes:
             if node == ANY_NODES:
@@ -69,11 +76,17 @@ class Pattern:
         return has_length and self.may_match_below(nodes)
 
     def may_match_below(self, nodes: tuple[str, ...]) -> bool:
-        """Tell whether the pattern, which has no newer wildcard, can match something at or below these nodes."""
+        """Tell whether the pattern can match a path at or below the path with these levels.
+
+        The pattern must have no wildcard but `*`.
+        """
         return all(mine in (WILDCARD, theirs) for mine, theirs in zip(self.nodes, nodes, strict=False))
 
     def measurement_of(self, device_nodes: tuple[str, ...]) -> str | None:
-        """Return the measurements of a device that a pattern of a plan matches: one name, `*` for all, or None."""
+        """Return which measurements of a device the pattern matches: one name, `*` for all, or None for none.
+
+        The pattern must have no wildcard but `*`.
+        """
         levels = len(device_nodes)
         if len(self.nodes) > levels + 1 or not self.may_match_below(device_nodes):
             return None
@@ -138,7 +151,10 @@ class Places(NamedTuple):
 
     @property
     def only_names(self) -> tuple[str, ...] | None:
-        """The children that can lead to a match, one or none. None if a wildcard allows any."""
+        """The names of the children that can lead to a match: one name, or none.
+
+        The result is None if a wildcard may match children with other names.
+        """
         at = max(self.counts)
         names = self.nodes[at : at + 1]
         return None if ANY_NODES in self.nodes[:at] or any(map(is_wildcard, names)) else names
@@ -154,7 +170,7 @@ def overlap(patterns: Sequence[str], others: Sequence[str]) -> bool:
 
 
 class _Names(NamedTuple):
-    """The last nodes of some patterns."""
+    """The last levels of some patterns, divided into plain names and wildcards."""
 
     plain: frozenset[str]
     wildcards: frozenset[str]

@@ -37,7 +37,10 @@ def sum_of(checksums: Iterable[Checksum | None]) -> Checksum | None:
 
 @dataclass(frozen=True, slots=True)
 class PeriodSummary:
-    """What a replica tells others about a period. `checksum` is None if it has not read the period yet."""
+    """What a replica tells others about a period, which is a set of its data files with overlapping times.
+
+    `checksum` is None if the replica has not read the period yet.
+    """
 
     first: int
     last: int
@@ -45,4 +48,7 @@ class PeriodSummary:
     """The total size of the period's files in bytes."""
     checksum: Checksum | None = None
     key: bytes = field(default=b"", compare=False)
-    """A digest of its files and of the deletions that affect them, or empty. Only the source of a move tells it."""
+    """A digest of the period's files and of the deletions that affect them, or empty.
+
+    Only the source of a slot move sends it.
+    """

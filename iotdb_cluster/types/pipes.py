@@ -1,6 +1,7 @@
 """What the sender of a pipe and the nodes on both of its sides tell each other (docs/internals/pipes.md).
 
-A database has another name on each side. So paths here are *relative*: they lack the database, and are empty or begin
+A *pipe* replicates a database from one cluster to another, and its *sender* is the program that copies the points. A
+database has another name on each side. So paths here are *relative*: they lack the database, and are empty or begin
 with a dot.
 """
 
@@ -17,7 +18,7 @@ from iotdb_cluster.types.schema import Measurement
 from iotdb_cluster.types.ttl_rules import expired_for
 
 PIPE_JOB = "pipe"
-"""The kind of job as which a sender reports to both sides."""
+"""The job kind under which the sender of a pipe reports its status to both clusters."""
 
 DIGEST_MAX_POINTS = 16_000_000
 """The approximate maximum of points that a node counts for one call. That takes about a second."""
@@ -102,7 +103,7 @@ class Scope(NamedTuple):
 
 
 class DigestRequest(NamedTuple):
-    """A request for the digests of several scopes."""
+    """A request for the counts and checksums of the points in some scopes (devices and time ranges) of a database."""
 
     database: Database
     scopes: tuple[Scope, ...]
@@ -110,13 +111,16 @@ class DigestRequest(NamedTuple):
     max_points: int = DIGEST_MAX_POINTS
     """The maximum number of points to count, for all scopes together.
 
-    It does not apply to a single time, which could not be divided.
+    It does not apply to a scope with a single timestamp, because such a scope could not be divided.
     """
 
 
 @dataclass(frozen=True)
 class ExpiredTimes:
-    """The last expired time of each device of a database, by the rules of `ttl_rules.py` with relative paths."""
+    """The time up to which the points of each device of a database have expired.
+
+    The keys of `rules` are TTL rules as in `ttl_rules.py`, but their paths lack the database.
+    """
 
     rules: Mapping[str, int] = field(default_factory=dict)
 
@@ -140,11 +144,11 @@ class ExpiredTimes:
 
 class DigestResponse(NamedTuple):
     by_scope: tuple[tuple[RangeDigest, ...], ...]
-    """The digests for the first scopes of a request, as many as fit into its `max_points`, but at least one."""
+    """The digests for the first scopes of the request, as many as fit into `max_points`, but at least one."""
     is_complete: bool
-    """False if the first scope alone has more points. Its digests then cover only some of them."""
+    """False if the first scope alone has more than `max_points`. Its digests then cover only some of its points."""
     deleted: ExpiredTimes
-    """How far expiry may ever have deleted points, including the time of the count."""
+    """The times up to which expiry may have deleted points, at any moment until the points were counted."""
     refused: ExpiredTimes
     """The times up to which the database refuses new points."""
 

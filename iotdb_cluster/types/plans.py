@@ -1,7 +1,8 @@
-"""Physical plans: the content of log entries of kind PHYSICAL_PLAN (docs/internals/wire/payloads.md, "Plan").
+"""Plans: changes of data or schema in the form in which they are logged (docs/internals/wire/payloads.md, "Plan").
 
-Times and columns stay the received bytes, and numpy reads them in place. Those of a tablet are big-endian, as in the
-client's `insertBatch`. Those of a block are little-endian, as in memory and in files.
+Times and columns stay the received bytes, and numpy reads them in place. Those of a tablet (rows of one device) are
+big-endian, as in the client's `insertBatch`. Those of a block (rows of many devices) are little-endian, as in memory
+and in files.
 """
 
 from enum import IntEnum
@@ -48,9 +49,9 @@ class PlanKind(IntEnum):
     EXPIRE_DEVICES = 80
     """Data group, format 4. Like EXPIRE, then `i32 n | (str device or pattern, i64 time)[n]`."""
     TAKE_CHANGES = 81
-    """Data group, format 4. `str path | i64 round`: a step of the backlog of a database."""
+    """Data group, format 4. `str path | i64 round`: starts the next round of a database's changed time ranges."""
     IN_SLOTS = 82
-    """Data group, format 4. `slots | plan`: a plan for some buckets of spread databases."""
+    """Data group, format 4. `slots | plan`: a plan that applies only if the group serves these slots."""
     COPY_SERIES = 83
     """Data group, format 4. Like CREATE_SERIES, for the restore of a spread database."""
     OF_GENERATIONS = 84
@@ -60,7 +61,7 @@ class PlanKind(IntEnum):
     EXPIRE_IN_PART = 90
     """Data group, format 5. Like EXPIRE_DEVICES, then `i64 number` and the refused times in the same form."""
     CHECK_REPORTED = 91
-    """Data group, format 5. `str path | i64 time`: fails if changes up to this time are not reported yet."""
+    """Data group, format 5. `str path | i64 time`: fails unless the meta group knows all changes up to this time."""
     EXPIRE_WITH_EXCEPTIONS = 92
     """Data group, format 7. Like EXPIRE_IN_PART, but the number may be 0, and its deletions may have exceptions."""
     WIDEN = 93
@@ -88,8 +89,9 @@ class InsertPlan:
 class NamedSeries:
     """The series that a deleting statement names. It needs `Feature.EXACT_DELETES`.
 
-    Each replica finds them when it applies the entry. So the entry means the same for a series that was created after
-    the statement had been checked. The `path` of such a plan only finds the databases, and may match more series.
+    Each replica finds the matching series when it applies the entry. So the entry means the same for a series that was
+    created after the statement had been checked. The `path` of such a plan only finds the databases, and may match more
+    series.
     """
 
     pattern: str
@@ -152,7 +154,9 @@ class BlockPlan:
 
 @value
 class BlockListPlan:
-    """An insert of several blocks in their order, usually one for each kind of device. All rows are written, or none.
+    """An insert of several blocks in their order, usually one for each set of devices with the same measurements.
+
+    All rows are written, or none.
 
     `root` stands for several databases.
     """
@@ -169,7 +173,11 @@ class CreateSeriesPlan:
     devices: tuple[str, ...]
     measurements: tuple[Measurement, ...]
     is_copy: bool = False
-    """True in a restore. A series may then have the path of a device: in the source, two groups had created them."""
+    """True in a restore.
+
+    A series may then have the path of a device: in the original cluster, two data groups had created the two
+    independently.
+    """
 
 
 @value
@@ -204,7 +212,11 @@ class WidenStep(IntEnum):
     WATCH = 0
     """From now on, notice the integers that the new type would round."""
     FINISH = 1
-    """Change the type. If that may round, the watch with the same token must not have noticed such an integer."""
+    """Change the type.
+
+    If the change may round, this needs an earlier `WATCH` step with the same token, and no integer that would be
+    rounded may have been written since.
+    """
     CANCEL = 2
 
 
@@ -246,7 +258,8 @@ class ExpirePlan:
     """Data group's log: points of the database with a time up to `until` have expired.
 
     New points of that age are refused, until another entry changes `until`. The replicas use no clock of their own, so
-    they all expire the same points. `devices` has the times of devices and patterns if they differ; none is earlier.
+    they all expire the same points. `devices` lists the devices and patterns that have an expiry time of their own,
+    which is never before `until`.
 
     A plan with a `number` is for a database whose expiry waits for continuous queries. Clients may not write points up
     to the `refused` times, but the existing ones stay. The plan has no effect after one with a higher number.
@@ -258,7 +271,10 @@ class ExpirePlan:
     number: int = 0
     refused: tuple[tuple[str, int], ...] = ()
     allows_exceptions: bool = False
-    """True if stores may keep deletions with exceptions. The same points expire either way."""
+    """True if stores may record the expiry as deletions that spare the devices with a longer time to live.
+
+    The same points expire either way.
+    """
 
 
 @value
@@ -271,7 +287,9 @@ class CheckReportedPlan:
 
 @value
 class TakeChangesPlan:
-    """Data group's log: discards the changed ranges that were reported in `round`, and starts the next round."""
+    """Data group's log: discards the changed time ranges of a database that were reported to the meta group in `round`,
+    and starts the next round.
+    """
 
     path: str
     round: int

@@ -58,7 +58,11 @@ class Precision(StrEnum):
         return _LATEST[self]
 
     def check(self, time: int) -> None:
-        """Raise `ValueRefused` for a time in the wrong unit. It would stay the newest point of its series."""
+        """Raise `ValueRefused` for a time that is out of range for this unit, which usually means that it is in a finer
+        one.
+
+        Such a point would stay the newest one of its series for ever.
+        """
         if not LEAST_TIME <= time <= _LATEST[self]:
             raise self.refusal(time)
 
@@ -71,7 +75,7 @@ class Precision(StrEnum):
 
 
 def wrong_unit(time: int, unit: str) -> str:
-    """Say that a time is far too large for `unit`, and name the unit in which it would be a time of these years."""
+    """Return a message that a time is far too large for `unit`, which names the unit that the sender probably used."""
     units = (("seconds", 10), ("milliseconds", 13), ("microseconds", 16), ("nanoseconds", 19))
     likely = next((f"it looks like {name}" for name, digits in units if abs(time) < 10**digits), "no unit fits it")
     return f"the time {time} is centuries away with {unit}; {likely}"

@@ -104,7 +104,10 @@ ATTRIBUTE = "attribute:"
 """Properties of a series that current clients set. The last two are prefixes of keys."""
 
 SOURCE = "source"
-"""The property of a continuous query's target that names its source, if other sources could get the same target."""
+"""The property of a continuous query's output series that names its input series.
+
+It is set if other input series could be mapped to the same output.
+"""
 
 
 Properties = tuple[tuple[str, str], ...]
@@ -154,5 +157,5 @@ class TimeseriesSchema:
 
     @property
     def type_name(self) -> str:
-        """The name of the type in current clients."""
+        """The name of the type as current IoTDB clients see it."""
         return (self.logical_type or self.data_type).name

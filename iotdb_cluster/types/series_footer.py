@@ -12,7 +12,10 @@ from typing import Any, Self
 from iotdb_cluster.types.schema import DataType, LogicalType
 
 MEASUREMENT, TAG = b"measurement", b"tag"
-"""Keys in the metadata of a published column. Its name may have a suffix, which changes with the other columns."""
+"""The keys under which the metadata of a column in a published Parquet file names its measurement or tag.
+
+The column's own name is not enough, because it may have a suffix that depends on the other columns.
+"""
 
 _KEY = b"iotdb_series"
 _TYPES: dict[str, DataType | LogicalType] = {**DataType.__members__, **LogicalType.__members__}
@@ -50,7 +53,7 @@ class SeriesFooter:
 
     @classmethod
     def of(cls, file: Any) -> Self:
-        """Decode the entry in Arrow's `FileMetaData`. Raises `DamagedFooter`."""
+        """Read the tag keys and series types from a Parquet file's `FileMetaData`. Raises `DamagedFooter`."""
         metadata = file.metadata
         footer = cls()
         if not metadata or _KEY not in metadata:

@@ -1,4 +1,4 @@
-"""A bounded set of time ranges of series. Paths are relative, as in `pipes.py`."""
+"""A bounded set of time ranges of series. Paths lack their database, as in `pipes.py`."""
 
 from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass, field

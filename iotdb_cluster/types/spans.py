@@ -1,7 +1,7 @@
 """Spans are time ranges that include their first and their last time. This module has their arithmetic.
 
 A `Span` is a plain pair, because readers make many. A `SpanLike` is any value with `first` and `last`. A `MarkedSpan`
-also says what has happened at its times.
+also says whether its times were written or deleted.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -22,7 +22,10 @@ Beyond it, neighbours are merged, so a backlog may cover too much, but never too
 """
 
 NAMED_SPANS_MAX = 256
-"""How many exact deletes a list keeps in addition to `SPANS_MAX`, and also how many dropped series."""
+"""The number of exact deletes that a list of marked spans keeps in addition to `SPANS_MAX`.
+
+The same limit applies separately to dropped series.
+"""
 
 
 Span = tuple[int, int]
@@ -57,7 +60,7 @@ def meets(span: Span, others: Iterable[Span]) -> bool:
 
 
 class SpanLike(Protocol):
-    """Anything with a first and a last time, both included, such as a period."""
+    """Anything with a first and a last time, both included, such as a range of data files."""
 
     @property
     def first(self) -> int: ...
@@ -106,9 +109,11 @@ def joined_if_near(
 def overlapping_sets(
     items: Iterable[T], times_of: Callable[[T], tuple[int, int]]
 ) -> Iterator[tuple[int, int, list[T]]]:
-    """Divide items, which ascend by their first times, into as many sets as possible without a common time.
+    """Group items whose time ranges overlap, directly or through other items.
 
-    Each set comes with its first and last time.
+    The items must ascend by their first times.
+
+    Yields the first time, the last time and the items of each group.
     """
     members: list[T] = []
     first, last = 0, 0
@@ -127,7 +132,10 @@ def overlapping_sets(
 
 @dataclass(frozen=True, slots=True)
 class Pair(Generic[Own, Other]):
-    """The periods of two replicas in a time range that divides none of them. One side may have no period there."""
+    """The periods (sets of data files with overlapping times) of two replicas in one time range.
+
+    No period crosses a border of the range. One replica may have no period in it.
+    """
 
     first: int
     last: int
@@ -138,7 +146,8 @@ class Pair(Generic[Own, Other]):
 def pair_up(own: Sequence[Own], other: Sequence[Other]) -> Iterator[Pair[Own, Other]]:
     """Yield the shortest time ranges that two replicas can compare, oldest first, each with the periods of both.
 
-    No job writes a file across the border of a partition, so a range hardly ever exceeds the longer partition.
+    A period is a set of data files with overlapping times, and none crosses a border of a range. No job writes a file
+    across the border of a time partition, so a range hardly ever exceeds the longer partition of the two replicas.
     """
     both: list[SpanLike] = [*own, *other]
     ascending = sorted(range(len(both)), key=lambda at: both[at].first)
@@ -154,13 +163,17 @@ def overlapping(ranges: Sequence[Own], others: Sequence[SpanLike]) -> list[Own]:
 
 
 class SpanKind(Enum):
-    """What has happened at the times of a span. The values are stored, before the pattern."""
+    """What has happened at the times of a span: a write, or one of three kinds of delete.
+
+    The value of a delete is stored in `MarkedSpan.deleted`, before the pattern.
+    """
 
     WRITE = "write"
     SOME_DELETES = ""
     """An approximate delete.
 
-    Some of these times and series were deleted. The pattern is that of a plan, so it matches all below it.
+    Some of these times and series were deleted. The pattern has no wildcard but `*`, and also matches all paths below a
+    match.
     """
     EXACT_DELETE = "="
     """A delete of exactly these times and series. It needs `Feature.EXACT_DELETES`, as `DROPPED_SERIES` does."""
@@ -172,9 +185,12 @@ class SpanKind(Enum):
 
 
 class MarkedSpan(NamedTuple):
-    """A span that is marked as changed, lost or disputed. Lists of these are stored and sent, so `joined` bounds them.
+    """A time range that is marked as changed, lost or disputed.
 
-    After a delete, `deleted` has a kind and a pattern. Otherwise it is empty.
+    Lists of these are stored and sent, so `joined` limits their length.
+
+    After a delete, `deleted` has the value of a `SpanKind`, followed by the pattern of the series. Otherwise it is
+    empty.
     """
 
     first: int
@@ -197,9 +213,9 @@ class MarkedSpan(NamedTuple):
         return Pattern.of_statement(self.deleted[1:])
 
     def blurred(self) -> "MarkedSpan":
-        """Turn an exact delete into one of `SOME_DELETES`.
+        """Turn an exact delete into an approximate one (`SOME_DELETES`). Any other span is returned unchanged.
 
-        Every release reads that kind, and it may be joined with others.
+        Every release reads approximate deletes, and they may be joined with others.
         """
         return self._replace(deleted=self.pattern.wide) if self.kind is SpanKind.EXACT_DELETE else self
 
@@ -218,7 +234,8 @@ def within(spans: Iterable[MarkedSpan], times: MarkedSpan) -> list[MarkedSpan]:
 def subtracted(spans: Iterable[MarkedSpan], done: Iterable[MarkedSpan]) -> list[MarkedSpan]:
     """Return what is left of `spans` without the times of `done`.
 
-    A span of a DELETE is reduced only by one with the same pattern.
+    A span is reduced only by spans with the same `deleted`: a write by writes, and a delete by deletes of the same kind
+    and pattern.
     """
     left = list(spans)
     for first, last, deleted in done:
@@ -240,7 +257,7 @@ def joined(spans: Iterable[MarkedSpan]) -> tuple[MarkedSpan, ...]:
 
     The result is sorted, and the spans of writes come first.
 
-    An exact delete is never widened. If there are too many, some of them are blurred.
+    An exact delete is never widened. If there are too many, some of them become approximate deletes.
     """
     found = without_overlaps(spans)
     if len(found) <= SPANS_MAX:
@@ -283,7 +300,8 @@ def _with_neighbours_joined(found: list[MarkedSpan]) -> list[MarkedSpan]:
 def _distance(one: MarkedSpan, other: MarkedSpan) -> tuple[bool, bool, int]:
     """Return a sort key for how far apart two spans are.
 
-    A write and a DELETE are farthest apart, so they are never joined: only a DELETE may remove results.
+    A write and a DELETE are farthest apart, so they are never joined: only a DELETE may remove the results of
+    continuous queries.
     """
     return bool(one.deleted) != bool(other.deleted), one.deleted != other.deleted, abs(other.first - one.last)
 

@@ -1,4 +1,6 @@
-r"""How the node of a measurement names its tag keys, if the plain name is taken: `press,line,site`.
+r"""The path level for a measurement of line protocol whose plain name is taken.
+
+It includes the tag keys: `press,line,site`.
 
 Line protocol cannot end a name with a backslash. So a comma after one is always part of a key, and no measurement is
 called like a node with backslashes at its end.
@@ -21,7 +23,10 @@ def reserved_name(measurement: str, keys: Sequence[str]) -> str:
 
 
 def split_keyed_name(name: str, count: int) -> tuple[str, tuple[str, ...]] | None:
-    """Split a keyed or reserved name into its measurement and `count` keys. Return None if it has fewer keys."""
+    """Split a result of `keyed_name` or `reserved_name` into its measurement and `count` keys.
+
+    Return None if it has fewer keys.
+    """
     parts = _SEPARATOR.split(name.rstrip("\\"))
     if not 0 < count < len(parts):
         return None

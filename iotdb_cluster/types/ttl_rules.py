@@ -18,19 +18,25 @@ def check_rule(path: str) -> None:
 
 
 def rule_for(device: str, rules: Container[str]) -> str:
-    """Return the most specific rule for a device: its path, or a pattern that ends in `**`. Empty if there is none."""
+    """Return the most specific TTL rule for a device: its path, or a pattern that ends in `**`. Empty without one."""
     nodes = nodes_of(device)
     patterns = (".".join(nodes[:level]) + BELOW for level in range(len(nodes) - 1, 0, -1))
     return device if device in rules else next((rule for rule in patterns if rule in rules), "")
 
 
 def expired_for(device: str, times: Mapping[str, int]) -> int:
-    """Return the time of the most specific rule for a device, or else the least time."""
+    """Return the time up to which a device's points have expired, by its most specific TTL rule in `times`.
+
+    Without a rule, return `LEAST_TIME`.
+    """
     return times.get(rule_for(device, times), LEAST_TIME)
 
 
 def includes(rule: str, other: str) -> bool:
-    """Tell whether all devices of the other rule belong to this one."""
+    """Tell whether the TTL rule `rule` covers all devices of the rule `other`.
+
+    A rule is a device, or a pattern that ends in `**`.
+    """
     above = rule.removesuffix(BELOW)
     return rule == other or (above != rule and other != above and is_prefix(above, other))
 
@@ -38,7 +44,8 @@ def includes(rule: str, other: str) -> bool:
 def covering_rules(rules: Iterable[str], max_count: int) -> tuple[str, ...]:
     """Return at most `max_count` sorted rules that include all devices of the given rules.
 
-    If there are too many, the deepest ones give way to the pattern of their parent, and the largest families go first.
+    If there are too many, the deepest rules are replaced by the pattern `PARENT.**`, beginning with the parent that has
+    most of them.
     """
     left = _without_included(set(rules))
     while len(left) > max_count:

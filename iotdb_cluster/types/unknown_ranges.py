@@ -23,4 +23,7 @@ class UnknownRange:
     last: Annotated[int, 3]
     cause: Annotated[UnknownCause, 4]
     digest: Annotated[bytes, 5] = b""
-    """The digest of the damaged file. The other files of these times may still serve to rebuild one of other series."""
+    """The digest of the damaged file.
+
+    The replica's other files in this time range may still serve to rebuild a file that holds other series.
+    """

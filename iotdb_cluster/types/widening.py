@@ -18,7 +18,9 @@ NARROWER: Mapping[DataType | LogicalType, tuple[DataType, ...]] = {
 WIDENED_FROM = "widened_from"
 """The property of a widened series that names its first type. Its older points may still be stored in that type."""
 ROUNDING_WATCH = "rounding_watch"
-"""The property of an INT64 series that is about to become DOUBLE. An integer that DOUBLE would round removes it."""
+"""The property of an INT64 series that is about to become DOUBLE. Writing an integer that DOUBLE would round removes
+the property.
+"""
 
 
 def can_widen(old: DataType | LogicalType, new: DataType | LogicalType) -> bool:
@@ -30,7 +32,10 @@ def wider_types(data_type: DataType) -> list[DataType]:
 
 
 def type_for_both(present: DataType | LogicalType, given: DataType | LogicalType) -> DataType | None:
-    """Return the type to which a series can be widened, so that it takes the values of another type."""
+    """Return the type to which a series of type `present` can be widened, so that it takes values of type `given`.
+
+    Return None if no widening helps.
+    """
     if isinstance(present, LogicalType):
         return None
     return next((wider for wider in wider_types(present) if given is wider or can_widen(given, wider)), None)
@@ -74,7 +79,8 @@ def widened_to(series: Measurement, data_type: DataType) -> Measurement:
 def as_copy(series: Measurement, *, target_can_widen: bool) -> Measurement:
     """Return a series as a restore or a pipe creates it. The target cluster may still lack `Feature.WIDENED_SERIES`.
 
-    All copied points have the present type, so `WIDENED_FROM` only lets writers keep the old one.
+    All copied points have the present type, so the property `WIDENED_FROM` only serves to let writers keep sending the
+    old type. It is left out unless `target_can_widen`.
     """
     left_out = (ROUNDING_WATCH,) if target_can_widen else (ROUNDING_WATCH, WIDENED_FROM)
     props = tuple([pair for pair in series.props if pair[0] not in left_out])
@@ -93,6 +99,9 @@ def keeping_widening(props: Properties, present: Properties) -> Properties:
 
 
 def check_not_widened(path: str, expected: DataType, present: DataType | None) -> None:
-    """Raise `TypeChanged` if a reader has found a series before it was widened. It would get no points."""
+    """Raise `TypeChanged` if a series was widened after a reader had looked up its type.
+
+    With the old type, the reader would get no points.
+    """
     if present is not None and can_widen(expected, present):
         raise TypeChanged(f"{path} was changed from {expected.name} to {present.name} while it was read: try again")

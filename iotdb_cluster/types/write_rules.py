@@ -50,7 +50,7 @@ class WriteRules:
     passes_waiting_expiry: bool = False
     """If true, an expired row is written while its deletion waits for continuous queries.
 
-    Only these queries may do that.
+    Only continuous queries may write such rows.
     """
 
     def new_series(self, name: str, data_type: DataType, props: Properties = ()) -> Measurement:
@@ -59,7 +59,11 @@ class WriteRules:
         return Measurement(name, data_type, own or DEFAULT_ENCODING[data_type], self.compression, props)
 
     def type_of_new(self, values: Sequence[object]) -> DataType | LogicalType:
-        """Choose the type of a new series. Its first value decides, unless DOUBLE would round one of the others."""
+        """Choose the type of a new series from its first value.
+
+        If the rules prefer DOUBLE, a whole number gives INT64 only if all values are whole numbers and DOUBLE would
+        round one.
+        """
         match values[0]:
             case bool():
                 return DataType.BOOLEAN
@@ -103,7 +107,9 @@ V2020_WRITES = WriteRules(
     compression=Compression.SNAPPY,
 )
 EXACT_TEXT_WRITES = replace(V2020_WRITES, rounds_texts=False)
-"""The rules for the texts of our own client, from format 4 on. Such a block goes to the leader, but never into the log.
+"""The rules for values that our own client sends as texts, from format 4 on. They refuse to round a large integer.
+
+A block with these rules goes to the leader, but never into the log.
 """
 CURRENT_WRITES = WriteRules(
     refuses_values_alone=True,
@@ -115,7 +121,7 @@ CURRENT_WRITES = WriteRules(
     compression=Compression.LZ4,
 )
 RESULT_WRITES = replace(CURRENT_WRITES, passes_waiting_expiry=True)
-"""The rules for the results of a continuous query that another one has yet to read, from format 5 on."""
+"""The rules for the results of a continuous query that another continuous query has yet to read, from format 5 on."""
 
 
 def _need_int64(values: Sequence[object]) -> bool:

@@ -19,7 +19,7 @@ HEAD_START_S = 0.25
 _redirects: dict[str, str] = {}
 """The host to connect to in place of each address, by `address_text`.
 
-Messages and the check of certificates keep the first name.
+Messages and the check of certificates keep using the original host name.
 """
 
 
@@ -97,7 +97,8 @@ def _begin_connect(ip: str, port: int, sockets: ExitStack) -> socket.socket:
 def _most_telling(errors: Sequence[int], *, has_timed_out: bool) -> int:
     """Choose the error to report after all attempts have failed.
 
-    A refusal shows that the machine runs. The choice must not depend on the order, or logs would repeat it.
+    A refusal shows that the machine runs. The choice must not depend on the order, or the log would show the same
+    failure again as a new one.
     """
     if errno.ECONNREFUSED in errors:
         return errno.ECONNREFUSED

@@ -20,7 +20,10 @@ REFRESH_WAIT_S = 0.1
 
 OLD_S = 60.0
 OLD_WAIT_S = 1.0
-"""The wait if the last result is older than `OLD_S`. The name may well have moved, so a distant server gets time."""
+"""How long a caller waits for a new look-up if the last result is older than `OLD_S`.
+
+The address may well have changed, so even a distant name server gets time to respond.
+"""
 
 SLOW_S = 2.0
 """The duration from which a look-up is reported as slow."""
@@ -91,7 +94,7 @@ class HostName:
         return None
 
     def watch(self) -> str | None:
-        """Return `trouble` without waiting, and keep it current for the next call."""
+        """Return `trouble` without waiting, and begin a new look-up if the last one is older than `WATCH_S`."""
         self._refresh(WATCH_S)
         return self.trouble
 

@@ -37,7 +37,9 @@ def known_members(settings: Settings) -> tuple[SeedNode, ...]:
 
 
 def has_run_here(settings: Settings, *, on_same_port: bool = False) -> bool:
-    """Tell whether a node with this address has run in this data directory.
+    """Tell whether a node with this `local_ip` has run in this data directory.
+
+    With `on_same_port`, its meta port must match, too.
 
     That is false for a new node, and for a copy of another machine's configuration.
     """

@@ -11,7 +11,7 @@ from iotdb_cluster.types.spans import MarkedSpan
 
 @dataclass(frozen=True)
 class SpanRecord:
-    """A span within a record with tagged fields."""
+    """A time range (`MarkedSpan`) in the form of a record with tagged fields (`records.py`)."""
 
     first: Annotated[int, 1]
     last: Annotated[int, 2]
@@ -47,7 +47,10 @@ def read_file_loss(reader: PayloadReader) -> FileLoss:
 
 
 def encode_database_changes(changes: DatabaseChanges) -> bytes:
-    """Encode the backlog and the file losses of a database. Without losses, these are the bytes of format 6."""
+    """Encode the changed time ranges and the lost data files of a database.
+
+    Without losses, these are the bytes of format 6.
+    """
     return encode_backlog(changes.backlog) + (each(changes.losses, encode_file_loss) if changes.losses else b"")
 
 

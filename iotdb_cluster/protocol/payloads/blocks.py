@@ -1,7 +1,8 @@
 """The bytes of blocks (docs/internals/wire/payloads.md, "Block").
 
-One part of a block, the *layout*, names its devices and columns. The *heads* are its part about the columns. Many
-clients repeat the layout in every interval, and nearly all repeat the heads. So both are cached, and decoded only once.
+A block holds rows of many devices. One part of it, the *layout*, names its devices and columns. The *heads* are its
+part about the columns. Many clients repeat the layout in every interval, and nearly all repeat the heads. So both are
+cached, and decoded only once.
 """
 
 import struct
@@ -42,22 +43,28 @@ _AFTER_NAME = struct.Struct(">B?i")
 """
 _LENGTH = struct.Struct(">i")
 _COUNTS = struct.Struct(">ii")
-"""The numbers of rows and of devices, with which a layout begins."""
+"""The numbers of rows and of devices, with which the layout of a block (its devices and columns) begins."""
 _LEAST_BLOCK_BYTES = 32
 _SPARSE = i32(-1)
-"""The marker with which the heads of a sparse block begin, in place of the number of columns."""
+"""The marker with which the column descriptions of a sparse block begin, in place of the number of columns."""
 
 _KEPT_BYTES = 16 * 1024 * 1024
-"""The memory of all cached layouts. It holds 150 layouts of 1,000 devices, or 6,000 of one device with 10 columns."""
+"""The memory of all cached layouts (the devices and columns of blocks).
+
+It holds 150 layouts of 1,000 devices, or 6,000 of one device with 10 columns.
+"""
 _KEPT_LAYOUT_BYTES = 256 * 1024
 """The size of the largest layout that is cached."""
 _KEPT_HEADS_BYTES = 8 * 1024 * 1024
-"""The memory of the cached heads of columns, in each direction. It holds about 3,000 lists of 10 columns."""
+"""The memory of the cached column descriptions, once for encoding and once for decoding.
+
+It holds about 3,000 lists of 10 columns.
+"""
 _OBJECT_BYTES = 64
 """About what a small object takes in a cache, without its characters."""
 
 _ONE_ROW_EACH = np.arange(1, 16_385, dtype=_ENDS).tobytes()
-"""The row ends 1, 2, 3 and so on. Those of a block with one row for each device begin like this."""
+"""The row ends 1, 2, 3 and so on. The row ends of a block with one row for each device are a prefix of these."""
 
 
 class _ColumnHead(NamedTuple):
@@ -71,7 +78,7 @@ class _ColumnHead(NamedTuple):
 
 
 class _Heads(NamedTuple):
-    """The end of a layout, which does not depend on the devices."""
+    """The description of a block's columns, and its write rules. This part does not depend on the devices."""
 
     columns: tuple[_ColumnHead, ...]
     rules: WriteRules
@@ -79,7 +86,9 @@ class _Heads(NamedTuple):
     """The heads of `NumberColumns`, or None if some columns have gaps or other types."""
     size_bytes: int
     special_kinds: tuple[CellKind, ...] = ()
-    """The cell kinds with properties of a sparse block, which has no `columns`."""
+    """For a sparse block, which has no `columns`: the pairs of a type and series properties, for values with
+    properties.
+    """
 
 
 class _Layout(NamedTuple):
@@ -124,9 +133,10 @@ def _encode_blocks(head: bytes, blocks: Sequence[Block | bytes]) -> bytes:
 
 
 def _parts_in(plan: bytes) -> tuple[Packed, Sequence[Packed]]:
-    """Return the layout of a valid block plan, with its length, and all its arrays as one.
+    """Split a valid encoded block plan into its layout (devices and columns, after a length), and one view of all
+    arrays.
 
-    They stay aligned to each other.
+    The arrays stay aligned to each other.
     """
     begin = len(_BLOCK) + _LENGTH.size + _LENGTH.unpack_from(plan, len(_BLOCK))[0]
     end = begin + _LENGTH.size + _LENGTH.unpack_from(plan, begin)[0]
@@ -134,7 +144,10 @@ def _parts_in(plan: bytes) -> tuple[Packed, Sequence[Packed]]:
 
 
 def _arrays_of(block: Block) -> Sequence[Packed]:
-    """Return the parts of a block after its layout. Each is aligned."""
+    """Return the arrays of a block (times, values and presence bits) in their encoded order.
+
+    The caller aligns each one.
+    """
     if type(block.columns) is NumberColumns:
         return [block.times, block.columns.values]
     if isinstance(block.columns, CellList):
@@ -153,7 +166,7 @@ def _encode_layout(block: Block) -> bytes:
 
 
 def _encoded_heads(block: Block) -> bytes:
-    """Encode the heads of the columns and the rules, or find them in the cache."""
+    """Encode the names, types and properties of a block's columns and its write rules, or find them in the cache."""
     if isinstance(block.columns, CellList):
         return _encode_sparse_heads(block.columns.special_kinds, block.rules)
     if type(block.columns) is NumberColumns:
@@ -187,7 +200,7 @@ def _encode_sparse_heads(special_kinds: Sequence[CellKind], rules: WriteRules) -
 
 
 def _size_in_cache(encoded: bytes, columns: Sequence[BlockColumn | _ColumnHead]) -> int:
-    """Estimate the memory that the heads of some columns take in a cache.
+    """Estimate the memory that the names, types and properties of some columns take in a cache.
 
     A cache holds the names of columns both encoded and decoded.
     """
@@ -208,13 +221,13 @@ def decode_positions(data: bytes) -> list[int]:
 
 
 def read_block(reader: PayloadReader) -> BlockPlan:
-    """Read a block plan after its kind; raises `MalformedInput`."""
+    """Read a block plan after its kind byte; raises `MalformedInput`."""
     database = reader.text()
     return BlockPlan(database, _read_block(reader, database))
 
 
 def read_block_list(reader: PayloadReader) -> BlockListPlan:
-    """Read a list of blocks after its kind; raises `MalformedInput`."""
+    """Read a list of blocks after the plan's kind byte; raises `MalformedInput`."""
     database = reader.text()
     blocks = reader.each(lambda: _read_block(reader, database), _LEAST_BLOCK_BYTES)
     if not blocks:
@@ -266,7 +279,7 @@ def _end_of_texts(data: memoryview, begin: int, name: str, rows: int) -> int:
 
 
 def _layout_of(data: bytes) -> _Layout:
-    """Decode a layout, or find it in the cache."""
+    """Decode the layout of a block (its devices and columns), or find it in the cache."""
     if len(data) > _KEPT_LAYOUT_BYTES:
         return _decode_layout(data)
     layout = _LAYOUTS.get(data)
@@ -319,7 +332,7 @@ def _read_sparse_heads(reader: PayloadReader) -> _Heads:
 
 
 def _read_rules(reader: PayloadReader, *, has_types: bool) -> WriteRules:
-    """Read the write rules, with which the heads end."""
+    """Read the write rules, which are the last byte of the description of a block's columns."""
     number = reader.u8()
     if number >= len(_RULES) or (has_types and not _RULES[number].rounds_texts):
         raise MalformedInput(f"{_WHAT}: the rules {number} do not exist for these columns")

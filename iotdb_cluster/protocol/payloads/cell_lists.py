@@ -62,7 +62,7 @@ def _names_in(data: bytes, value_count: int) -> tuple[str, ...]:
 
 
 def _text_bytes(values: Packed, layout: CellLayout, max_bytes: int) -> int:
-    """Return the size of all texts."""
+    """Return the total size of the TEXT values of a sparse block."""
     if DataType.TEXT not in layout.positions:
         return 0
     sizes = np.frombuffer(values, "<u8")[layout.positions[DataType.TEXT]]

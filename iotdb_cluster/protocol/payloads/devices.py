@@ -33,7 +33,7 @@ def encode_devices(devices: Devices) -> bytes:
 
 
 def decode_devices(data: bytes) -> Devices:
-    """Decode a list of devices with their kinds. Raises `MalformedInput`."""
+    """Decode a list of devices with their kinds (measurements, types and tag keys). Raises `MalformedInput`."""
     return read_all(_read_devices, "devices", data)
 
 

@@ -56,7 +56,10 @@ class DisputeRequest:
 
 @dataclass(frozen=True, slots=True)
 class RelayedResponse:
-    """What a node has responded, or why it has not. The failure of one node must not look like that of the relay."""
+    """What a node has responded, or why it has not.
+
+    Another node relays the response, and the two nodes' failures must not be confused.
+    """
 
     body: Annotated[bytes, 1] = b""
     failure: Annotated[str, 2] = ""
@@ -69,7 +72,7 @@ class ListedDifference:
     first: Annotated[int, 3]
     last: Annotated[int, 4]
     is_outvoted: Annotated[bool, 5]
-    """True if the replica that lists the difference is outvoted there."""
+    """True if the replica that lists the difference is contradicted by a majority in this time range."""
     excess: Annotated[int, 6]
     """The checksum of the listing replica minus that of the peer, modulo `EXCESS_MODULUS`."""
 
@@ -84,7 +87,9 @@ class ListedReplica:
 
 @dataclass(frozen=True, slots=True)
 class ListedReplacement:
-    """The latest `TAKE` of a group since the node has started."""
+    """The state of a replica's latest `Action.TAKE`, which replaces a time range by another replica's, since the node
+    has started.
+    """
 
     request: Annotated[DisputeRequest, 1]
     has_ended: Annotated[bool, 2]
@@ -95,7 +100,7 @@ class ListedReplacement:
 
 @dataclass(frozen=True, slots=True)
 class DisputeListing:
-    """The open replicas of a node."""
+    """A node's open replicas with their differences from peers, and the time ranges that it was told to replace."""
 
     replicas: Annotated[tuple[ListedReplica, ...], 1]
     replacements: Annotated[tuple[ListedReplacement, ...], 2] = ()
@@ -122,7 +127,10 @@ class ListedDigest:
 
 @dataclass(frozen=True, slots=True)
 class DigestPage:
-    """A digest for each series, sorted. The last device may have further points on the next page."""
+    """One page of point counts and checksums, one for each series, sorted.
+
+    The last device may have further points on the next page.
+    """
 
     digests: Annotated[tuple[ListedDigest, ...], 1]
     resume: Annotated[Position, 2] = Position()
@@ -141,7 +149,7 @@ class ListedValue:
 
 @dataclass(frozen=True, slots=True)
 class ValuePage:
-    """The first points of one series."""
+    """The first points of one series in the requested time range, at most `LISTED_VALUES`."""
 
     values: Annotated[tuple[ListedValue, ...], 1]
     has_more: Annotated[bool, 2]

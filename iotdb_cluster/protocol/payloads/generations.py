@@ -1,6 +1,8 @@
-"""The header by which a plan names the generations of its databases.
+"""The header by which a plan (a logged change) names the generations of its databases.
 
-Its length is a multiple of 8, so the numbers of a block stay aligned, and the plan is decoded without a copy.
+A generation tells a database from earlier ones with the same path.
+
+The header's length is a multiple of 8, so the numbers of a block stay aligned, and the plan is decoded without a copy.
 """
 
 import struct
@@ -14,7 +16,7 @@ _KIND = PlanKind.OF_GENERATIONS.to_bytes()
 
 
 def of_generations(generations: Named, plan: bytes) -> bytes:
-    """Wrap an encoded plan so that it has an effect only on these generations.
+    """Wrap an encoded plan so that it has an effect only on these generations (incarnations) of its databases.
 
     Without any, the plan keeps its bytes of format 4.
     """

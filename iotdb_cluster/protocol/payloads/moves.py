@@ -1,6 +1,9 @@
 """MOVE_STEP entries of the meta log and of data groups, and the state of moves in snapshots.
 
-Each entry begins with the number of its step. Slots are written as runs.
+A *move* transfers slots from a source group to a target group. The target copies most files, the source stops taking
+writes (*fence*), the target adds the files to its store (*install*), and the meta log makes it the owner (*flip*).
+
+Each entry begins with the number of its step. Slots are written as *runs*, which are ranges of consecutive slots.
 """
 
 from collections.abc import Iterable, Sequence
@@ -50,11 +53,11 @@ class MetaStep(IntEnum):
     INTEND = 1
     """`i32 source | i32 target | slots`: a new move. The log numbers it."""
     COPIED = 2
-    """`i64 move`: the target has the bulk of the data, so the source may fence."""
+    """`i64 move`: the target has most of the data, so the source may stop taking writes for the slots."""
     FLIP = 3
     """`i64 move`: the target has installed the data and now owns the slots, unless the move was aborted before."""
     ABORT = 4
-    """`i64 move`: the source keeps the slots, unless the move was flipped before."""
+    """`i64 move`: the source keeps the slots, unless the target owns them already."""
     ENDED = 5
     """`i64 move | i32 group`: a group has applied its last step of the move."""
 
@@ -81,9 +84,10 @@ class Progress:
 class GroupStep:
     """A step of a move in a data group's log.
 
-    Only an install has the last three fields. `fence_index` is the index of the fence in the source's log: the files
-    are complete up to there. `content` is the manifest that the source's store has written. From format 9 on, it has
-    neither files nor deletions, and `names_files` is false: each member adds those of its own copy.
+    Only an install, which adds the copied files to the target, has the last three fields. `fence_index` is the index of
+    the entry with which the source stopped taking writes: the files are complete up to there. `content` is the manifest
+    that the source's store has written. From format 9 on, it has neither files nor deletions, and `names_files` is
+    false: each member adds those of its own copy.
     """
 
     kind: MoveStep
@@ -137,7 +141,10 @@ def _read_step(reader: PayloadReader) -> GroupStep:
 
 
 def install_in(kind: int, body: bytes) -> bool:
-    """Tell whether an entry of a data group is the install of a move. Only the first byte is read."""
+    """Tell whether an entry of a data group is the step that adds the files of a slot move to the target.
+
+    Only the first byte is read.
+    """
     return kind == EntryKind.MOVE_STEP and body[:1] in _INSTALL_BYTES
 
 
@@ -154,7 +161,8 @@ def read_adoption(body: bytes) -> Adoption:
 def in_slots(slots: Sequence[Slot], plan: bytes) -> bytes:
     """Wrap an encoded plan so that it has an effect only if its group serves these slots.
 
-    Only the slots of spread databases are named.
+    The wrapper lists only the slots of spread databases, which are divided among several groups. Without such a slot,
+    the plan is returned unchanged.
     """
     if not slots or max(slots) < SLOT_COUNT:
         return plan
@@ -194,7 +202,8 @@ def read_book(reader: PayloadReader) -> MoveBook:
 def encode_group_slots(slots: GroupSlots) -> bytes:
     """Encode a group's slot states as `u8 0 | runs (i32 first | i32 count | u8 held | i64 move | u8 step)`, ascending.
 
-    With spread databases it begins with 1 instead, and ends with their paths.
+    A run is a range of consecutive slots with the same state. With spread databases the encoding begins with 1 instead,
+    and ends with their paths.
     """
 
     def encode_run(run: tuple[Slot, int, SlotState]) -> bytes:
@@ -223,7 +232,7 @@ def read_group_slots(reader: PayloadReader) -> GroupSlots:
 
 
 def encode_slots(slots: Iterable[Slot]) -> bytes:
-    """Encode slots as runs of `i32 first | i32 count`, ascending."""
+    """Encode slots as ranges of consecutive slots, each `i32 first | i32 count`, ascending."""
     # Within a run, the difference between a slot and its position is constant.
     runs = [list(run) for _, run in groupby(enumerate(sorted(set(slots))), key=lambda at: at[1] - at[0])]
     return pairs([(run[0][1], len(run)) for run in runs])

@@ -28,7 +28,10 @@ NAMES_MAX = 4_000_000
 
 _CODEC = "zstd"
 _NONE, _PLAIN, _SCALED = range(3)
-"""What a cell has. Each column has three arrays: these kinds, its plain values, and its scaled ones."""
+"""The states of a cell: no value, a plain value, or a decimal that is scaled to an integer.
+
+Each column has three arrays: these states, its plain values, and its scaled ones.
+"""
 _ARRAYS_OF_COLUMN = 3
 
 

@@ -1,4 +1,8 @@
-"""The messages by which replicas compare and list their periods, from format 9 on (docs/internals/wire/payloads.md)."""
+"""The messages by which replicas compare and list their periods, from format 9 on (docs/internals/wire/payloads.md).
+
+A *period* is a set of data files of one database whose times overlap. An *offer* is the state of a store (the files and
+schema of a replica) or of a slot move, which a node keeps available for others to copy.
+"""
 
 import struct
 from dataclasses import dataclass
@@ -63,9 +67,10 @@ class OfferHead:
     manifest: Annotated[bytes, 4]
     """The store's manifest without its files."""
     widened: Annotated[tuple[WideSeries, ...], 5] = ()
-    """For a move, whose bulk comes without series: those that its checksums count in a wider type."""
+    """For a slot move, whose first copy comes without the schema: the series that the checksums count in a wider type.
+    """
     marks: Annotated[tuple[HistoryMark, ...], 6] = ()
-    """For a move: digests of the history, at most nine for each database."""
+    """For a move: digests of the files up to certain times, at most nine for each database."""
     log_bytes: Annotated[int, 7] = 0
     """For a snapshot: the size of the entries that the leader can send instead, or 0. `Feature.DECLINED_COPIES`."""
     unknown: Annotated[tuple[UnknownRange, ...], 8] = ()
@@ -77,14 +82,18 @@ class OfferHead:
 class Detail(IntEnum):
     KNOWN_CHECKSUMS = 1
     ALL_CHECKSUMS = 2
-    """The source reads the periods whose checksums it does not know."""
+    """The source reads its files to compute the checksums that it does not know yet."""
     FILES = 3
     """The known checksums, and the files."""
 
 
 @dataclass(frozen=True, slots=True)
 class PeriodsRequest:
-    """A request to an offer for the periods of a database that begin from `first` to `last`."""
+    """A request for the periods (sets of data files with overlapping times) of a database that begin from `first` to
+    `last`.
+
+    `offer` is the `OfferHead.number` under which the other node offers its files for copying.
+    """
 
     offer: Annotated[int, 1]
     database: Annotated[str, 2]
@@ -102,9 +111,9 @@ class ListedPeriod:
     last: Annotated[int, 2]
     size: Annotated[int, 3]
     checksum: Annotated[bytes, 4] = b""
-    """The number of points and their sum, each as u64. It is empty if they are unknown."""
+    """The number of points and the sum of their hashes, each as u64. It is empty if they are unknown."""
     key: Annotated[bytes, 5] = b""
-    """For a move: a digest of its files and of the deletions that affect them."""
+    """For a move: a digest of the period's files and of the deletions that affect them."""
 
     @classmethod
     def of(cls, summary: PeriodSummary) -> "ListedPeriod":
@@ -121,7 +130,10 @@ class ListedPeriod:
 
 @dataclass(frozen=True, slots=True)
 class PeriodsPage:
-    """Consecutive periods, oldest first. With `has_more`, the caller asks again from the end of the last one."""
+    """Consecutive periods (sets of data files with overlapping times), oldest first.
+
+    With `has_more`, the caller asks again from the end of the last one.
+    """
 
     periods: Annotated[tuple[ListedPeriod, ...], 1]
     has_more: Annotated[bool, 2]
@@ -137,7 +149,11 @@ class DisputedTimes:
 
 @dataclass(frozen=True, slots=True)
 class PresentRequest:
-    """A request for the periods of a database from a time on, once the replica has applied the entry `at_least`."""
+    """A request for a replica's current periods (sets of data files with overlapping times) in a database, from `first`
+    on.
+
+    The replica responds once it has applied the log entry `at_least`.
+    """
 
     database: Annotated[str, 1]
     first: Annotated[int, 2]
@@ -160,9 +176,11 @@ class PresentRequest:
 
 @dataclass(frozen=True, slots=True)
 class PresentPage:
-    """All that a replica has up to the time `last` after the entry `applied`.
+    """The periods (sets of data files with overlapping times) of a replica up to the time `last`, after the entry
+    `applied`.
 
-    The spans of its rows in memory are periods without a checksum, and may overlap the others.
+    The time ranges of the replica's rows in memory are listed as periods without a checksum, and may overlap the
+    others.
     """
 
     applied: Annotated[int, 1]

@@ -122,7 +122,9 @@ def encode_schema(schema: PipeSchema) -> bytes:
 
 
 def schema_digest(schema: PipeSchema) -> bytes:
-    """Return a digest that is equal for equal schemas, however their devices are ordered and shared."""
+    """Return a digest that is equal for equal schemas, whatever the order of their devices, and whichever devices share
+    a tuple of measurements.
+    """
     return blake2b(_schema_bytes(schema), digest_size=16).digest()
 
 

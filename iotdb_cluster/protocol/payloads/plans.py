@@ -1,4 +1,7 @@
-"""Physical plans (docs/internals/wire/payloads.md, "Plan"): a type byte, then the fields of that type."""
+"""Encodes plans, the logged changes of data or schema (docs/internals/wire/payloads.md, "Plan").
+
+A plan is a type byte, then the fields of that type.
+"""
 
 import struct
 from collections.abc import Callable, Sequence
@@ -118,14 +121,17 @@ def target_of(data: bytes) -> tuple[PlanKind, str]:
 
 
 def stored_plan(data: bytes) -> bytes:
-    """Return the same plan with its paths in stored form. Other clients may quote names, as IoTDB 0.10 does."""
+    """Return the same plan with its names quoted as the cluster stores them.
+
+    Other clients may quote names, as IoTDB 0.10 does.
+    """
     plan = decode_plan(data)
     stored = with_stored_names(plan, stored_path)
     return data if stored is plan else encode_plan(stored)
 
 
 def with_stored_names(plan: Plan, convert_path: Callable[[str], str]) -> Plan:
-    """Bring the names of a plan into stored form. Returns the same object if they have it already."""
+    """Quote the names in a plan as the cluster stores them. Returns the same object if no name changes."""
     if isinstance(plan, InsertPlan | TabletPlan):
         device = None if plan.device is None else convert_path(plan.device)
         measurements = tuple([None if name is None else stored_node(name) for name in plan.measurements])

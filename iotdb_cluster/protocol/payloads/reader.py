@@ -110,7 +110,7 @@ class PayloadReader:
         return list(zip(numbers[::2], numbers[1::2], strict=True))
 
     def parsed(self, parse: Callable[[bytes, int], tuple[T, int]]) -> T:
-        """Let `parse(data, offset)` read a value. It returns the value and the offset after it."""
+        """Let `parse(data, offset)` read a value. `parse` returns the value and the offset after it."""
         value, self.at = parse(self.data, self.at)
         return value
 

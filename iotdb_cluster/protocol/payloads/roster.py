@@ -1,4 +1,5 @@
-"""Entries about nodes, their starts and groups, and the roster in a meta snapshot.
+"""Entries about nodes, their starts and groups, and the roster (members, partition table and groups) in a meta
+snapshot.
 
 All iteration is sorted, so that equal values have equal bytes on every node.
 """
@@ -76,7 +77,7 @@ def read_start(reader: PayloadReader) -> tuple[NodeId, Start]:
 
 
 def encode_roster(roster: Roster) -> bytes:
-    """Encode a roster as `membership | table | groups | joining | leaving | tombstones`."""
+    """Encode the cluster's nodes and groups as `membership | table | groups | joining | leaving | tombstones`."""
 
     def encode(group: GroupRecord) -> bytes:
         return (
@@ -105,7 +106,7 @@ def read_roster(reader: PayloadReader) -> Roster:
 
 
 def encode_owners(table: PartitionTable) -> bytes:
-    """Encode a partition table with the owners of its slots as runs.
+    """Encode a partition table with the owners of its slots, as runs of consecutive slots with the same owner.
 
     The layout is `i32 replicas | i64 meta index | Node[] | runs (i32 length | i32 owner)[] | previous holders`.
     """

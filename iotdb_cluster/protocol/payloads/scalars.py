@@ -1,4 +1,4 @@
-"""Typed scalars: a class byte, then a value."""
+"""Typed scalars: a byte for the type, then a value."""
 
 from collections.abc import Callable
 from typing import Any

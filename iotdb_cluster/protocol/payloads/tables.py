@@ -19,7 +19,7 @@ class TableLayout:
     Every slot occurs exactly once.
 
     `previous_holders` lists, for added nodes, the slots they received and from whom; it may name removed nodes.
-    `extension` follows the mirrored bytes.
+    `extension` holds our own bytes, which follow those of IoTDB 0.10.
     """
 
     slot_count: int

@@ -69,11 +69,14 @@ class ThriftClient(Channel):
         self.protocol = protocol
 
     def call(self, method: str, args: Sequence[Any], timeout_ms: int) -> Any:
-        """Send a call and wait for its result. Each may make no progress for `timeout_ms`."""
+        """Send a call and wait for its result. Sending and waiting each fail after `timeout_ms` without progress."""
         return self.receive(method, self.send(method, args, timeout_ms), timeout_ms)
 
     def start_call(self, method: str, args: Sequence[Any], timeout_ms: int) -> Pending[Any]:
-        """Send a call, so that the other side can work meanwhile. Its answer is read when it or the next call waits."""
+        """Send a call, so that the other side can work meanwhile.
+
+        The response is read when the result is awaited, or before the next call is sent.
+        """
         seqid = self.send(method, args, timeout_ms)
         self._unread = BlockingCall(lambda: lambda _: self.receive(method, seqid, timeout_ms))
         return self._unread
@@ -137,7 +140,7 @@ class Liveness:
     def _answers(self) -> bool:
         """Call the node once, and tell whether it responds.
 
-        A refusal counts as a response. So does an error of this machine, which says nothing about the other one.
+        A refusal counts as a response. So does a local error, because it says nothing about the other machine.
         """
         timeout_ms = ALIVE_TIMEOUT_MS // 2 + 2_000 * self._round_trip_s
         try:

@@ -24,7 +24,7 @@ ASKING_MS = 4_000
 """The longest time that this liveness check takes."""
 
 NOTES_MAX_COUNT = 10_000
-"""The maximum number of progress notes before one response.
+"""The maximum number of progress notes (empty frames that say that a request advances) before one response.
 
 A node sends at most one progress note a second. Without a limit, notes could hold the caller for ever.
 """
@@ -199,7 +199,7 @@ class Channel:
     def _beginning(self, patience: Patience) -> bytes:
         """Receive the first bytes of a response's frame, including its complete length prefix.
 
-        Progress notes before it are skipped.
+        Progress notes (empty frames) before it are skipped.
         """
         buffer = b""
         for _ in range(NOTES_MAX_COUNT):
@@ -217,7 +217,7 @@ class Channel:
     def _first(self, patience: Patience) -> bytes:
         """Wait for the next bytes from the other side, checking now and then that it is alive.
 
-        The call may still be on its way there.
+        The call may still be in transit, so its delivered bytes count as progress.
         """
         asked_at_s = AT_ONCE
         while True:

@@ -38,7 +38,10 @@ log = structlog.get_logger()
 
 
 LINGER_S = 1.0
-"""How long to read and discard after a refusal. Closing with unread bytes would reset the connection and lose it."""
+"""How long to read and discard after a refusal.
+
+Closing with unread bytes would reset the connection and lose the refusal.
+"""
 
 LATE_CALL_S = 0.1
 """When the server stops, how long to wait for a call that was sent just after the last answer.
@@ -80,7 +83,7 @@ class Connection:
     certificate: dict[str, Any] | None = None
     """The caller's verified certificate, if it has shown one."""
     reads_progress_notes: bool = False
-    """True once the caller has said, at its login or in its `hello`, that it accepts progress notes.
+    """True once the caller has said, at its login or in its `hello`, that it accepts progress notes (empty frames).
 
     Other callers would take a note for a bad response.
     """
@@ -134,7 +137,7 @@ class Connection:
                     log.error("close_callback_failed", peer=self.name, exc_info=error)
 
     def _agree_on_tls(self, ends_at_s: float) -> str | None:
-        """Make the handshake if the caller begins one. Returns the reason for a refusal if only one side wants TLS."""
+        """Make the TLS handshake if the caller begins one. Returns why to refuse, if only one side wants TLS."""
         tls, timeout_s = self._tls, self._limits.frame_timeout_ms / 1000
         if tls is None:
             return HAS_NO_TLS if self._stream.peek(ends_at_s) == HANDSHAKE else None

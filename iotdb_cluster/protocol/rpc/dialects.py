@@ -1,4 +1,7 @@
-"""Serves several interfaces on one port. The first `openSession` of a connection shows which one its client speaks."""
+"""Serves several versions of IoTDB's client interface (dialects) on one port.
+
+The first `openSession` of a connection shows which one its client speaks.
+"""
 
 from collections.abc import Mapping
 from typing import Any
@@ -20,7 +23,7 @@ _V0_13 = frozenset({"V_0_12", "V_0_13"})
 
 
 def dialect_of(opening: structs.Opening) -> ClientProtocol:
-    """Return the dialect of a client, by its `openSession`."""
+    """Return the version of IoTDB's interface that a client speaks, judging by its `openSession` request."""
     if not opening.client_protocol:
         return ClientProtocol.V2020
     return ClientProtocol.V0_13 if (opening.configuration or {}).get("version") in _V0_13 else ClientProtocol.V1
@@ -29,7 +32,7 @@ def dialect_of(opening: structs.Opening) -> ClientProtocol:
 class DialectDispatcher:
     """Serves a connection until its client opens a session. Then the dispatcher of its dialect takes over.
 
-    Calls before that are read as those of 2020.
+    Calls before that are read as calls of the 2020 interface, that of IoTDB 0.10.
     """
 
     def __init__(self, codec: Codec, dispatchers: Mapping[ClientProtocol, Dispatcher]) -> None:

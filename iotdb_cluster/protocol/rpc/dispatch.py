@@ -96,9 +96,12 @@ class Service:
     admit: Callable[[Access, Call, Any], Any]
     """Returns the last argument of the handler, or raises if the caller may not call."""
     kind_of: Callable[[RequestError, Any], ErrorKind | None] = lambda error, connection: None
-    """Returns the kind of an error, if the caller on this connection is to be told."""
+    """Returns the `ErrorKind` to send with an error, or None if the caller on this connection should get none."""
     writes: frozenset[str] = frozenset()
-    """The methods that write or replicate points. Any other may be a long query, which must let them run often."""
+    """The methods that write or replicate points.
+
+    Any other method may be a long query, so it runs with a short thread switch interval that lets writes run often.
+    """
 
     def exception_type(self, error: RequestError, connection: Any) -> int:
         """Return the type of the TApplicationException for an error of a handler."""

@@ -23,7 +23,7 @@ HEAD_BYTES = 512
 """How much of a refused message is kept to identify its call."""
 
 HEAD_TIMEOUT_MS = 200
-"""How long to wait for these bytes."""
+"""How long to wait for the `HEAD_BYTES` of a refused message."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,7 +41,7 @@ class TransportLimits:
     refusal_max_count: int = 64
     """How many connections above the limit may wait for their refusal. Additional ones are closed at once."""
     refusal_timeout_ms: int = 5_000
-    """How long such a connection may take to send its first call."""
+    """How long a connection above the limit may take to send its first call."""
 
     @classmethod
     def of(cls, settings: Settings) -> "TransportLimits":
@@ -85,7 +85,10 @@ class _BudgetedReceiver:
         self._room_bytes = 0
 
     def more(self, max_bytes: int, *, expects_all: bool = False) -> bytes:
-        """Receive the next bytes, or none if the other side ends or the time is over. Raises `Overloaded`."""
+        """Receive the next bytes, or none if the other side closes the connection or the time is over.
+
+        Raises `Overloaded`.
+        """
         if self._room_bytes:
             self._ticket.check_sender()
         else:
@@ -188,7 +191,9 @@ class FramedMessages:
         return missing <= 0
 
     def _refusal(self, length: int) -> MessageRefused:
-        """Explain an invalid length. Wait briefly for the bytes that identify the call."""
+        """Return the refusal of a frame with an invalid length, after waiting briefly for the bytes that identify the
+        call.
+        """
         self._fill(min(4 + length, HEAD_BYTES), Patience(HEAD_TIMEOUT_MS / 1000))
         head = self._buffer[4 : 4 + HEAD_BYTES]
         if length <= 0:

@@ -34,7 +34,7 @@ MIXED_WITH_FORMAT_1 = (
 
 
 class Side(Enum):
-    """The side that gives a proof."""
+    """The side of a connection that proves that it knows the cluster's secret."""
 
     CALLER = b"caller"
     LISTENER = b"listener"
@@ -53,7 +53,10 @@ class Handshake:
     listener_nonce: bytes
 
     def proof(self, side: Side, node: Node | None) -> bytes:
-        """Compute the proof of one side that it is `node`, or that it is a tool if `node` is None."""
+        """Compute the HMAC by which one side proves that it is `node`.
+
+        If `node` is None, the side is a tool, not a node.
+        """
         name = "" if node is None else f"{node.identifier} {node.ip} {node.meta_port} {node.data_port}"
         message = b"\0".join(
             (side.value, self.caller_nonce.hex().encode(), self.listener_nonce.hex().encode(), name.encode())

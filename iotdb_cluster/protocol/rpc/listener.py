@@ -36,13 +36,13 @@ SHORTAGE_PAUSE_S = 0.1
 """Pause when the system has no file descriptors or memory left for another connection."""
 
 SHORTAGE_LOG_S = 60.0
-"""The minimum time between two log messages about such a shortage."""
+"""The minimum time between two log messages about a lack of file descriptors or memory."""
 
 PORT_WAIT_S = 75.0
 """How long a start waits for a port that an outgoing connection uses."""
 
 PORT_POLL_S = 0.5
-"""The pause between two attempts to bind such a port."""
+"""The pause between two attempts to bind a port that an outgoing connection uses."""
 
 RESERVE = "'sysctl -w net.ipv4.ip_local_reserved_ports={port}' keeps it for this node"
 
@@ -243,7 +243,7 @@ def _bind(listener: socket.socket, where: Any, service: str) -> None:
 
 
 def is_outgoing(port: int) -> bool:
-    """Tell whether connections have a local port, but nobody listens on it."""
+    """Tell whether only connections use this local port: it has sockets, but none of them listens."""
     sockets = list(sockets_on(port))
     return bool(sockets) and not any(each.is_listening for each in sockets)
 

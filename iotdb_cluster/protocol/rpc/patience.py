@@ -12,9 +12,9 @@ Otherwise a few bytes now and then could hold a connection and its memory.
 """
 
 PROGRESS_NOTE = bytes(4)
-"""An empty frame before an answer. It says that a transfer has advanced for which the other side waits.
+"""An empty frame before a response. It tells the waiting caller that a transfer for its request has advanced.
 
-A node sends it only to callers that have said that they read it (docs/internals/consensus.md, "Slow links").
+A node sends it only to callers that have said that they accept such frames (docs/internals/consensus.md, "Slow links").
 """
 
 

@@ -66,7 +66,9 @@ class Stream:
         """How much of the last message had not reached the other machine at the last `count_delivered`."""
 
     def tune(self) -> None:
-        """Send small messages immediately, and notice within two minutes if the other machine is gone."""
+        """Set the socket to send small messages immediately, and to notice within two minutes if the other machine is
+        gone.
+        """
         self.socket.settimeout(None)
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self.socket.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
@@ -75,7 +77,10 @@ class Stream:
                 self.socket.setsockopt(socket.IPPROTO_TCP, getattr(socket, option), value)
 
     def start_tls(self, context: ssl.SSLContext, host: str | None, ends_at_s: float) -> dict[str, Any] | None:
-        """Make the handshake, as the caller of `host` or else as the listener. Returns the other side's certificate."""
+        """Make the TLS handshake, as the caller of `host` or else as the listener.
+
+        Returns the other side's certificate.
+        """
         self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
         tls = context.wrap_bio(self._incoming, self._outgoing, server_side=host is None, server_hostname=host)
         is_first = True
@@ -181,14 +186,17 @@ class Stream:
             return 0
 
     def linger(self, ends_at_s: float) -> None:
-        """End this side, and discard what still comes. Closing a socket with unread bytes would discard our answer."""
+        """Stop sending, and discard what still arrives until the deadline.
+
+        Closing a socket with unread bytes would discard our answer.
+        """
         self.shut_down(socket.SHUT_WR)
         with suppress(OSError):
             while time.monotonic() < ends_at_s and self._receive(1 << 20, ends_at_s):
                 pass
 
     def has_hung_up(self) -> bool:
-        """Tell whether the other side has ended, even if some of its bytes are unread."""
+        """Tell whether the other side has closed the connection, even if some of its bytes are unread."""
         if (descriptor := self.socket.fileno()) < 0:
             return True
         poll = select.poll()

@@ -69,4 +69,7 @@ class Transport(Protocol):
         """Send `hello` to a meta port. Works even if that node refuses us."""
 
     def call_as_tool(self, to: Node, method: str, arguments: tuple[Any, ...], timeout_ms: int) -> Pending[Any]:
-        """Call the meta port of a node as the commands do. So it may be of another cluster with the same secret."""
+        """Call the meta port of a node as a command-line tool, without claiming to be a member.
+
+        So the node may belong to another cluster with the same secret.
+        """

@@ -36,7 +36,10 @@ class ApplicationError(IntEnum):
 
 
 class Call(NamedTuple):
-    """A decoded call. `args` has a value for each argument of the IDL; an absent header is None."""
+    """A decoded call.
+
+    `args` has a value for each argument of the IDL; an absent `header` argument (a data group) is None.
+    """
 
     method: str
     args: tuple[Any, ...]
@@ -78,7 +81,9 @@ class Codec:
         self._first_readers: dict[str, Reader] = {}
 
     def try_reader_first(self, method: str, quick: Reader) -> None:
-        """Read a method's arguments in the binary protocol by `quick`, and as usual if that raises one of `GAVE_UP`.
+        """Register `quick` as the first reader of a method's arguments in the binary protocol.
+
+        If it raises one of `GAVE_UP`, the usual readers take over.
 
         `quick` may return other types than the structs of the IDL. Call this before the codec is used.
         """
@@ -110,7 +115,7 @@ class Codec:
         return Call(method.name, args, header.seqid, header.protocol, header.kind == MessageKind.ONEWAY, service)
 
     def encode_reply(self, call: Call, result: Any) -> bytes:
-        """Answer a call in its own protocol. `result` is None for void."""
+        """Encode the reply to a call, in the protocol of the call. `result` is None for void."""
         struct = self._services[call.service].methods[call.method].result
         if isinstance(result, EncodedResult):
             if call.protocol is _BINARY:
@@ -119,7 +124,7 @@ class Codec:
         return _encoded(call.protocol, _REPLY, call.method, call.seqid, struct, () if result is None else (result,))
 
     def encode_exception(self, to: Call | Header, error: int, message: str) -> bytes:
-        """Answer a call by a TApplicationException. `error` is an `ApplicationError`, or an `ErrorKind`."""
+        """Encode a TApplicationException as the reply to a call. `error` is an `ApplicationError` or `ErrorKind`."""
         return _encoded(to.protocol, MessageKind.EXCEPTION, to.method, to.seqid, _EXCEPTION, (message, int(error)))
 
     def header_of(self, frame: bytes) -> Header | None:
@@ -134,7 +139,7 @@ class Codec:
     def encode_call(
         self, service: str, method: str, args: Sequence[Any], *, seqid: int, protocol: Protocol = Protocol.BINARY
     ) -> bytes:
-        """Encode a call to a method. `args` has a value for each argument, None for an absent header."""
+        """Encode a call to a method. `args` has a value for each argument, None for an absent `header` argument."""
         return _encoded(protocol, _CALL, method, seqid, self._services[service].methods[method].args, args)
 
     def decode_reply(self, frame: bytes, service: str, method: str, seqid: int) -> Any:

@@ -24,7 +24,7 @@ UUID_BYTES = 16
 
 
 class Truncated(MalformedInput):
-    """The bytes end before the message."""
+    """The received bytes end before the message is complete."""
 
     end = 0
     """The least size of the message, if it is known."""
@@ -139,7 +139,7 @@ class Walk(ABC):
         return self.boolean() if kind is Kind.BOOL else self.integer(kind)
 
     def _count(self, type: FieldType) -> int:
-        """Read the header of a list or a map."""
+        """Read and validate the header of a list or a map, and return the number of its elements."""
         kinds, count = self.elements_header(is_map=type.kind is Kind.MAP)
         self.budget.spend(count)
         if count * sum([self.least_bytes[each.kind] for each in type.inner]) > len(self.data) - self.at:

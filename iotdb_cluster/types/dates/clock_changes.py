@@ -7,7 +7,7 @@ from typing import NamedTuple
 LISTED_S = range(-31_536_000, 4_102_444_800)
 """The seconds that a list of clock changes covers: the years 1969 to 2099.
 
-The default boundary of a continuous query lies in 1969 east of UTC.
+The list begins before 1970, because east of UTC the default window boundary of a continuous query lies in 1969.
 """
 COMPARED_S = range(946_684_800, 2_145_916_800)
 """The seconds in which the rules of zones are compared: the years 2000 to 2037.
@@ -31,7 +31,10 @@ ClockChanges = tuple[ClockChange, ...]
 
 
 class RecordedRules(NamedTuple):
-    """The rules that a continuous query follows. It took those of `version` for the times from `since_s` on."""
+    """The time zone rules that a continuous query follows, as a list of clock changes.
+
+    For the times from `since_s` on, the rules come from the release `version` of the IANA database.
+    """
 
     version: str
     since_s: int

@@ -32,7 +32,7 @@ def newest_rules(name: str, since_s: int) -> RecordedRules:
 
 @lru_cache(256)
 def changes_of(zone: tzinfo) -> ClockChanges:
-    """List the clock changes of a zone. The first entry has the state at the start of `LISTED_S`."""
+    """List the clock changes of a zone. The first entry has the offsets at the start of `LISTED_S`."""
 
     def state_at(time_s: int) -> tuple[timedelta | None, timedelta | None]:
         local = datetime_at(time_s, zone)
@@ -51,7 +51,7 @@ def changes_of(zone: tzinfo) -> ClockChanges:
 
 
 def digests_in_use() -> dict[str, str]:
-    """Return the digests of the first few zones that this process has used.
+    """Return a digest of the rules of each of the first few time zones that this process has used.
 
     Their number is limited, because a client that tries all zones must not make a report slow.
     """
@@ -70,7 +70,10 @@ def digest_of(zone: tzinfo) -> str:
 
 
 class RecordedZone(tzinfo):
-    """A zone that follows a list of changes. Before the list begins, it is the zone of this name."""
+    """A time zone that follows a recorded list of clock changes.
+
+    For times before the list begins, it follows the installed rules of the zone `name`.
+    """
 
     def __init__(self, name: str, changes: ClockChanges) -> None:
         self._name = name

@@ -10,7 +10,7 @@ class BoundedCache(Generic[K, V]):
     """A cache that empties itself when it is full. So `get` costs no more than that of a dictionary, and needs no lock.
 
     The caller chooses the unit of `limit` and of sizes. Each thread that puts a value at the same time as another may
-    exceed the limit by that value, and by the one that it replaces.
+    exceed the limit by the size of its value, and by the size of the value that it replaces.
 
     Python may switch threads at any call. So no call may stand between reading `_size` and writing it.
     """

@@ -73,7 +73,7 @@ def hashed(password: str, salt: bytes, cost: Cost | None = None) -> str:
 
 
 def salt_of(secret: str) -> bytes:
-    """Return the salt of a secret. Empty if the secret is malformed."""
+    """Return the salt of a stored password hash. Empty if the hash is malformed."""
     parts = _STORED_FORM.fullmatch(secret)
     return b"" if parts is None else bytes.fromhex(parts["salt"])
 
@@ -92,7 +92,7 @@ def cost_of(secret: str) -> Cost:
 
 
 def matches_secret(password: str, secret: str, refusal_cost: Cost | None = None) -> bool:
-    """Tell whether `secret` was made of this password. No password matches an empty or malformed secret.
+    """Tell whether the stored hash `secret` belongs to this password. No password matches an empty or malformed secret.
 
     A wrong password takes at least the time of `refusal_cost`. So the time does not tell whether a user exists, or
     whether the user has an old hash.

@@ -1,15 +1,18 @@
 """The words by which released nodes and clients recognise an error. Never change them.
 
-Before format 5, errors between nodes name no `ErrorKind`. Neither do those of a node that has just started, until it
-has applied the meta log. Released clients never read the kind. So these messages keep their words, and the words count
-whenever an error comes without a kind.
+Before format 5, errors between nodes name no `ErrorKind`. Neither do the errors of a node that has just started, until
+it has applied the meta log. Released clients never read the kind. So these messages keep their words, and the words
+identify the error whenever an error comes without a kind.
 """
 
 from iotdb_cluster.errors import BelowSeries, ErrorKind, StatusCode
 
 SLOT = "slot"
 MOVE = "move"
-"""With code 702, one of these is the first word if a slot cannot be read. A busy node sends that code, too."""
+"""With code 702, a message that begins with `SLOT` or `MOVE` says that a slot cannot be read.
+
+A busy node sends that code, too.
+"""
 
 NOT_HELD = "is not held by the data group"
 """With code 400, this follows the path of a series that another group holds."""
@@ -41,7 +44,7 @@ def below_series(device: str, series: str) -> BelowSeries:
 
 
 def kind_by_wording(code: int, message: str) -> ErrorKind | None:
-    """Infer the kind of an error that came without one from its message.
+    """Infer the `ErrorKind` of an error that came without one, from its status code and the words of its message.
 
     Return None if the receiver need not tell the error from others with its code.
     """

@@ -63,7 +63,10 @@ def encode_response(number: int, queries: Sequence[PortQuery]) -> bytes:
 
 
 def decode_response(line: bytes) -> tuple[int, list[PortQuery]]:
-    """Decode a response into its number and its queries. Raises `ValueError`."""
+    """Decode the response to a `QueryRequest` into the number of the request and the running queries.
+
+    Raises `ValueError`.
+    """
     try:
         number, rows = json.loads(line)
         return number, [_checked(PortQuery(*row)) for row in rows]

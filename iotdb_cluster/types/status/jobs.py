@@ -34,7 +34,7 @@ class JobState(IntEnum):
 
 
 class JobTrouble(StrEnum):
-    """Why a job needs attention."""
+    """Why a job (a program outside the nodes) needs attention."""
 
     SILENT = "silent"
     WAITING = "waiting"
@@ -59,18 +59,21 @@ class JobStatus:
     """The time until the next report is due."""
     state: JobState = JobState.WORKING
     reason: str = ""
-    """Why it waits, or has stopped."""
+    """Why the job waits, or has stopped."""
     progress: int | None = None
-    """The time up to which its work is done, in the unit of the times of points."""
+    """The time up to which the job's work is done, in the unit of the times of points."""
     counts: tuple[tuple[str, int], ...] = ()
     """Named counters, such as the number of messages since the job's start."""
     last_fault: Incident | None = None
     """The last error that has cost no data."""
     last_drop: Incident | None = None
-    """The last time that it gave up data."""
+    """The last incident in which the job dropped data."""
 
     def check(self) -> None:
-        """Raise `ValueRefused` if the status is beyond its limits. Replicas call it, so it needs no Unicode tables."""
+        """Raise `ValueRefused` if the status is beyond its limits.
+
+        All replicas must decide alike, so the check uses no Unicode tables, which differ between versions of Python.
+        """
         if not _WORD.fullmatch(self.kind):
             raise ValueRefused(f"the kind of a job has {_WORD_RULE}, unlike {self.kind[:40]!r}")
         if not 0 < len(self.name) <= NAME_MAX_CHARACTERS:

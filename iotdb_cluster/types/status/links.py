@@ -33,13 +33,16 @@ class DiskSpeed:
 
 @dataclass(frozen=True, slots=True)
 class SeriesLoad:
-    """A node's limit on the memory for series, and how much of it the groups take that the node leads."""
+    """A node's memory limit for series (their names and tags), and the memory of the series in the groups that it
+    leads.
+    """
 
     limit_bytes: int
     group_bytes: Mapping[int, int]
-    """The memory for the series of each of these groups, by header."""
+    """The memory for the series of each data group that the node leads, by the group's header (its first node)."""
     move_bytes: Mapping[int, int]
-    """The part that each undecided move takes out of these groups, by its number."""
+    """The memory of the series that each undecided slot move would take out of these groups, by the number of the move.
+    """
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,7 +65,10 @@ class Links:
     spare_series_bytes: int | None = None
     """The memory that it has left for series; negative above its limit. None before `Feature.SERIES_ROOM`."""
     is_copying: bool = False
-    """True if files of a move have arrived at the node in its last round. False before `Feature.LINK_PROBES`."""
+    """True if files of a move have arrived at the node since its previous round of probes.
+
+    False before `Feature.LINK_PROBES`.
+    """
     series_load: SeriesLoad | None = None
     """The node's memory limit for series, and its use. None before `Feature.NODE_LOADS`."""
     is_stalled: bool = False
@@ -76,4 +82,7 @@ class Links:
     Releases before 0.9.1 neither send nor read this and the next field.
     """
     is_fetching_rest: bool = False
-    """True if the node is fetching the last files of a fenced move from the node that gave it the bulk."""
+    """True if the node is fetching the last files of a slot move, after the source has stopped taking writes.
+
+    It fetches them from the node that sent the first copy.
+    """

@@ -13,8 +13,9 @@ from iotdb_cluster.types.status.report import GroupReport, Report, group_name
 def group_that_needs(lost: Collection[NodeId], newest: Report, reports: Iterable[Report]) -> str | None:
     """Return the name of a group in which a `lost` node votes, and which has no live majority without these nodes.
 
-    `newest` has the meta log, and `reports` are those of the members that respond. A member counts only for the groups
-    of which it shows an undamaged and complete replica.
+    Return None if there is no such group. A group without slots whose header (its first node) is lost or leaving does
+    not count. `newest` is the report with the newest meta log, and `reports` are those of the members that respond. A
+    member counts only for the groups of which it shows an undamaged and complete replica.
     """
     others = [report for report in reports if report.node.identifier not in lost]
     for header in (None, *sorted(newest.slots)):
@@ -38,7 +39,7 @@ def _replica_in(report: Report, header: NodeId | None) -> GroupReport | None:
 
 
 def _voters(header: NodeId | None, newest: Report, views: Collection[GroupReport]) -> set[NodeId]:
-    """Return the voters according to the member that knows most, or else according to the meta log."""
+    """Return the voters of a group, according to the member with the most advanced log, or else to the meta log."""
     if views:
         return set(max(views, key=lambda view: (view.commit_index, view.last_index)).members)
     if header is None:

@@ -44,12 +44,14 @@ class GroupReport:
     diverged: tuple[NodeId, ...] = ()
     """From the leader that found them: the members that have committed entries which the group has lost, ascending."""
     may_lag_by_move: bool | None = None
-    """True if this replica may be behind because it still copies the files of a move into its group. None before 0.4.
+    """True if this replica may be behind because it still copies the files of slots that move to its group.
+
+    None before release 0.4.
     """
     leaderless_ms: int | None = None
     """The time since the node last found that the group had a leader. None if it has not since its start."""
     is_incomplete: bool = False
-    """True if the replica has deleted old files to free disk space for its copy.
+    """True if the replica has deleted old files to free disk space for copying another replica.
 
     It only votes until the copy has ended.
     """
@@ -57,7 +59,10 @@ class GroupReport:
 
 @dataclass(frozen=True, slots=True)
 class MoveReport:
-    """A move of slots between the groups of two headers, and how much of it this node has copied."""
+    """A move of slots from one data group to another, and how much of it this node has copied.
+
+    `source` and `target` are the headers (first nodes) of the groups.
+    """
 
     number: int
     source: NodeId
@@ -97,7 +102,9 @@ class SnapshotReport:
 
 @dataclass(frozen=True, slots=True)
 class UnavailableReport:
-    """The times of a damaged file of this node, which no other member has served at the last attempt."""
+    """The time range of a damaged file on this node, which no other member could supply at the last attempt to repair
+    it.
+    """
 
     header: NodeId
     database: str
@@ -108,10 +115,11 @@ class UnavailableReport:
     is_invalid: bool
     """True if the file has right checksums over wrong content."""
     awaited: tuple[NodeId, ...]
-    """The members that may still have these times. They have not responded, or lag."""
+    """The members that may still have the points of this time range. They have not responded, or lag."""
 
     def seen(self, sees: Callable[[str], bool]) -> "UnavailableReport":
-        """Return the report without the database and the file path, unless the user may see the database.
+        """Return the report without the database and the file path, unless `sees` says that the user may see the
+        database.
 
         The path reveals the name of the database, too.
         """
@@ -143,7 +151,7 @@ class ComparisonReport:
     equal_before: int | None = None
     """The time before which all points were equal, or None if all points were."""
     database: str = ""
-    """The database whose points at that time were not compared, or have differed."""
+    """The database whose points at `equal_before` were not compared, or have differed."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -156,31 +164,31 @@ class DatabaseReport:
     group_limit: int
     """The maximum number of data groups that the database may use."""
     region_bytes: dict[NodeId, int]
-    """Its size in each of its data groups, by header."""
+    """The size of the database in each of its data groups, by the group's header (its first node)."""
     moving_bytes: int = 0
-    """How much of it still has to change its group."""
+    """The bytes of the database that still have to move to another data group."""
     advice: str | None = None
-    """What to do if it keeps the nodes unbalanced."""
+    """What to do if the database keeps the nodes unbalanced."""
 
 
 @dataclass(frozen=True, slots=True)
 class QueryReport:
-    """A continuous query, or a dropped one whose losses are not cleared."""
+    """A continuous query, or a dropped one that still has losses (time ranges that may lack results)."""
 
     name: str
     is_dropped: bool = False
     is_failing: bool = False
     """True if its last run has failed or left out series, or its creator was dropped."""
     lag_s: float = 0
-    """The time since the end of its first pending window that is due."""
+    """The time since the end of the query's oldest time window that is due, but not computed yet."""
     busy_s: float = 0
-    """How long it has had due work without catching up."""
+    """How long the query has had due work without catching up."""
     expiry_wait_s: int | None = None
-    """How long expired points have waited for it; None if none do."""
+    """How long expired points have been kept because this query has yet to read them; None if none are kept."""
     losses: int = 0
     error: str = ""
     expiring: tuple[str, ...] = ()
-    """The databases of the points that wait."""
+    """The databases whose expired points are kept for this query."""
     first_loss: str = ""
 
     def without_paths(self) -> "QueryReport":
@@ -200,7 +208,7 @@ class JobReport:
     report_age_s: int = 0
     state_age_s: int = 0
     lag_s: int | None = None
-    """How far its progress is behind the clock; None if it reports no progress."""
+    """How far the job's progress is behind the clock; None if it reports no progress."""
     drop_age_s: int | None = None
     """The time since the job last dropped data; None unless it counts as dropping."""
     reason: str = ""
@@ -236,7 +244,7 @@ class StartFileReport:
 
     path: str
     rewritten_ms: int | None
-    """How long ago the node wrote it again from memory. None while it has not."""
+    """How long ago the node rewrote the file from memory. None until it has done so."""
 
 
 class FailureCause(StrEnum):
@@ -252,7 +260,10 @@ class FailureCause(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class FailedJobReport:
-    """The job of a replica that has failed most often. Its reason names series, so only the log has that."""
+    """The background job of a replica, such as a flush or a compaction, that has failed most often.
+
+    The error message names series, so it appears only in the node's log.
+    """
 
     header: NodeId
     attempts: int
@@ -281,12 +292,12 @@ class ProcessReport:
 
 @dataclass(frozen=True, slots=True)
 class DiskReport:
-    """The speed of the disk of a node's log. The fields after `is_slow` are set only with it."""
+    """The speed of the disk of a node's log. The fields after `is_slow` are set only if `is_slow` is true."""
 
     running_sync_ms: int = 0
     """How long the node has been waiting for its disk at this moment."""
     is_slow: bool = False
-    """True if the disk is far slower than those of a majority, or has not been well for long enough since."""
+    """True if the disk is far slower than those of a majority, or was so until recently (see `hold_ms`)."""
     is_stalling: bool = False
     """True if `sync_ms` and `others_sync_ms` are the times of stalls, not of usual syncs."""
     sync_ms: int = 0
@@ -320,12 +331,17 @@ class ReplacementReport:
 
 @dataclass(frozen=True, slots=True)
 class ForeignCaller:
-    """A node of another cluster that knows the secret, and calls the address of the reporting node as its member."""
+    """A node of another cluster that knows the secret, and expects a member of its own cluster at the reporting node's
+    address.
+    """
 
     node: Node
     cluster_id: str
     member: NodeId | None
-    """The node that it expects at this address. None if it has restarted, and does not know its members yet."""
+    """The node that the caller expects at this address.
+
+    None if the caller has restarted, and does not know its members yet.
+    """
 
     @property
     def replace_command(self) -> str:
@@ -351,14 +367,15 @@ class Sample:
 
 @dataclass(frozen=True, slots=True)
 class ClockReport:
-    """The last record of the agreed time in the meta log."""
+    """The last record in the meta log of the time of day on which the nodes agree."""
 
     time_ms: int = 0
     ahead_ms: int = 0
-    """How far that is ahead of the time that expiry trusts. It is negative if the clock has gone back."""
+    """How far `time_ms` is ahead of the time by which points expire. It is negative if the clock has gone back."""
     has_unusual_jump: bool = False
     ignored_for_ms: int = 0
-    """The running time until expiry begins to catch up with an unusual jump."""
+    """The running time that is left until expiry stops ignoring an unusual jump of the clock, and begins to catch up.
+    """
     is_far_behind: bool = False
 
 
@@ -411,29 +428,31 @@ class Report:
     version: str
     cluster_name: str
     cluster_id: str | None
-    """The id of the cluster in hexadecimal; None while blind."""
+    """The id of the cluster in hexadecimal; None while the node knows no cluster."""
     table_version: LogIndex | None
-    """Index of the meta entry that made the partition table; None while blind."""
+    """Index of the meta entry that made the partition table; None while the node knows no cluster."""
     members: tuple[Node, ...] = ()
     """Nodes of the cluster, by identifier."""
     groups: tuple[GroupReport, ...] = ()
     slots: dict[NodeId, int] = field(default_factory=dict)
-    """Number of slots of each header."""
+    """The number of slots of each data group, by the group's header (its first node)."""
     storage_groups: dict[str, NodeId] = field(default_factory=dict)
-    """Databases, and the headers that own the slots of their names."""
+    """The data group that owns the slot of each database's name, given by the group's header (its first node)."""
     states: dict[NodeId, str] = field(default_factory=dict)
     """State of each node in the meta group: `joining`, `learner`, `voter` or `leaving`."""
     group_members: dict[NodeId, tuple[NodeId, ...]] = field(default_factory=dict)
     """Voters of each data group according to the meta log."""
     replica_num: int | None = None
-    """How many members each data group should have; None while blind."""
+    """How many members each data group should have; None while the node knows no cluster."""
     timestamp_precision: str | None = None
-    """The unit of the times of points: `ms`, `us` or `ns`; None while blind."""
+    """The unit of the times of points: `ms`, `us` or `ns`; None while the node knows no cluster."""
     change: str | None = None
     """The change that must end before nodes may be added or removed."""
     waits_for: dict[str, str] = field(default_factory=dict)
-    """Seed nodes that a blind node has not met, by address, and the reasons. For those that may still start, the reason
-    begins with `NO_ANSWER_YET`."""
+    """The seed nodes that a node without a cluster has not met yet, by address, each with the reason.
+
+    For seed nodes that may still start, the reason begins with `NO_ANSWER_YET`.
+    """
     silent_ms: dict[NodeId, int] = field(default_factory=dict)
     """Only from the meta group's leader: time since the last answer of each other member."""
     moves: tuple[MoveReport, ...] = ()
@@ -444,7 +463,7 @@ class Report:
     is_removed: bool = False
     """True if the node was removed from its cluster, and runs on without groups."""
     obstacle: str | None = None
-    """What keeps the node from joining, or from having its predecessor removed, with the remedy."""
+    """What keeps the node from joining, or from having the member that it replaces removed, with the remedy."""
     start_backlog: str | None = None
     """What the node still has to catch up with since its start, in words. None once it has, and before 0.7."""
     disk_free_bytes: int = 0
@@ -460,16 +479,21 @@ class Report:
     newest_format: int = FORMAT_2
     """The newest format that the node reads."""
     cluster_format: int | None = None
-    """The format that the cluster uses; None while blind, and from releases that do not record it."""
+    """The format that the cluster uses; None while the node knows no cluster, and from releases that do not record it.
+    """
     format_conflicts: dict[str, str] = field(default_factory=dict)
     """Nodes that have no format in common with this one, by address, each with the reason."""
     databases: dict[str, DatabaseReport] = field(default_factory=dict)
     buckets: dict[str, tuple[NodeId, ...]] = field(default_factory=dict)
-    """The header of each bucket of the spread databases."""
+    """For each database that is spread over several data groups: the header (first node) of the group that owns each of
+    its buckets (hash partitions).
+    """
     group_bytes: dict[NodeId, int] = field(default_factory=dict)
     """The size of all databases in each data group."""
     unbalancing_databases: int = 0
-    """How many databases have `advice`, including those that the reader may not see."""
+    """How many databases keep the nodes unbalanced (`DatabaseReport.advice`), including those that the reader may not
+    see.
+    """
     client_ports: dict[NodeId, int] = field(default_factory=dict)
     """A port for clients of each member that this node has met since its start, itself included. Empty before 0.4."""
     election_timeout_ms: int = 0
@@ -482,17 +506,22 @@ class Report:
     """The data groups with a damaged file on this node. File names are left out: they reveal the names of databases."""
     start_files: tuple[StartFileReport, ...] = ()
     disputed_groups: tuple[NodeId, ...] = ()
-    """The groups that this node has left, but whose replica it keeps: no majority decides between two histories."""
+    """The groups that this node has left, but whose replica it keeps, because the members' logs contradict each other
+    and no majority decides between them.
+    """
     leftover_groups: tuple[NodeId, ...] = ()
-    """The groups whose replica here keeps a dropped database, because it may hold rows of a living one."""
+    """The groups whose replica here keeps a dropped database, because that database may hold rows of an existing one.
+    """
     disagreeing_groups: tuple[NodeId, ...] = ()
     """The groups whose replica here is at another step of a move than the meta log."""
     unknown_databases: dict[str, int] = field(default_factory=dict)
     """The databases that a data group holds, but the meta log does not know, with their generations."""
     unknown_database_count: int = 0
-    """The number of unknown databases, including those that the reader may not see."""
+    """The number of databases that only a data group knows, including those that the reader may not see."""
     awaited_nodes: tuple[Node, ...] = ()
-    """The silent nodes for which the first elections after the start wait, although a majority responds."""
+    """The nodes that do not respond, and for which the first elections after the start wait although a majority
+    responds.
+    """
     purge_waits_ms: dict[NodeId, int] = field(default_factory=dict)
     """The groups that have not deleted a dropped database yet, with the time since this node learned of the DROP."""
     called_by: tuple[ForeignCaller, ...] = ()
@@ -502,7 +531,9 @@ class Report:
     refused_members: dict[NodeId, str] = field(default_factory=dict)
     """The members whose new connections this node refuses, each with the reason."""
     clones: dict[NodeId, str] = field(default_factory=dict)
-    """The members of which a clone has called lately, each with the address of that call."""
+    """The members of which a clone (a second process with the same identity) has called lately, each with the address
+    of that call.
+    """
     name_troubles: tuple[str, ...] = ()
     """The look-ups of other nodes' names that are slow or fail, in words."""
     snapshots: dict[NodeId, SnapshotReport] = field(default_factory=dict)
@@ -516,7 +547,8 @@ class Report:
     """
     disk: DiskReport = DiskReport()
     ballast_bytes: int = 0
-    """The part of `disk_free_bytes` that the ballast keeps for this node, so that `df` shows it as used."""
+    """The part of `disk_free_bytes` that this node reserves in placeholder files (ballast), which `df` shows as used.
+    """
     is_disk_overstated: bool = False
     """True if the file system grants less space than `df` shows, as under a quota."""
     waiting_space: tuple[WaitingSpace, ...] = ()
@@ -552,23 +584,31 @@ class Report:
     has_gateway: bool | None = None
     """True while the HTTP gateway beside the node serves. None before 0.7."""
     copy_floor_bytes: int = 0
-    """The free disk that a copy must leave. It exceeds the reserve while a low disk would end the wait of an expiry."""
+    """The free disk space that a copy of files must leave.
+
+    It exceeds the reserve while expired points are kept for continuous queries, because a low disk would end that wait.
+    """
     unprepared_files: int = 0
     """The data files that wait for a summary or for compaction. The newest ones always do."""
     old_senders: tuple[str, ...] = ()
     """The pipes with deletes whose last step came through this node, from a sender of release 0.7.0 or earlier."""
     undecided_disputes: int = 0
-    """The number of the node's notes on disputes that may have lost a side before a person chose one."""
+    """The number of the node's notes on disputes (replicas with different points) in which one version of the points
+    may have been lost before a person chose between them.
+    """
     kept_log_bytes: int = 0
     """The size of the log entries that the node keeps in archives for members that are off or far behind."""
     needed_series_bytes: int = 0
-    """While a change waits for the node's memory: what its series would take afterwards. Otherwise 0."""
+    """The memory that this node's series would take after a change of the cluster.
+
+    It is 0 unless the change is waiting because the node lacks that memory.
+    """
     failed_compactions: tuple[FailedJobReport, ...] = ()
     failed_flushes: tuple[FailedJobReport, ...] = ()
     pending_files: dict[str, int] = field(default_factory=dict)
     """About how many data files wait for each kind of background work. Empty before 0.9."""
     kept_directories: dict[str, DirectorySize] = field(default_factory=dict)
-    """While the disk is low, the sizes of `left-*` and `damaged`, by name."""
+    """While the disk is low, the sizes of the node's directories `left-*` and `damaged`, by name."""
 
     @property
     def meta(self) -> GroupReport | None:
@@ -605,7 +645,7 @@ class Report:
         return path or None
 
     def header_of(self, device: str) -> NodeId | None:
-        """Return the header of the data group of a device; None if it is in no database."""
+        """Return the header (first node) of a device's data group; None if the device is in no database."""
         path = self.database_of(device)
         if path is None:
             return None
@@ -619,7 +659,11 @@ class Report:
         return self.bytes_on(node) / max(1, sum(self.group_bytes.values()))
 
     def seen(self, sees: Callable[[str], bool]) -> "Report":
-        """Return the report without the databases that a user may not see, and the texts of queries, jobs and pipes."""
+        """Return the report for a user with limited rights.
+
+        It omits the names of the databases for which `sees` is false, and the error texts of all continuous queries,
+        jobs and pipes, because these may name any series.
+        """
         names = ("storage_groups", "databases", "buckets", "unknown_databases")
         kept: dict[str, Any] = {name: {k: v for k, v in getattr(self, name).items() if sees(k)} for name in names}
         kept["unavailable_ranges"] = tuple(each.seen(sees) for each in self.unavailable_ranges)
