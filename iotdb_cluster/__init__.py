@@ -4,8 +4,9 @@ The handlers of `cluster.thrift` are in `server/services/peers`. `cluster.metagr
 `cluster.datagroup.member.DataGroupMember` keep the state behind them (docs/thrift.md, "From a service to the code").
 For all directories, see docs/internals/architecture.md, "The map".
 
-`iotdb_cluster.connect` and its neighbours are PEP 249; `iotdb_cluster.Session` is what that is made of. They are loaded
-when they are asked for: a node, which imports this package, too, has no use for them.
+`iotdb_cluster.connect` and the names beside it are a Python DB-API (PEP 249), which is built on
+`iotdb_cluster.Session`. These names are loaded on first use: a node, which imports this package, too, has no use for
+them.
 """
 
 import sys

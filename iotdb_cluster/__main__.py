@@ -1,6 +1,6 @@
 """Starts a node, or removes one, with the options of IoTDB 0.10's entry: `python -m iotdb_cluster -s [-c CONF_DIR]`.
 
-Nothing here imports the commands for people, so that a node's process stays small.
+Nothing here imports the `iotdb-cluster` command line, so that a node's process stays small.
 """
 
 from iotdb_cluster.system.init_process import run_under_init
@@ -190,7 +190,10 @@ def _complain(reason: str) -> None:
 
 
 def _show_when_serving(settings: Settings, console: str) -> None:
-    """Print what the node waits for, and its addresses once it serves. `console` is empty without a gateway."""
+    """Print what a starting node waits for, and the addresses of its console and its SQL port once it serves.
+
+    `console` is empty if the node has no HTTP gateway.
+    """
     from iotdb_cluster.client.admin.calls import ask_report
     from iotdb_cluster.client.admin.node_changes import start_progress
     from iotdb_cluster.client.connections.cluster_secrets import remember_configuration

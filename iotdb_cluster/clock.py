@@ -36,8 +36,9 @@ class MonotonicClock:
 class RequestProgress:
     """The time at which a request's transfer last advanced (docs/internals/consensus.md, "Slow links").
 
-    Each thread has one, and only that thread notes progress. It prolongs the deadlines of `Deadline.after_silence`.
-    The thread of a connection also passes it on with `tell_caller`, which returns False if the caller has left.
+    Each thread has one, and only that thread notes progress. Progress prolongs the deadlines of
+    `Deadline.after_silence`. The thread of a connection also passes the progress on with `tell_caller`, which returns
+    False if the caller has left.
     """
 
     __slots__ = ("_is_awaited", "_tell_at_ms", "_tell_caller", "at_ms")

@@ -67,7 +67,8 @@ class ErrorKind(IntEnum):
 class DataWarning(UserWarning):
     """The category of the client's Python warnings: a call would lose or misplace rows, or a result lacks some.
 
-    A write issues it before it sends anything. So if a program turns the category into an error, nothing is written.
+    A write issues the warning before it sends anything. So if a program turns the category into an error, nothing is
+    written.
     """
 
 
@@ -153,7 +154,10 @@ class StorageGroupUnknown(RequestError):
 
 
 class BlockMustBeSplit(StorageGroupUnknown):
-    """A block for several databases cannot be written whole. It had no effect; send a block for each database."""
+    """A block (a batch of rows) for several databases cannot be written in one step.
+
+    The call had no effect; send a block for each database.
+    """
 
     kind = ErrorKind.BLOCK_MUST_BE_SPLIT
 
@@ -258,10 +262,12 @@ NO_EFFECT_CODES = frozenset({NotReady.code, NoLeader.code, ReadOnly.code, Status
 
 
 class SlotMoving(NoLeader):
-    """The slot is not served where the request was sent: it moves, has moved, or its replicas are not made yet.
+    """The slot (the unit of data that a data group owns) is not served where the request was sent.
+
+    The slot is moving to another group, has moved, or has no replicas yet.
 
     The call had no effect. `GroupClient.retry_while_moving` routes it again. Subclasses name the other reasons for
-    which a route is out of date. Another node learns only the kind, so it gets each of them as this class.
+    which a route is out of date. Another node learns only the `ErrorKind`, so it gets each subclass as this class.
     """
 
     kind = ErrorKind.SLOT_MOVED
@@ -270,7 +276,8 @@ class SlotMoving(NoLeader):
 class ChangeRunning(RequestError):
     """Another change of nodes or groups is running. This one had no effect.
 
-    Subclasses name other reasons to ask again later. Another node learns only the code, so it gets them as this class.
+    Subclasses name other reasons to ask again later. Another node learns only the code, so it gets each subclass as
+    this class.
     """
 
     code = StatusCode.STILL_EXECUTING_STATUS
@@ -296,7 +303,7 @@ class TooManySeries(RequestError):
     """New series would exceed `series_memory_limit_mb`.
 
     The status code is not one that writers retry, because they would then stop writing the existing series. It is not
-    the code of a wrong type either, for which a continuous query would skip a series permanently.
+    the code of a wrong type either, because a continuous query would then skip a series permanently.
     """
 
     kind = ErrorKind.TOO_MANY_SERIES
@@ -339,7 +346,10 @@ class JobFailed(RequestError):
 
 
 class UnknownGroup(RequestError):
-    """This node is not a member of the data group that the request names by its header node."""
+    """This node is not a member of the requested data group.
+
+    A request names a data group by its header, which is the group's first node.
+    """
 
 
 class NoReplica(UnknownGroup):
@@ -508,7 +518,10 @@ class StartRefused(ClusterError):
 
 
 class DirectoryUnfit(Fault, StartRefused):
-    """A running node stops because of an `UnfitReplica`. Another start would not help."""
+    """A running node stops because a member of one of its groups has lost log entries (`UnfitReplica`).
+
+    Another start would not help.
+    """
 
 
 class ReleaseTooOld(StartRefused):

@@ -38,7 +38,10 @@ class Metrics:
     def __init__(self, measure: Callable[[], list[Sample]] = list) -> None:
         self.log_syncs = Durations()
         self.points_applied = 0
-        """The points that this node's replicas have applied. It changes only in a turn of the replication runtime."""
+        """The points that this node's replicas have applied.
+
+        It changes only in an iteration of the event loop of the replication runtime.
+        """
         self._measure = measure
         self._started_at_s = time.time()
         self._calls: dict[tuple[str, str], Durations] = {}

@@ -160,7 +160,7 @@ MOVED_MODULES: Mapping[str, str] = {
 }
 """The new path of each module or package that has moved, by its old path.
 
-A package takes its modules along, and a new path may have moved again.
+The entry of a package also covers the modules in it, and a new path may have moved again.
 """
 
 

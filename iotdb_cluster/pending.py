@@ -79,7 +79,7 @@ class Pending(Generic[T]):
         callback(self)
 
     def begin(self) -> None:
-        """Start the work that a wait would start, if there is any."""
+        """Start the work that will settle this future, without waiting. In a plain `Pending`, this does nothing."""
 
     def block(self, timeout_s: float | None) -> bool:
         """Block until the future is settled or the timeout is over. Return True if it is settled."""
@@ -128,7 +128,7 @@ class Pending(Generic[T]):
 
 
 class Within(Generic[T]):
-    """A pending value with a deadline. The value may still arrive later, but nobody uses it."""
+    """A pending value with a deadline. Awaiting it raises an error if the deadline passes before the value arrives."""
 
     __slots__ = ("deadline", "error", "pending")
 
@@ -258,7 +258,8 @@ async def while_advancing(
 ) -> T:
     """Wait for a value that depends on the transfer of another thread. Raises `OutcomeUnknown(late)` at the deadline.
 
-    Each new time of `advanced_at_ms` counts as progress of the present request.
+    `advanced_at_ms` returns the time at which that transfer last advanced. Each new time counts as progress of the
+    waiting request, which may extend its deadline.
     """
     seen_ms = advanced_at_ms()
     while not pending.done:

@@ -107,7 +107,10 @@ def is_callable_address(host: str, port: int) -> bool:
 
 
 def _advertised(host: str) -> str | None:
-    """Check an address that other nodes connect to. The address for all interfaces is refused."""
+    """Return why other nodes could not connect to this host, or None if it is valid.
+
+    The address for all interfaces, such as 0.0.0.0, is refused.
+    """
     with suppress(ValueError):
         if ipaddress.ip_address(host).is_unspecified:
             return "must be an address that other nodes can connect to; to listen on every interface set bind_address"
@@ -591,7 +594,10 @@ class Settings:
             )
 
     def check_for_new_cluster(self) -> None:
-        """Raise `StartRefused` for a secret that is only a placeholder. An existing cluster must go on with it."""
+        """Raise `StartRefused` if a secret setting is only a placeholder, such as `${NAME}`.
+
+        Only a new cluster is checked, because an existing cluster must keep working with the secret that it has.
+        """
         if names := self.placeholder_secrets:
             raise StartRefused(
                 f"{names[0]} = {getattr(self, names[0])!r}: a new cluster needs a real value, because anybody could "
@@ -659,7 +665,10 @@ SECRETS = tuple(name for name, item in FIELDS.items() if not item.repr)
 
 
 def check_setting(name: str, value: object, *, shown_as: str = "") -> None:
-    """Raise `StartRefused` unless `value` has the right type and is allowed. The message may use another name."""
+    """Raise `StartRefused` unless `value` has the right type and is allowed.
+
+    The message calls the setting `shown_as`, if that is given.
+    """
     item = FIELDS[name]
     kind, check = type(item.default), item.metadata["check"]
     # bool is an int to Python, but `replica_num: true` is a mistake.

@@ -134,9 +134,9 @@ class Certificates:
 
 
 class CheckedCertificates(Certificates):
-    """Certificates that reject files which other machines would not accept from `host`.
+    """Certificates whose files are rejected at loading if other machines would not accept them from `host`.
 
-    The check is a handshake with itself, in memory.
+    The check is a TLS handshake in memory, with these certificates on both sides.
     """
 
     def __init__(
@@ -213,7 +213,9 @@ def _chain_of(certificate: dict[str, Any], authorities: list[dict[str, Any]]) ->
 
 
 def renewal_of(certificate: dict[str, Any]) -> float:
-    """Return when a certificate should be renewed: a fifth of its life before its end, from 30 days to half a year.
+    """Return when a certificate should be renewed: a fifth of its lifetime before it expires.
+
+    That lead time is at least 30 days, and at most half a year.
 
     Nobody may look at a node for months. But a certificate of 90 days must not cause a standing warning.
     """

@@ -1,4 +1,4 @@
-"""The version of this release, as it is installed, and that of the interface."""
+"""The installed version of this release, and the versions of Apache IoTDB that a node reports to its clients."""
 
 from importlib.metadata import PackageNotFoundError, version
 

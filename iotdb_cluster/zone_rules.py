@@ -55,7 +55,7 @@ def zones_in_use() -> list[str]:
 def zone_of_format_7(name: str) -> tzinfo:
     """Return a zone as releases before 0.7.0 loaded it, preferring the system's files.
 
-    Their continuous queries have computed their windows in it.
+    The continuous queries of those releases have computed their time windows with these rules.
     """
     return ZoneInfo(name)
 

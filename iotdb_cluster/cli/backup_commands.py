@@ -322,6 +322,8 @@ def _mention_last_copies(
 ) -> None:
     """Tell the user if an earlier generation has the last copy of rows that the chosen generation has lost.
 
+    A generation is one run of `backup`.
+
     A nightly backup may have run between the loss of a file and the merge that should bring its rows back.
     """
     from iotdb_cluster.apps.backup.archive import number_of

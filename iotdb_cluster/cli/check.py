@@ -115,7 +115,7 @@ def _lost_end(disk: RealDisk, logs: Logs) -> Iterator[Finding]:
 
 
 def _upgrade_notes(disk: RealDisk, logs: Logs) -> list[Finding]:
-    """Return a note if the next start will convert the directory to a newer format.
+    """Return a note if the directory has format 1, which the next start will convert.
 
     If the conversion is not possible, raise `StartRefused`, as that start would.
     """
@@ -162,7 +162,8 @@ def _is_only_in_data_files(findings: Sequence[Finding]) -> bool:
 
 
 def set_damaged_aside(directory: Path, findings: Sequence[Finding], given_up: Sequence[str] = ()) -> list[str]:
-    """Set a node's damaged data files aside, so that it can run without them, and return lines that describe the loss.
+    """Move a node's damaged data files to its directory `damaged`, so that it can run without them, and return lines
+    that describe the loss.
 
     `findings` is the result of `check_node`. Raises `CommandRefused` if other nodes may have the points, unless
     `given_up` names the files. Nothing is changed if the node would not start anyway.

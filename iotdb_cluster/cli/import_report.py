@@ -28,7 +28,7 @@ def show_progress(bar: ProgressBar, step: str, at: Progress) -> None:
 def describe(layouts: Sequence[Layout]) -> Iterator[str]:
     """Yield lines that describe the detected layout of each file.
 
-    Of several files with the same layout, only the first is described in full.
+    Of consecutive files with the same layout, only the first is described in full.
     """
     before: list[str] = []
     for layout in (each for each in layouts if each.account):

@@ -122,7 +122,8 @@ class MergeCommand:
             yield f"{_points(sum(count for _, count in others))} of {len(others):,} more such series {would}skipped"
 
     def _notes(self, path: str) -> Iterator[str]:
-        """Yield a note if the database had a TTL in the backup, but has none now, for example because it was dropped.
+        """Yield a note if the database had a TTL in the backup, but its live counterpart has none, for example because
+        it was dropped.
 
         A merge never sets a TTL, because that would delete live points.
         """

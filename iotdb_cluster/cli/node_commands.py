@@ -203,7 +203,7 @@ def _conf_of_this_machine() -> Path:
 def _existing_conf() -> Path:
     """Find the configuration of this machine's node, preferring one that has been started.
 
-    A clone has a `conf` that may never have been started.
+    A clone of the repository has a `conf` that may never have been started.
     """
     from iotdb_cluster.cli.local.single_node import configured_among, has_started
     from iotdb_cluster.cli.target import CONF_DIRECTORIES

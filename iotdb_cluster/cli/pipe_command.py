@@ -142,9 +142,10 @@ def _pipe_options(
 
 
 def _centre_tls(ca_file: str | None, cert_file: str | None, key_file: str | None, *, is_wanted: bool) -> dict[str, Any]:
-    """Return the TLS arguments for the session with the centre.
+    """Return the TLS arguments for the session with the centre (the receiving cluster).
 
-    They come from the `--to-...` options. The TLS flags and variables without "to" apply to the edge.
+    They come from the `--to-...` options. The TLS flags and variables without "to" apply to the edge (the sending
+    cluster).
     """
     from iotdb_cluster.tls import Certificates
 
@@ -156,7 +157,7 @@ def _centre_tls(ca_file: str | None, cert_file: str | None, key_file: str | None
 
 @contextmanager
 def _saving_in(directory: Path | None, centre: "PipeClient") -> "Iterator[SavedValues | None]":
-    """Provide the store in which `--overwrite` saves the centre's values, or None if there is no directory.
+    """Provide the store in which `--overwrite` saves the receiving cluster's values, or None if there is no directory.
 
     On exit, tell the user what was saved, however the sender has ended.
     """
@@ -178,7 +179,7 @@ def _saving_in(directory: Path | None, centre: "PipeClient") -> "Iterator[SavedV
 def _exit_if_refused() -> Iterator[None]:
     """Turn a `ClusterError` into a message and exit status 2.
 
-    The usual status 1 would mean that the two sides differ, or that starting again may help.
+    The usual status 1 would mean that the two clusters differ, or that starting again may help.
     """
     try:
         yield
@@ -215,7 +216,7 @@ def _send(centre: "PipeClient", sender: "PipeSender") -> None:
 
 
 def _tell_outcome(centre: "PipeClient", sender: "PipeSender") -> None:
-    """Print how many points the sender has sent. Raises `CommandRefused` if the two sides may still differ."""
+    """Print how many points the sender has sent. Raises `CommandRefused` if the two clusters may still differ."""
     counts = sender.counts
     kilobytes = centre.pace.link_bytes / KIB
     deleted = f", and deleted {counts.deleted_points:,}" if counts.deleted_points else ""

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from iotdb_cluster.apps.disputes.replicas import Dispute, Replicas
 
 SHOWN_DISPUTES = 5
-"""The number of disputes that are shown in detail. Any others are only named."""
+"""The number of disputes (time ranges in which replicas differ) that are shown in detail. Any others are only named."""
 
 UNRESOLVED = 3
 """The exit status while replicas differ, or may differ."""

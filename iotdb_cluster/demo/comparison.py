@@ -22,7 +22,11 @@ READERS = 4
 
 @dataclass(frozen=True, slots=True)
 class Comparison:
-    """The result of comparing one site's data on one node with the files. `fault` is empty if all points are equal."""
+    """The result of comparing the data of one site (a device with a weather station's readings) on one node with the
+    files.
+
+    `fault` is empty if all points are equal.
+    """
 
     site: Site
     node: str

@@ -26,7 +26,7 @@ from iotdb_cluster.storage.columns.frames import Points
 DATABASE = "root.weather"
 FIRST_SITES = 8
 PAUSE_S = 0.4
-"""The pause between two tablets of a writer. It spreads the load over the joining of two nodes."""
+"""The pause between two tablets (batches of rows) of a writer. It spreads the load over the joining of two nodes."""
 
 
 def grow_and_shrink(cluster: LocalCluster, data: Path, plot: Path, console: Console) -> bool:
@@ -105,7 +105,7 @@ def _restart(cluster: LocalCluster, line: TimeLine) -> None:
 
 
 def wrong_beats(node: LocalNode, written: Mapping[str, int]) -> Iterator[str]:
-    """Yield the series of the steady writers whose points on this node differ from what was written."""
+    """Yield the counter series (`SITE.beat.number`) whose points on this node differ from what was written."""
     with SeriesReader((node.ip, node.meta_port)) as reader:
         for site, count in written.items():
             numbers = np.arange(1, count + 1)

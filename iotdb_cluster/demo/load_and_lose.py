@@ -23,7 +23,9 @@ from iotdb_cluster.types.status.report import Report
 
 NODE_COUNT = 3
 LOSE_AT, RETURN_AT = 0.5, 0.75
-"""The fractions of the tablets that are acknowledged when the node is killed, and when it is started again."""
+"""The fractions of the tablets (batches of rows) that are acknowledged when the node is killed, and when it is started
+again.
+"""
 
 
 def load_and_lose(cluster: LocalCluster, data: Path, plot: Path, console: Console) -> bool:

@@ -110,7 +110,10 @@ def exit_status_of(cluster: LocalCluster, node: LocalNode) -> int:
 
 
 def show_shares(cluster: LocalCluster, line: TimeLine, *, are_even: bool = True) -> None:
-    """Wait until nothing moves, and show how much of the data each node has."""
+    """Wait until nothing moves, and show how much of the data each node has.
+
+    With `are_even`, raise `CommandRefused` if a node's share deviates from the mean by more than `UNEVEN`.
+    """
     wait_until_ready(cluster)
     report = cluster.nodes[0].report()
     shares = {node.name: report.share_of(NodeId(node.identifier or 0)) for node in cluster.nodes}

@@ -26,8 +26,8 @@ TYPES = {
 
 @dataclass(frozen=True, slots=True)
 class Station:
-    """The data of one weather station: its tablets in order, and the points that each measurement should
-    end up with.
+    """The data of one weather station: its tablets (batches of rows) in order, and the points that each measurement
+    should end up with.
     """
 
     name: str

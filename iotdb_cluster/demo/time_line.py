@@ -13,7 +13,7 @@ from iotdb_cluster.cli.tables import number_columns, titled_table
 from iotdb_cluster.demo.writers import Writers
 
 INDENT = " " * 10
-"""The width of the time before a step."""
+"""The indentation of a step's details, which is as wide as the time that is printed before the step."""
 
 
 @dataclass(slots=True)

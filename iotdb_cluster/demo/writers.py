@@ -15,7 +15,8 @@ from iotdb_cluster.demo.stations import Site
 LOADERS = 4
 BEAT_S = 0.1
 PAUSE_FACTOR = 10
-"""The length of a steady writer's pause on a slow machine, as a multiple of the duration of a write.
+"""The length of the pause between two small writes of `SteadyWriters` on a slow machine, as a multiple of the duration
+of a write.
 
 The pause leaves the nodes time for their other work.
 """

@@ -1,4 +1,9 @@
-"""Lets large requests and heavy statements wait, or refuses them (docs/internals/overload.md)."""
+"""Lets large requests and heavy statements wait, or refuses them (docs/internals/overload.md).
+
+A large request needs a share of the node's memory *budget*. A statement is *heavy* once it has used some CPU time, and
+then needs a *permit*, of which there are only a few. Each connection has a *ticket*, which holds the share and the
+permit of its running request.
+"""
 
 import threading
 import time
@@ -18,17 +23,22 @@ LIGHT_CPU_S = 0.02
 """The CPU time in one request after which a statement counts as heavy."""
 
 LONG_S = 30.0
-"""The time after which a statement exchanges its permit for one for long work. `LONG_CPU_S` has the same effect.
+"""The time after which a statement exchanges its permit to run for one from a separate pool for long statements.
 
-So an INTO of hours blocks no dashboard. The time is longer than a client waits by default. Otherwise statements that
-are slow only because of each other would let further ones in, and become slower still.
+`LONG_CPU_S` has the same effect.
+
+So a SELECT INTO that runs for hours blocks no dashboard. The time is longer than a client waits by default. Otherwise
+statements that are slow only because of each other would let further ones in, and become slower still.
 """
 
 WAIT_SHARE = 0.25
 """The fraction of its timeout for which a request may wait. The rest is for the work itself."""
 
 DELAYED_BYTES_PER_S = 10_000_000
-"""The lowest rate to which a large request is slowed down while a flush is behind. So a stuck flush refuses nothing."""
+"""The lowest rate to which a large request is slowed down while a flush is behind.
+
+The delay is therefore bounded, and a stuck flush does not make the node refuse requests.
+"""
 FLUSH_POLL_S = 0.02
 
 RECENT_S = 600.0
@@ -38,7 +48,8 @@ RECENT_S = 600.0
 class Admission:
     """The limits that all connections of a node share. `timeout_ms` is the longest timeout of a request.
 
-    A connection has a thread of its own, so its handlers find its ticket by their thread.
+    A connection has a thread of its own, so a handler finds the connection's `Ticket` (its memory and its permit to
+    run) through the current thread.
     """
 
     def __init__(self, *, budget_bytes: int = 1 << 60, permit_count: int = 1 << 30, timeout_ms: int = 1 << 30) -> None:
@@ -46,21 +57,24 @@ class Admission:
         self.budget = FrameBudget(budget_bytes)
         self.client_permits = FairSemaphore(permit_count)
         self.peer_permits = FairSemaphore(permit_count)
-        """The permits for the reads of other nodes.
+        """The permits to run the reads that other nodes request.
 
         A query keeps its permit while another node reads for it. With shared permits, two nodes could deadlock.
         """
         self.long_permits = FairSemaphore(permit_count)
         self.timeout_ms = timeout_ms
         self.is_flush_behind: Callable[[], bool] = lambda: False
-        """True while new points have filled their memory again before the running flush has ended."""
+        """A callback that tells whether new points have filled their memory again before the running flush has ended.
+        """
         self._of_thread = threading.local()
         self._guard = threading.Lock()
         self._refusal_count = 0
         self._refused_at_s = -inf
 
     def issue_ticket(self, has_client_left: Callable[[], bool]) -> "Ticket":
-        """Create the ticket for the connection that the calling thread serves."""
+        """Create the `Ticket`, which tracks the memory and the permit of a request, for the connection that the calling
+        thread serves.
+        """
         ticket = Ticket(self, has_client_left)
         self._of_thread.ticket = ticket
         return ticket
@@ -91,7 +105,7 @@ class Admission:
 
 
 class Ticket:
-    """The memory and the permit that the running request of one connection holds.
+    """The memory and the permit (the right to run a heavy statement) that the running request of one connection holds.
 
     Only that connection's thread uses it.
     """
@@ -100,7 +114,10 @@ class Ticket:
         self.wait_max_s = inf
         """How long the client wants a request to wait at most."""
         self.is_exempt = False
-        """True if the requests need no share of the budget. Those of other nodes carry Raft."""
+        """True if the connection's requests need no share of the memory budget.
+
+        That applies to other nodes, whose Raft messages must not wait.
+        """
         self._admission = admission
         self._has_client_left = has_client_left
         self._share: Share | None = None
@@ -119,7 +136,7 @@ class Ticket:
         self._ends_at_s = time.monotonic() + left_ms / 1000
 
     def end_request(self) -> None:
-        """Free all that the request holds."""
+        """Free the memory and the permit that the request holds."""
         if self._share is not None:
             self._admission.budget.release(self._share)
             self._share = None
@@ -165,7 +182,7 @@ class Ticket:
     def _wait_for_flush(self, size_bytes: int) -> None:
         """Delay a large request while a flush is behind.
 
-        Tablets arrive faster than a flush encodes them. Without this delay, their points would pile up in memory.
+        Large inserts arrive faster than a flush encodes them. Without this delay, their points would pile up in memory.
         """
         left_s = min(self._wait_limit_s(), size_bytes / DELAYED_BYTES_PER_S)
         ends_at_s = time.monotonic() + left_s
@@ -195,7 +212,10 @@ class Ticket:
             self._cost.cpu_s = max(self._cost.cpu_s, time.thread_time() - self._begun_at_cpu_s)
 
     def needs_permit(self) -> bool:
-        """Tell whether the request has become heavy since the first call of this method, and has not queued yet."""
+        """Tell whether the request must now queue for a permit to run.
+
+        That is so if it has used `LIGHT_CPU_S` of CPU time since the first call of this method, and has not queued yet.
+        """
         if self._heavy_at_cpu_s == inf:
             return False
         cpu_s = time.thread_time()
@@ -211,7 +231,9 @@ class Ticket:
         has_begun: bool = False,
         check: Callable[[], None] = lambda: None,
     ) -> None:
-        """Wait for a permit. `user` is None for another node, and `check` raises if the work was stopped.
+        """Wait for a permit to run a heavy statement.
+
+        `user` is None for another node, and `check` raises if the work was stopped.
 
         Raises `Overloaded` if the time is over or the client has left. Work that `has_begun` cannot be repeated, so it
         then goes on without a permit.
@@ -240,7 +262,9 @@ class Ticket:
         self._heavy_at_cpu_s = inf
 
     def move_if_long(self) -> None:
-        """Exchange the request's permit for a free one for long statements, if the request has run for long."""
+        """Exchange the request's permit for one from the pool for long statements, if it has run for long and one is
+        free.
+        """
         if self._held_permit is None:
             return
         self._note_cost()

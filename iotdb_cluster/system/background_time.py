@@ -22,7 +22,9 @@ class Work(StrEnum):
 
 
 CREDIT_MS = {Work.FOLDS: 600_000}
-"""The debt up to which a kind of work goes on without a pause. Late points slow queries down until they are compacted.
+"""The unpaid work time up to which a kind of background work goes on without a pause.
+
+Only compaction has such a credit, because late points slow queries down until they are compacted.
 """
 
 _Account = tuple[Work, int | None]
@@ -35,12 +37,12 @@ class _Clock(Protocol):
 class BackgroundTime:
     """A rate limiter that decides when each kind of background work may take its next step. Any thread may use it.
 
-    The duration of a step becomes a debt of its account, and the next step waits until that is paid. Passing time pays
-    `TIME_SHARE` of itself, in equal parts to all accounts with debts. So an account alone gets the whole budget, and no
-    account waits for the debt of another one, however long that one's steps are.
+    The duration of a step becomes a debt of its account, and the next step waits until that is paid. Each millisecond
+    that passes pays off `TIME_SHARE` milliseconds of debt, divided equally among all accounts with debts. So an account
+    alone gets the whole budget, and no account waits for the debt of another one, however long that one's steps are.
 
-    Each kind has one account. If each replica decides by itself when it works, it names its group and has its own.
-    Otherwise the replica that asks most often would get all the time.
+    Each kind of work has one account. If each replica decides by itself when it works, it names its group and gets an
+    account of its own. Otherwise the replica that asks most often would get all the time.
     """
 
     def __init__(self, clock: _Clock) -> None:
@@ -61,14 +63,14 @@ class BackgroundTime:
         return self.wait_ms(work, group) == 0
 
     def charge(self, work: Work, spent_ms: int, group: int | None = None) -> None:
-        """Add the duration of a step that has just ended to the debt of its account."""
+        """Charge the duration of a finished step to this kind of work, which delays its next step."""
         with self._lock:
             self._pay()
             self._debts_ms[work, group] = self._debts_ms.get((work, group), 0) + spent_ms
 
     @contextmanager
     def step(self, work: Work) -> Iterator[None]:
-        """Charge the duration of the block, even if it fails."""
+        """Charge the duration of the `with` block to this kind of work, even if the block fails."""
         begun_at_ms = self._clock.now_ms()
         try:
             yield

@@ -1,4 +1,5 @@
-"""Files that keep a part of `disk_reserve_mb` for the node, so that no other program can take it.
+"""The ballast: placeholder files that keep a part of `disk_reserve_mb` for the node, so that no other program can take
+it.
 
 A node must write before it can free space: a DELETE goes into the log, and a flush replaces the manifest. So a write
 that finds the disk full deletes pieces of the ballast, and is repeated. It takes only what it needs, because the
@@ -18,14 +19,16 @@ from iotdb_cluster.system.free_space import CANNOT_ALLOCATE, NO_SPACE, FreeSpace
 BALLAST_DIRECTORY = "ballast-pieces"
 
 BALLAST_FILE = "ballast"
-"""The one file of releases before 0.8.0. It counts as ballast, and is used up first."""
+"""The single placeholder file of releases before 0.8.0. It counts as ballast, and is used up first."""
 
 SLACK_BYTES = 1 << 20
-"""The space that the ballast leaves free, for the file system's records, and for small files such as the process id."""
+"""The space that the ballast (the files that reserve disk space) leaves free, for the file system's records, and for
+small files such as the process id.
+"""
 
 _PIECE_BYTES = 1 << 20
 _PIECES_OF_ONE_SIZE = 128
-"""The number of pieces after which their size doubles.
+"""The number of ballast files after which their size doubles.
 
 So even a large reserve has few files, and each is a small part of it.
 """
@@ -46,7 +49,7 @@ class Ballast:
         self._directory = root / BALLAST_DIRECTORY
         self._old_file = root / BALLAST_FILE
         self._listing: tuple[int, Mapping[int, int]] | None = None
-        """The time of the directory's last change, and the pieces that it had then."""
+        """The time of the directory's last change, and the size of each ballast file at that time, by number."""
         self._lock = RLock()
         self._probe_count = 0
 
@@ -64,9 +67,10 @@ class Ballast:
     def with_room(
         self, action: Callable[[], _T], count: int = 0, before_repeat: Callable[[], None] = lambda: None
     ) -> _T:
-        """Run an action that writes about `count` bytes. Repeat it while it lacks space, and some ballast is left.
+        """Run an action that writes about `count` bytes, and repeat it while it fails for lack of disk space.
 
-        `before_repeat` raises if the action must not be repeated.
+        Before each repetition, some of the reserved space (the ballast) is freed. When none is left, the error is
+        raised. `before_repeat` raises if the action must not be repeated.
         """
         if self.beside.is_overstated:
             self._take_in_advance(count)
@@ -99,7 +103,10 @@ class Ballast:
             return has_room
 
     def probe(self, most_bytes: int) -> None:
-        """Run `FreeSpace.probe`. A write that is refused meanwhile waits for its end, and is repeated."""
+        """Test how much space the file system really grants (`FreeSpace.probe`).
+
+        A write that is refused meanwhile waits for the end of the test, and is repeated.
+        """
         with self._lock:
             self.beside.probe(most_bytes)
             self._probe_count += 1
@@ -123,7 +130,10 @@ class Ballast:
             return True
 
     def _pieces(self) -> Mapping[int, int]:
-        """Return the space that each piece holds, by its number. It is asked for often, and seldom changes."""
+        """Return the space that each ballast file holds, by its number.
+
+        The result is cached until the directory changes.
+        """
         try:
             changed_ns = self._directory.stat().st_mtime_ns
             listing = self._listing
@@ -166,7 +176,7 @@ class Ballast:
             self._allocate(self.size() + size)
 
     def grow_to(self, wanted: int) -> bool:
-        """Grow the ballast to this size, or until only the slack is free.
+        """Grow the ballast to this size, or until only `SLACK_BYTES` are free.
 
         Return False if the file system cannot reserve space.
         """
@@ -190,7 +200,7 @@ class Ballast:
             return self.size() >= size
 
     def _allocate(self, size: int) -> bool:
-        """Add pieces until the ballast has this size. False if the file system has refused some of it."""
+        """Add files until the ballast has this size. False if the file system has refused some of it."""
         pieces = self._pieces()
         missing = size - self.size()
         try:
@@ -221,9 +231,12 @@ def _allocate_file(path: Path, length: int) -> None:
 
 
 def free_bytes_of_node(root: Path) -> int:
-    """Compute `Ballast.free_bytes` in a confined process, which may look a file up but not list a directory.
+    """Return the free disk space of a node, including the space that its ballast files reserve.
 
-    Pieces are added and deleted at the end of their numbers. Those after a missing one do not count.
+    Unlike `Ballast.free_bytes`, this works in a confined process, which may look a file up but not list a directory.
+
+    The files are numbered, and only the highest numbers are added and deleted. Files after a missing number do not
+    count.
     """
     pieces = itertools.takewhile(Path.exists, (root / BALLAST_DIRECTORY / str(number) for number in itertools.count()))
     return FreeSpace(root).free_bytes() + _held_bytes(root / BALLAST_FILE) + sum(map(_held_bytes, pieces))

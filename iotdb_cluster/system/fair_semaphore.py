@@ -20,7 +20,7 @@ class Permit:
     user: str
     cost: StatementCost = field(default_factory=StatementCost)
     ends_at_s: float = inf
-    """When its client gives up, on the monotonic clock."""
+    """When the query's client gives up, on the monotonic clock."""
     granted: threading.Event = field(default_factory=threading.Event)
 
 
@@ -30,7 +30,8 @@ class FairSemaphore:
     No user gets all permits, unless there is only one. A free permit goes to the waiting user who has the fewest.
     So busy users cannot keep a further one waiting for long.
 
-    A user runs one costly statement at a time. Those that would run out of time wait behind those that would not.
+    A user runs one costly statement at a time. Costly statements that could not finish before their client gives up
+    wait behind those that could.
     """
 
     def __init__(self, count: int) -> None:

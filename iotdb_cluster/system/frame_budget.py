@@ -27,7 +27,10 @@ class Share:
     wanted_bytes: int = 0
     """The additional bytes for which the request waits."""
     receives_since_s: float = inf
-    """When the request got the memory for the step that is arriving. Infinite while it does not wait for its sender."""
+    """When the request got the memory for the bytes that are arriving now.
+
+    Infinite while it does not wait for its sender.
+    """
     granted: threading.Event = field(default_factory=threading.Event)
 
 
@@ -82,9 +85,10 @@ class FrameBudget:
             self._grant_in_order()
 
     def must_yield(self, share: Share) -> bool:
-        """Tell whether the sender of this request is slow, and keeps others waiting.
+        """Tell whether this request must give up its memory, because its sender is slow while other requests wait.
 
-        The largest such request goes first.
+        Slow requests may keep `SLOW_SHARE` of the budget together, and beyond that the largest one gives up first. The
+        one request that may exceed the budget always gives up if it is slow.
         """
         slow_since_s = time.monotonic() - SLOW_STEP_S
         if share.receives_since_s > slow_since_s or not self.waiting_count:

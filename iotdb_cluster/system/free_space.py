@@ -16,7 +16,9 @@ CANNOT_ALLOCATE = (errno.EOPNOTSUPP, errno.EINVAL)
 
 _LEAST_STEP_BYTES = 1 << 20
 _PROBE_PRECISION = 16
-"""The precision of a probe: it ends when it knows the free space to one part in this many, or to the smallest step."""
+"""The precision of a test allocation (`FreeSpace.probe`): the test ends when it knows the free space to one part in
+this many, or to the smallest step.
+"""
 
 
 class FreeSpace:
@@ -26,7 +28,10 @@ class FreeSpace:
         self._root = root
         self._lock = Lock()
         self._granted_bytes: int | None = None
-        """None while `statvfs` is trusted. Otherwise the result of the last probe or refusal, and our changes since."""
+        """The free space that the file system really grants, or None while `statvfs` is trusted.
+
+        It is the result of the last test allocation or refused write, adjusted by this process's changes since.
+        """
 
     @property
     def is_overstated(self) -> bool:

@@ -14,7 +14,10 @@ _DEBUG_PRIORITY = 7
 
 
 def is_journal(stream: IO[Any]) -> bool:
-    """Tell whether systemd has connected this stream to its journal. The variable alone may be inherited."""
+    """Tell whether systemd has connected this stream to its journal.
+
+    `JOURNAL_STREAM` must match the stream, because a process may have inherited the variable.
+    """
     if not (expected := os.environ.get("JOURNAL_STREAM")):
         return False
     try:

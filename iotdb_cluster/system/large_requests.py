@@ -16,10 +16,12 @@ _NO_TURN = nullcontext()
 
 
 def turn_of(request: bytes) -> AbstractContextManager[None]:
-    """Let a large request wait for its turn, but not longer than `LONGEST_WAIT_S`. Small requests never wait.
+    """Return a context that lets only one large request run at a time.
+
+    A request waits at most `LONGEST_WAIT_S` to enter it. Small requests never wait.
 
     Python runs one thread at a time, but numpy lets the others run in each of its operations. Rows of many devices need
-    hundreds of them. If several requests are at work, most of these operations cause a thread switch.
+    hundreds of such operations. If several requests are at work, most of these operations cause a thread switch.
     """
     return _turn() if len(request) >= LARGE_BYTES else _NO_TURN
 

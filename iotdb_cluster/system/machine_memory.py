@@ -29,7 +29,9 @@ class Memory(NamedTuple):
 
     @property
     def nominal_mb(self) -> int:
-        """The total, rounded up to the size that the machine's owner knows. The kernel keeps some memory for itself."""
+        """The total, rounded up to the advertised size of the machine, a multiple of 512 MB. The kernel keeps some
+        memory for itself.
+        """
         return ceil(self.total_mb / _NOMINAL_STEP_MB) * _NOMINAL_STEP_MB
 
     def share_mb(self, divisor: int, *, least_mb: int, most_mb: int) -> int:
@@ -67,7 +69,10 @@ class _Version(NamedTuple):
     caches: tuple[str, ...]
     """The lines of `memory.stat` for the memory that the kernel frees before it kills."""
     inherited_limit: str = ""
-    """The line of `memory.stat` for the lowest limit of the groups above. A container does not see these groups."""
+    """The line of `memory.stat` for the lowest limit of the parent control groups.
+
+    A container does not see these groups.
+    """
 
 
 _VERSIONS = {

@@ -5,7 +5,7 @@ from contextlib import suppress
 
 
 def allow_open_files() -> None:
-    """Raise this process's limit as far as the system allows. Debian begins with 1,024."""
+    """Raise this process's limit of open files as far as the system allows. Debian begins with 1,024."""
     _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     with suppress(ValueError, OSError):
         resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))

@@ -18,7 +18,7 @@ DECODED_MAX_MB = 512
 """The default limit for the memory that the rows of a backup's file may need at once."""
 
 DECODED_USUAL_MB = 16
-"""An upper bound for the memory that a row group with only numbers needs."""
+"""An upper bound for the memory that a Parquet row group of a backup needs when decoded, if it has only numbers."""
 
 RESULT_FORMATS = ("table", "csv", "json", "parquet")
 """The formats in which `sql` can write a result."""

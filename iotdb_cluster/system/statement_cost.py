@@ -9,7 +9,8 @@ Two such statements at once take twice as long each, which can be more than thei
 """
 
 LONG_CPU_S = 10.0
-"""The CPU time from which a statement counts as long. Others cannot wait for its end, so they run beside it."""
+"""The CPU time from which a statement counts as long. Other statements cannot wait for its end, so they run beside it.
+"""
 
 SLOWDOWN = 4
 """The factor by which a statement's duration may exceed its CPU time on a busy machine."""
@@ -19,7 +20,7 @@ SLOWDOWN = 4
 class StatementCost:
     """The measured cost of a statement.
 
-    All its runs share this object, so those that wait learn from the one that runs.
+    All its runs share this object, so the waiting runs get the measurement of the one that is running.
     """
 
     cpu_s: float = 0.0
@@ -31,5 +32,8 @@ class StatementCost:
         return COSTLY_CPU_S <= self.cpu_s < LONG_CPU_S
 
     def lacking_s(self, left_s: float) -> float:
-        """Return how much more time than `left_s` a run would need to finish for certain, or 0 if it has enough."""
+        """Return how much more time than `left_s` a run would need on a busy machine.
+
+        It is 0 if the time is enough, or if the statement is not costly.
+        """
         return max(0.0, SLOWDOWN * self.cpu_s - left_s) if self.is_costly else 0.0

@@ -94,7 +94,8 @@ class BackgroundNode:
     def start(self, *, show_address: bool = False) -> int:
         """Start the node as a seed node. Wait until it serves, or until it is known which nodes it waits for.
 
-        Returns the exit status for a script: 0 while the node runs. Raises `NodeEnded` with its last message.
+        Returns the exit status for a script: 0, or `STILL_STARTING` after `START_TIMEOUT_S`. If the node exits, this
+        raises `NodeEnded` with its last message.
         """
         if self.is_running:
             pid = running_pid(self.directory)
@@ -334,7 +335,9 @@ class BackgroundNode:
         return self._take_place_of(gone, report, timeout_s)
 
     def _put_other_cluster_aside(self, report: Report) -> None:
-        """Set the directory's content aside if this machine has bootstrapped a second cluster at a member's address."""
+        """Move the data directory's content into a subdirectory if this machine has bootstrapped a second cluster at a
+        member's address.
+        """
         identity = self._identity()
         if identity is None or identity.cluster_id is None or identity.cluster_id.hex() == report.cluster_id:
             return
@@ -352,8 +355,8 @@ class BackgroundNode:
         """Move the content of the directory away, and replace the old node by a new one in this directory.
 
         If the directory has the new node of an earlier call, and that node has not finished, this call continues with
-        it. Raises `CommandRefused` before anything is changed if another member runs here, or if the cluster needs its
-        data.
+        it. Raises `CommandRefused` before anything is changed if another member runs here, or if the cluster needs the
+        data in this directory.
         """
         identity = self._identity()
         if self.is_running and identity is not None and identity.tombstone is not None:
@@ -419,7 +422,10 @@ class BackgroundNode:
         return RemovalResult.GONE
 
     def _check_dispensable(self, old: Node, report: Report) -> None:
-        """Raise `CommandRefused` unless the other nodes have all data of `old`, and can replace it."""
+        """Raise `CommandRefused` unless the other nodes have all data of `old`, and can replace it.
+
+        This also raises if `old` still responds, because this directory is then a clone of it.
+        """
         survey = survey_from(report)
         if old.identifier in survey.reports:
             raise CommandRefused(

@@ -222,7 +222,7 @@ class LocalCluster:
         """Start the nodes, and wait until they are ready and listen on all their ports. Raises `StartRefused`.
 
         Another program may take a port between its choice and the start of its node. Then all nodes start again, and
-        that one gets another port. The arguments are those of `wait_until_ready`.
+        the port that was taken is replaced by another one. The arguments are those of `wait_until_ready`.
         """
         for attempt in range(1, START_ATTEMPTS + 1):
             self.start()
@@ -498,7 +498,7 @@ def remembered_nodes(directory: Path) -> list[LocalNode]:
 
 
 def _check_same(directory: Path, nodes: list[LocalNode], node_count: int, client_port: int | None) -> None:
-    """Raise `StartRefused` if the cluster in a directory has other nodes or ports."""
+    """Raise `StartRefused` if the cluster in a directory has another number of nodes, or another first client port."""
     if len(nodes) != node_count:
         raise StartRefused(
             f"{directory}: holds a cluster of {counted(len(nodes), 'node')}, not {node_count}; "

@@ -132,18 +132,23 @@ class _Growth:
 
     @property
     def _irreplaceable(self) -> list[Node]:
-        """Return the silent members that the cluster would refuse to replace."""
+        """Return the unresponsive members that the cluster would refuse to replace."""
         return [node for node in self._silent if self.survey and group_without_majority(self.survey, node.identifier)]
 
     @property
     def _awaited(self) -> list[Node]:
-        """Return the silent members, except those that a new host replaces by having their address."""
+        """Return the unresponsive members that a new node may have to wait for.
+
+        A member that a new host can replace by having its address is left out.
+        """
         replaced = set(map(self._member_at, self.hosts)).difference(self._irreplaceable)
         return [node for node in self._silent if node not in replaced]
 
     @property
     def _predecessors(self) -> dict[str, Node]:
-        """Map each additional host to the silent member that it should replace, if that member is lost for good."""
+        """Map each host with a new address to an unresponsive member that it should replace, if that member is lost for
+        good.
+        """
         replaceable = [node for node in self._awaited if node not in self._irreplaceable]
         return dict(zip(self._further_hosts, replaceable, strict=False))
 
@@ -293,7 +298,8 @@ class _Growth:
     def forecast(self) -> list[str]:
         """Return the line that says whether the cluster survives the loss of a zone after all steps.
 
-        There is no line if a silent member would remain.
+        There is no line if an unresponsive member would remain, or if the existing node is not running or is to leave
+        its loopback address.
         """
         if self.survey is None or self._leaves_loopback or len(self._awaited) > len(self._predecessors):
             return []
@@ -413,7 +419,9 @@ def _authority(directory: Path, settings: Settings) -> "Authority":
 
 
 def _change_existing(existing: Configuration, content: bytes, authority: "Authority | None") -> list[str]:
-    """Write the changed configuration of the existing node, and its first certificate."""
+    """Write the changed configuration of the existing node, and issue a certificate for it if it had no TLS but gets it
+    now.
+    """
     assert existing.file is not None
     file, settings = existing.file.resolve(), existing.settings
     written, lines = [file], []

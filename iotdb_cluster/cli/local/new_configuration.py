@@ -112,7 +112,10 @@ def write_directory(
     systemd: bool,
     has_default_zone: bool = False,
 ) -> list[str]:
-    """Write the files of one machine. Returns what to tell the user."""
+    """Write the configuration of one machine into `home`, with its certificate and systemd units if wanted.
+
+    Returns what to tell the user.
+    """
     text = as_yaml(values, has_default_zone=has_default_zone)
     lines = [write_file(home / "conf" / YAML_NAME, text.encode(), 0o600)]
     if authority:
@@ -133,7 +136,7 @@ def new_cluster_settings(time_zone: str) -> dict[str, Any]:
 
     The defaults themselves cannot change, because existing clusters rely on them.
 
-    `init` writes these, and the Compose file of docs/containers.md has them as variables.
+    `init` writes these settings, and the Compose file of docs/containers.md has them as variables.
     """
     return {"require_read_schema": True, "time_zone": time_zone, "http_time_zone": time_zone}
 

@@ -86,7 +86,10 @@ class RestartWatch:
         self._sleep = sleep
 
     def wait_until_spared(self) -> None:
-        """Wait until the cluster can spare this node, and it is this node's turn to stop."""
+        """Wait until the cluster can spare this node, and it is this node's turn to stop.
+
+        The nodes get time slots in rotation, so that commands on several machines do not stop nodes together.
+        """
         ends_at_s = self._now_s() + self._timeout_s
         remedy = "the node was not restarted; to restart it anyway, use systemctl, or stop and start"
         while True:
@@ -122,7 +125,7 @@ class RestartWatch:
         return _messages(cluster.problems)
 
     def _next_turn_s(self, cluster: ClusterStatus) -> float:
-        """Return the time at which this node's next time slot begins."""
+        """Return the time at which this node's next time slot for a restart begins."""
         addresses = sorted({(node.ip, node.meta_port) for node in cluster.nodes} | {self._address})
         now_s = self._now_s()
         return now_s + (addresses.index(self._address) * TURN_S - now_s) % (len(addresses) * TURN_S)

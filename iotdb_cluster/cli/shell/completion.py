@@ -52,7 +52,7 @@ class SqlCompleter(Completer):
             yield Completion(text, start_position=-len(word))
 
     def candidates(self, word: str) -> list[str]:
-        """Return the completions of `word`, ignoring case: keywords, functions, series, or the next node of a path."""
+        """Return the completions of `word`, ignoring case: keywords, functions, series, or the next level of a path."""
         if not word:
             return []
         if word.startswith("\\"):
@@ -82,7 +82,7 @@ def _plain(text: str) -> str:
 
 
 def _next_node(path: str, length: int) -> str:
-    """Return the shortest prefix of a path that ends with a whole node and has at least `length` characters.
+    """Return the shortest prefix of a path that ends with a whole level and has at least `length` characters.
 
     Backquotes are not counted.
     """

@@ -1,6 +1,6 @@
 """Finds where a series lacks points, judged by its own usual interval.
 
-The console follows the same rule (gateway/web/outages.js).
+The console follows the same rule (apps/gateway/web/outages.js).
 """
 
 from statistics import median_low

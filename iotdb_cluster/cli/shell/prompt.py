@@ -78,7 +78,7 @@ def run_prompt(session: Session, statements: Statements, console: Console) -> No
 
 
 def ask_to_continue() -> bool:
-    """Wait for a key between two screens; returns False for q and Ctrl-C."""
+    """Wait for a key between two screens; returns False for q, Ctrl-C and Ctrl-D."""
     keys = KeyBindings()
     for key, goes_on in (("enter", True), (" ", True), ("q", False), ("c-c", False), ("c-d", False)):
         keys.add(key)(lambda event, goes_on=goes_on: event.app.exit(result=goes_on))

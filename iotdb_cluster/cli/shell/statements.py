@@ -90,10 +90,10 @@ class Statements:
         self._depth = 0
         self._paused_s = 0.0
         self._has_default_of_prompt = False
-        """True while the session uses the current dialect only because that is the prompt's default."""
+        """True while the session uses the SQL dialect `current` only because that is the prompt's default."""
 
     def begin_prompt(self) -> None:
-        """Switch to the current dialect for the interactive prompt, unless the user has chosen a dialect."""
+        """Switch to the SQL dialect `current` for the interactive prompt, unless the user has chosen a dialect."""
         if not self._session.has_chosen_dialect:
             self._switch_dialect(SqlDialect.CURRENT)
             self._has_default_of_prompt = True

@@ -77,7 +77,8 @@ def _key_count(result: Result) -> int:
 def _column_groups(labels: list[str], columns: list[list[str]], width: int, key_count: int) -> Iterator[list[int]]:
     """Split the columns into groups that fit into `width`, and yield the column indexes of each group.
 
-    Every group begins with the key columns. A column that is too wide gets a group of its own.
+    Every group begins with the first `key_count` columns, which identify a row. A column that is too wide gets a group
+    of its own.
     """
     widths = [
         BESIDE_CELL + max(map(cell_len, (*lines_of_label(label), *columns[at]))) for at, label in enumerate(labels)

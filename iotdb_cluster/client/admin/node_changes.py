@@ -52,10 +52,16 @@ REFUSED_S = 5.0
 """How long a refusal must last to count as final. An election may cause shorter refusals."""
 
 NODE_REFUSED_S = 10.0
-"""Like `REFUSED_S`, but for a removal that a replacement node requests, because a node retries more slowly."""
+"""How long the cluster must refuse a removal that a replacement node requests, before that counts as final.
+
+It exceeds `REFUSED_S`, because a node retries more slowly.
+"""
 
 PASSING = frozenset({StatusCode.STILL_EXECUTING_STATUS, NoLeader.code, OutcomeUnknown.code, Unreachable.code})
-"""The codes of transient errors. A retry is safe, because setting the same replica count twice changes nothing."""
+"""The status codes of transient errors, after which a request is repeated.
+
+That is safe, because setting the same replica count twice changes nothing.
+"""
 
 _REASONS_TO_WAIT = (
     cluster_checks.no_quorum,
@@ -168,7 +174,7 @@ class Removal(_Watch):
         """Wait until a new node has taken the place of the node `identifier`. Raises `NodeEnded` or `CommandRefused`.
 
         The new node requests the removal itself, unless it was started without being told to replace a node. With
-        `must_ask`, this method requests the removal once the new node is on the ring.
+        `must_ask`, this method requests the removal once the new node has its place on the ring of nodes.
         """
         assert self.identifier is not None, "a successor replaces one known node"
         ends_at_s = time.monotonic() + timeout_s
@@ -270,7 +276,8 @@ class Removal(_Watch):
     def _ask_each(self, member: Node, ends_at_s: float) -> int | None:
         """Send the removal request to each node in turn, and return the first response other than "ask again", or None.
 
-        A final refusal raises `CommandRefused`.
+        A refusal for lack of disk space raises `CommandRefused`. Other refusals are recorded, and the next node is
+        asked.
         """
         for address in self.asked:
             timeout_ms = int(min(CALL_TIMEOUT_MS, max(1.0, ends_at_s - time.monotonic()) * 1000))
@@ -345,7 +352,7 @@ class ReplicaChange(_Watch):
     def _is_entered(self) -> bool:
         """Send the new replica count to each node in turn, and tell whether one has accepted it.
 
-        Return False if the cluster is busy, and raise `CommandRefused` if it refuses the change.
+        Return False if all nodes are busy or unreachable, and raise `CommandRefused` if the cluster refuses.
         """
         for address in self.asked:
             try:

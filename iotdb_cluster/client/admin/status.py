@@ -43,7 +43,7 @@ class NodeStatus:
     table_version: LogIndex | None
     slots: int
     storage_groups: tuple[str, ...]
-    """The databases with a part in this node's own data group, sorted."""
+    """The databases with data in the data group that this node heads, sorted."""
     state: str = "voter"
     """The node's state in the meta group: joining, learner, voter or leaving."""
     silent_s: float | None = None
@@ -81,7 +81,7 @@ class MemberStatus:
 
 @dataclass(frozen=True, slots=True)
 class GroupStatus:
-    """One group, as its members with the highest term report it."""
+    """The state of one group: its leader in the highest reported term, and the progress of each responding member."""
 
     group: str
     header: NodeId | None
@@ -179,14 +179,14 @@ class ClusterStatus:
     """
     replica_copies: tuple[ReplicaCopyStatus, ...] = ()
     comparisons: dict[NodeId, ComparisonReport | None] = field(default_factory=dict)
-    """The latest comparison of replicas in each data group with several voters, by header.
+    """The latest comparison of replicas in each data group with several voters, by the group's header (its first node).
 
     A value is None if no running member has made a comparison.
     """
 
     @property
     def can_write(self) -> bool:
-        """Tell whether a majority agreed, and every group with slots has a leader."""
+        """Tell whether a majority agreed, every listed group has a leader, and no group with slots is missing."""
         led = {group.header for group in self.groups if group.leader is not None}
         owners = {node.identifier for node in self.nodes if node.slots}
         return self.quorum_ms is not None and len(led) == len(self.groups) and owners <= led

@@ -3,7 +3,7 @@
 To add one:
 
 1. If the reports lack the fact, add a field with a default in `types/status/report.py`, and fill it in
-   `node/reports/reporting.py`.
+   `server/node/reports/reporting.py`.
    Nodes of earlier releases send no such field, so the default must not look like a problem.
 2. Write a function from a `HealthSurvey` to its findings, in the module of its subject, and enter it in `CHECKS`.
 3. Add its row to the faults or the warnings in docs/problems.md.

@@ -15,8 +15,8 @@ from iotdb_cluster.types.status.report import Report, group_name
 def lacks_room(report: Report, group: GroupSurvey) -> bool:
     """Tell whether a node lacks the disk space to catch up in this group.
 
-    A node that is not copying a snapshot catches up from the log, and refuses inserts once half of its disk reserve is
-    used.
+    A node that is not copying a snapshot catches up from the log, and refuses inserts once less than half of
+    `disk_reserve_mb` is free.
     """
     if group.header is None:
         return False
@@ -39,7 +39,9 @@ def missing_room_text(report: Report, groups: Sequence[GroupSurvey]) -> str:
 
 
 def incomplete_text(report: Report) -> str:
-    """Return an extra sentence that warns of the node's incomplete replicas, or an empty string if it has none."""
+    """Return an extra sentence that warns of the node's incomplete replicas (whose files are being replaced in steps),
+    or an empty string if it has none.
+    """
     names = ", ".join(group_name(view.header) for view in report.groups if view.is_incomplete)
     if not names:
         return ""

@@ -11,7 +11,7 @@ from iotdb_cluster.types.identity import NodeId
 from iotdb_cluster.types.status.report import group_name
 
 PURGE_STUCK_MS = 60_000
-"""How long the purge of a dropped database may wait before it counts as stuck.
+"""How long the purge (the deletion of a dropped database in its data groups) may wait before it counts as stuck.
 
 The limit is fixed, because a purge is one entry in the log of each group, whatever the size of the database.
 """
@@ -103,8 +103,10 @@ def replica_copying(survey: HealthSurvey) -> Iterator[Finding]:
 
 
 def _groups_behind(survey: HealthSurvey, node: NodeId, *, by_move: bool) -> list[GroupSurvey]:
-    """Return the groups in which a node lags: because of a move if `by_move` is set, and otherwise for
-    other reasons.
+    """Return the groups in which a node lags.
+
+    With `by_move`, these are the groups where it is still copying the files of a slot move, and otherwise all the
+    others in which it lags.
     """
     groups = [group for header, group in survey.groups.items() if (header, node) in survey.behind_s]
     return [group for group in groups if _is_behind_by_move(survey, group, node) == by_move]

@@ -55,7 +55,7 @@ def removal_command(survey: HealthSurvey, node: Node) -> str:
 
 
 def _running_successor(survey: HealthSurvey, node: Node) -> Report | None:
-    """Return the report of the node that runs at this member's address, or that has joined to replace the member."""
+    """Return the report of the node that runs at this member's address, or that has joined to replace it, or None."""
     successor = survey.newest.successors.get(node.identifier)
     return survey.answer_at(node) or (None if successor is None else survey.reports.get(successor))
 
@@ -106,7 +106,8 @@ def remedy_for_lost_majority(survey: HealthSurvey, group: GroupSurvey) -> str:
 
 
 def _is_on_ring(survey: HealthSurvey, node: NodeId) -> bool:
-    """Tell whether the node has a place on the ring and is not leaving.
+    """Tell whether the node has a place on the ring (the order of nodes from which data groups are formed), and is not
+    leaving.
 
     A replacement node gets its place just before it becomes a voter, so a learner may count, too.
     """
@@ -121,7 +122,7 @@ def _staying(survey: HealthSurvey) -> list[NodeId]:
 def group_without_majority(survey: HealthSurvey, node: NodeId) -> str | None:
     """Return the name of a group that lacks the majority needed to remove this node, or None.
 
-    The leader's version of this rule is in `metagroup.majorities`.
+    The leader's version of this rule is in `cluster.metagroup.membership.majorities`.
     """
     others = [each for each in _staying(survey) if each != node]
     replica_num = survey.newest.replica_num or 1

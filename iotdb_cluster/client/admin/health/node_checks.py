@@ -21,8 +21,8 @@ RENEW_DAYS = 30
 _UNLESS_RESCUED = "But if that cluster was restored from the data of this one, stop this one's nodes instead."
 """A caveat for the advice about a node of another cluster.
 
-A node that survived the loss of a majority sees the rescued cluster at the addresses of its old members, and must not
-be taken for the valid one.
+A node that survived the loss of a majority sees the rescued cluster at the addresses of its old members, but the
+survivor's own cluster must not be taken for the valid one.
 """
 
 
@@ -235,7 +235,7 @@ def _replaced_by(survey: HealthSurvey, node: NodeId) -> list[NodeId]:
 
 
 def _awaited(survey: HealthSurvey, changing: NodeId) -> str:
-    """Return a sentence that names the silent members for which a membership change may wait, or an empty string.
+    """Return a sentence that names the unresponsive members for which a membership change may wait, or an empty string.
 
     A change waits for every node that is to join a group, so a silent member can hold it up.
 

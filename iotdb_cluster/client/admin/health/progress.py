@@ -31,7 +31,7 @@ class _Goal:
     index: LogIndex
     since_s: float
     has_met_one: bool
-    """True if the group or voter has reached this goal or an earlier one, which shows that it works."""
+    """True if the group or voter has reached this goal (a log index) or an earlier one, which shows that it works."""
 
 
 class ProgressWatch:
@@ -44,7 +44,10 @@ class ProgressWatch:
         """True if only a later survey can tell whether some group or voter works."""
 
     def note(self, survey: HealthSurvey, now_s: float) -> HealthSurvey:
-        """Record a survey, and return a copy that lists the groups and voters that have missed their goals."""
+        """Record a survey, and return a copy that lists the groups and voters that have missed their goals.
+
+        A goal is a log index that a group must commit, or that a voter must apply, within a time limit.
+        """
         longest_election_ms = max((each.election_timeout_ms for each in survey.reports.values()), default=0)
         patience_s = max(PATIENCE_S, ELECTIONS * longest_election_ms / 1000)
         with self._guard:
@@ -85,7 +88,10 @@ class ProgressWatch:
         return goals
 
     def _next_goal(self, key: _Key, reached: LogIndex, wanted: LogIndex, now_s: float) -> _Goal:
-        """Return the goal of a group or voter: its previous goal until that is reached, and then the index `wanted`."""
+        """Return the log index that a group or voter must reach next.
+
+        Its previous goal stays until `reached` gets there, and then `wanted` becomes the goal.
+        """
         last = self._goals.get(key)
         if reached >= wanted or (last is not None and reached >= last.index):
             return _Goal(wanted, now_s, has_met_one=True)

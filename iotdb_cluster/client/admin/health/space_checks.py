@@ -86,7 +86,7 @@ def _remedy(cluster: Report) -> Iterator[str]:
 
 
 def _is_pending(space: WaitingSpace) -> bool:
-    """Tell whether the operator should wait for this space to be freed before deleting more.
+    """Tell whether the operator should wait for the space of these deleted points to be freed before deleting more.
 
     A TTL always leaves some points that no flush has counted yet, and those are no reason to wait.
     """

@@ -72,9 +72,15 @@ class HealthSurvey:
     refusals: Mapping[Address, str] = field(default_factory=dict)
     """Why the request for a report has failed at a meta port, if a cause is known, such as TLS or a failed look-up."""
     stalled_s: Mapping[NodeId | None, float] = field(default_factory=dict)
-    """The groups that have committed nothing for too long: by header, a lower bound on how long."""
+    """The groups that have committed nothing for too long.
+
+    The value is a lower bound on how long, and the key is the group's header (its first node).
+    """
     behind_s: Mapping[tuple[NodeId | None, NodeId], float] = field(default_factory=dict)
-    """The voters that have lagged behind their group for too long: by header and node, a lower bound on how long."""
+    """The voters that have lagged behind their group for too long.
+
+    The value is a lower bound on how long, and the key is the group's header (its first node) and the voter.
+    """
 
     @cached_property
     def newest(self) -> Report:
@@ -157,9 +163,7 @@ class HealthSurvey:
         return {header: GroupSurvey(header, views[header], self._voters(header, views[header])) for header in headers}
 
     def _voters(self, header: NodeId | None, views: Mapping[NodeId, GroupReport]) -> tuple[NodeId, ...]:
-        """Return a group's voters according to the member with the most recent log, or else according to
-        the meta log.
-        """
+        """Return a group's voters according to the member with the most recent log, or else to the meta log."""
         informed = [view for view in views.values() if view.members]
         if informed:
             return max(informed, key=lambda view: (view.commit_index, view.last_index)).members
@@ -199,7 +203,7 @@ class HealthSurvey:
     def awaits_bootstrap(self) -> bool:
         """Tell whether the surveyed node has never been in a cluster.
 
-        A restarted node also does not know its cluster for a while (it is `blind`), but it still has its groups.
+        A restarted node also does not know its cluster for a while (`Report.blind`), but it still has its groups.
         """
         return self.newest.blind and (bool(self.newest.waits_for) or not self.newest.groups)
 

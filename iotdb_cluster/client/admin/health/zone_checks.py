@@ -78,7 +78,10 @@ def _has_several_zones(survey: HealthSurvey) -> bool:
 
 
 def _member_zones(survey: HealthSurvey) -> ZonesByGroup:
-    """Return the zones of each group's voters, by header. A voter that has been removed meanwhile is left out."""
+    """Return the zones of each group's voters, by the group's header.
+
+    A voter that has been removed meanwhile is left out.
+    """
     zones = zones_in(survey)
     return {group.header: [zones[node] for node in group.voters if node in zones] for group in survey.needed_groups}
 

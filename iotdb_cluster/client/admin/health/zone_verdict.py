@@ -45,7 +45,10 @@ def zones_in(survey: HealthSurvey) -> dict[NodeId, str]:
 
 @dataclass(frozen=True)
 class ZonePlan:
-    """The ring that a cluster will have after its pending changes, used to judge whether it survives a zone's loss."""
+    """The order of nodes (the ring) and their zones, as a cluster will have them after its pending changes.
+
+    Each data group consists of neighbours on the ring, so this tells whether the cluster survives the loss of a zone.
+    """
 
     ring: Sequence[Place]
     addresses: Mapping[NodeId, str]
@@ -88,8 +91,9 @@ class ZonePlan:
         return is_safe(order_of(self.ring), self.replica_num)
 
     def forecast(self) -> list[str]:
-        """Return the line that a command prints about the zone safety after its change, or no line for a
-        single zone.
+        """Return the line in which a command says whether the cluster will survive the loss of a zone.
+
+        For a single zone, the list is empty.
         """
         if len(self.zones) < 2:
             return []
