@@ -44,7 +44,7 @@ class PreparedBlock:
     """
 
     plan: BlockPlan | None
-    """None if no row is left."""
+    """The write of the accepted rows, or None if no row was accepted."""
     is_changed: bool
     creations: tuple[CreateSeriesPlan, ...]
     kept: Positions | None
@@ -79,7 +79,10 @@ def takes_values(series_type: DataType, values: Values, given: DataType, rules: 
 
 
 class BasePlanner:
-    """The base class of the block planners, with the rules for refusals and new series that both share."""
+    """The base class of `BlockPlanner` and `SparsePlanner`, which prepare a block of inserted rows for the Raft log.
+
+    It has the rules that both share: which rows are refused, and how missing series are created.
+    """
 
     def __init__(self, plan: BlockPlan, *, auto_create: bool) -> None:
         self._database = plan.database

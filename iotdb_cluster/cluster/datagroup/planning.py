@@ -102,8 +102,10 @@ def check_target(kind: PlanKind, path: str) -> None:
 
 @value
 class PlannedBlock:
-    """A block of inserted rows in a batch of plans. `position` is its index in the batch's payloads, or None if no row
-    is left.
+    """The result of preparing one block of inserted rows for the Raft log, as part of a batch of requested changes.
+
+    `position` is the index of the block's log entry in `Prepared.payloads`. It is None if no row was accepted, so that
+    the block needs no entry.
     """
 
     position: int | None

@@ -55,7 +55,11 @@ def order_of(ring: Iterable[Place]) -> Order:
 
 
 def groups_of(order: Order, replica_num: int) -> list[Order]:
-    """The zones of the members of each data group."""
+    """Return the failure zones of the members of each data group.
+
+    `order` has the zone of each node, in the order of the ring. Each node forms a group with the nodes that follow it,
+    up to `replica_num` members in all.
+    """
     size = min(replica_num, len(order))
     return [(order + order)[first : first + size] for first in range(len(order))]
 

@@ -271,9 +271,16 @@ class StoreJobs:
         after each job.
 
         Old and new files exist together for a while, so files of more than `most_bytes` in total are not chosen. The
-        job stops without an effect if `should_stop` returns true, or if the points in memory reach twice their limit. A
-        *split*, which gives the buckets of a move files of their own, may continue up to four times the limit. Only a
-        split takes a `postponed` file. Raise `Busy` if another job runs.
+        job stops without an effect if `should_stop` returns true, or if the points in memory exceed twice their limit.
+        Raise `Busy` if another job runs.
+
+        A *split* is a job that writes separate files for the buckets (hash partitions of the devices) that are moving
+        to another data group. It may continue up to four times the memory limit. With `only_splits`, no other job is
+        chosen. Only a split takes a `postponed` file, whose compaction is paused after a lack of memory or repeated
+        crashes.
+
+        `may_fold` also allows jobs that rewrite much data for a few late or deleted points. Data before the timestamp
+        `ordered_before` will probably be rewritten sorted by series soon, so its files are merged less eagerly.
         """
         self.check_idle()
         self._compaction_room = most_bytes

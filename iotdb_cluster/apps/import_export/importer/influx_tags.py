@@ -1,6 +1,8 @@
-"""Keeps the series in InfluxDB's CSV apart, and at the paths where a collector continues them.
+"""Chooses and checks the device paths for an import of InfluxDB's CSV, so that different series never share a path.
 
-The default path of a row has only the values of its tags. So `line=a` and `site=a` would share it.
+The default path of a row has only the values of its tags, so `line=a` and `site=a` would share it. Such an import is
+refused, unless the user asks for the paths of a *collector*: a program such as Telegraf that writes line protocol to
+our gateway. Those paths keep different tag keys apart, and the collector's later points go to the imported series.
 """
 
 from collections.abc import Sequence

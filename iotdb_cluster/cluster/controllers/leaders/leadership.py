@@ -142,9 +142,11 @@ class LeadershipController:
         self._failed_terms: dict[GroupId, int] = {}
 
     def check_node(self, now_ms: int) -> None:
-        """Run the probes, and hand all groups over if this node is partly cut off or reluctant to lead.
+        """Probe the network links to the other nodes, and try to hand over the groups that this node should not lead.
 
-        This must also work while the node knows no meta leader.
+        A node that is cut off from some of the others offers each group to a suitable member. A node with a slow disk
+        or the setting `avoid_leading` offers each group to a member that is more willing to lead. This must also work
+        while the node knows no leader of the meta group.
         """
         state, members = self._cluster.state, self._members()
         self._note_failures(members, now_ms)

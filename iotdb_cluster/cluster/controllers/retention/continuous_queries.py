@@ -119,9 +119,11 @@ class ContinuousQueryController:
         return max(0, self._look_at_ms - self._context.clock.now_ms())
 
     async def run(self, after_step: Callable[[], Awaitable[None]]) -> None:
-        """Run one round if it is due: report the changed time ranges of the data groups that this node leads.
+        """Do this node's periodic work for continuous queries and pipes, if it is due.
 
-        The meta group's leader also runs the due rounds of expiry, and lets each query take one step.
+        For each data group that it leads, the node tells the meta group in which time ranges points have changed. The
+        meta group's leader also has points deleted whose TTL has passed, in the databases that continuous queries or
+        pipes read. It then lets each continuous query take one step.
         """
         if self.due_in_ms > 0:
             return

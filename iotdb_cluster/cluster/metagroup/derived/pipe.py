@@ -71,7 +71,11 @@ class PipeOptions(NamedTuple):
 
 
 class Sweep(NamedTuple):
-    """The progress of a pipe's daily comparison through the older history, and when that comparison last ended."""
+    """The saved progress of the daily comparison between the source and the target of a pipe (a replication link).
+
+    Each comparison covers the last two days, and a part of the older data. `next_time` is the timestamp at which the
+    next one continues in the older data. `ended_at_ms` is when the last finished comparison ran, or 0 before the first.
+    """
 
     next_time: int = LEAST_TIME
     ended_at_ms: int = 0

@@ -117,7 +117,8 @@ def suits_one_file(columns: Collection[ColumnKey], rows: int, used_cells: int, k
 def layout_of_shares(shares: Iterable[Share], kind_cells: int) -> Layout:
     """Distribute devices over files by their columns.
 
-    Devices with similar columns get their own file if that saves at least `kind_cells` empty cells.
+    If a common file would be mostly empty, devices with similar columns get their own file. That file must save at
+    least `kind_cells` empty cells, and hold at least one in `_OWN_FILES_MAX` of all filled cells.
     """
     kinds = _kinds_of(shares)
     width = min(COLUMNS_MAX, len(frozenset[ColumnKey]().union(*[kind.columns for kind in kinds])))

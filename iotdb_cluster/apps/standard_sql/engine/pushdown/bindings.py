@@ -16,7 +16,12 @@ from iotdb_cluster.apps.standard_sql.engine.templates import find_all, has_only,
 
 
 class Bindings:
-    """Connects the relations of one statement with its tables, and names the relations that the pushdown adds."""
+    """Name lookup in the syntax tree of one statement, for the rules that push work down to the nodes.
+
+    A *relation* is an item of a FROM clause, such as a table name or a subquery. This class finds the relation to which
+    a column belongs, and the user's table or the in-memory rows that a relation names. It also makes up unique names
+    for the relations that the rules add.
+    """
 
     def __init__(self, find: Callable[[exp.Table], Table | pa.Table]) -> None:
         self._find = find
