@@ -41,7 +41,10 @@ class NameLookup:
         if ANY_NODES not in prefix and self._count(wider + below):
             return f"{problem}; try {self.text(wider)}, which includes all levels below."
         similar = self.similar(prefix + below)
-        return f"{problem}; try {self.text(similar)}." if similar and self._count(similar) else f"{problem}."
+        # The series itself is found if it has been created in the meantime.
+        if similar is None or similar == prefix + below or not self._count(similar):
+            return f"{problem}."
+        return f"{problem}; try {self.text(similar)}."
 
     def hints(self, paths: Sequence[Sequence[str]]) -> list[str]:
         """Return the `hint` for each of the first `MOST_CHECKED` pairs of prefix and suffix that matches no series.

@@ -8,6 +8,7 @@ from itertools import count
 import numpy as np
 import pytest
 
+from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.cluster.controllers.retention import continuous_queries
 from iotdb_cluster.errors import RequestError, SlotMoving
@@ -282,7 +283,9 @@ def test_a_read_of_one_device_asks_only_its_group(nodes, sessions, old, db, monk
         assert 1 == len(rows(session, f"SELECT LAST b FROM {device}"))
     assert 2 == len(rows(sessions[0], f"SELECT * FROM {device}"))
     assert 2 == len(rows(sessions[0], f"SELECT LAST * FROM {device}"))
-    assert [] == rows(sessions[0], f"SELECT none FROM {device}")
+    # A user's session would go on to look for a similar name in all groups.
+    with InternalSession([nodes[0].client_address], dialect="current") as without_suggestions:
+        assert [] == rows(without_suggestions, f"SELECT none FROM {device}")
     assert {group_of(nodes, db, device)} == asked
     assert 2 * 7 == len(old.query(f"SELECT hall FROM {db}").columns)
 
