@@ -16,7 +16,8 @@ log = structlog.get_logger()
 PART_MAX_CHARACTERS = 2_000
 """The most characters that one audit log line has in each of its fields `details`, `statement` and `objects`.
 
-System logs such as journald cut or split much longer lines.
+System logs such as journald cut or split much longer lines. In `objects`, only the names count, and a single longer
+name is not cut.
 """
 
 _RELEASED_SPELLING = {

@@ -179,6 +179,8 @@ class Databases:
         """Record in the meta log how far the TTLs have expired points by now. Call this before a TTL changes or ends.
 
         Continuous queries need the record, so that they do not compute windows again from the remaining points.
+        Databases whose expiry waits for continuous queries or pipes are left out, because their expiry is recorded
+        separately.
         """
         state = self._cluster.ready_state()
         if state.ttls and supports(state.format, Feature.CONTINUOUS_QUERIES):

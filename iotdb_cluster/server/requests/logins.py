@@ -77,7 +77,8 @@ class _Address:
 class Logins:
     """Checks user names and passwords, and delays logins from addresses with recent failures.
 
-    Any thread may call it. If threads race, a failure may not be counted.
+    Any thread may call it. A right password is delayed only if the same user's last login from that address has failed.
+    If threads race, a failure may not be counted.
     """
 
     def __init__(self, context: Context, cluster: ClusterView, group_client: GroupClient) -> None:
@@ -195,7 +196,7 @@ class Logins:
         return self._context.hasher.cost_in(self._cluster.state.format)
 
     async def _renew_weak_hash(self, name: str, password: str, secret: str) -> None:
-        """Replace a user's stored password hash if it is weaker than new ones.
+        """Try to replace a user's stored password hash if it is weaker than new ones.
 
         This happens at a login, because only then is the plain password known.
         """

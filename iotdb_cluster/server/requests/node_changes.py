@@ -246,8 +246,8 @@ class NodeChanges:
     async def _choose(self, nodes: list[Node], identifier: NodeId, deadline: Deadline) -> Node:
         """Choose which node to remove, of the members that have the same address.
 
-        That is the node with this identifier. If none has it, it is a node other than the one that now responds at the
-        address.
+        That is the node with this identifier. If none has it, it is the only node, or of several, one other than the
+        node that now responds at the address. `RequestError` is raised if there are several and none responds.
         """
         named = [node for node in nodes if node.identifier == identifier]
         if named or len(nodes) == 1:

@@ -31,7 +31,10 @@ _COLUMNS = (
 
 
 def record_refusals(node: NodeParts, session: Session, errors: Iterable[RequestError | None]) -> None:
-    """Record the errors of one request's rows or statements for SHOW REFUSED WRITES."""
+    """Record the errors of one request's rows or statements for SHOW REFUSED WRITES.
+
+    Errors that clients retry are left out, and at most `CAUSES_OF_REQUEST_MAX_COUNT` distinct messages are recorded.
+    """
     causes = dict.fromkeys(error.message for error in errors if error is not None and is_listed(error))
     record_causes(node, session, session.login.address, list(islice(causes, CAUSES_OF_REQUEST_MAX_COUNT)))
 
@@ -58,7 +61,8 @@ def record_failed_login(node: NodeParts, name: str, address: str) -> None:
 async def show_refused_writes(node: NodeParts, session: Session) -> Answer:
     """Execute SHOW REFUSED WRITES: list the refusals that all nodes have recorded, newest first.
 
-    A warning names the nodes that could not be asked.
+    A user without MAINTAIN and the privilege to read all series sees only that user's own refusals. A warning names the
+    nodes that could not be asked.
     """
     writer = None if _sees_all(Permissions(node, session)) else _writer_of(session)
     state = node.cluster.ready_state()

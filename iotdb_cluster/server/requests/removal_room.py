@@ -24,7 +24,8 @@ async def check_room(
 
     Raises `DiskNearlyFull` if one of them would become too full to accept writes, or `ChangeRunning` if that is not
     certain yet because data is still moving. The removal of a dead node always passes: its groups already lack a
-    replica, so each new replica that fits is a gain.
+    replica, so each new replica that fits is a gain. While data is moving, the removal also passes if the node is the
+    only stalled one, because the move may be waiting for it.
 
     If a new node replaces the removed one, `after_takeover` is the list of members with the new node in its place.
     """

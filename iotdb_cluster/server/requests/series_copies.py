@@ -67,7 +67,11 @@ async def send_by_region(
 async def _without_taken_aliases(
     plans: Sequence[CreateSeriesPlan], catalog: CatalogReader
 ) -> tuple[list[CreateSeriesPlan], list[str]]:
-    """Return the plans without the aliases that other series have by now, and the paths of the series that lost one."""
+    """Return the plans without the aliases that other series have by now, and the paths of the series whose alias is
+    taken.
+
+    If a plan has several devices, an alias that is taken in one of them is removed for all of them.
+    """
     alias_paths = {
         paths.series_path(device, new.name): paths.series_path(device, paths.node_of(value))
         for plan in plans

@@ -64,7 +64,8 @@ class Session:
     protocol: ClientProtocol = ClientProtocol.V2020
     """The client's protocol.
 
-    Sessions of the 2020 protocol end after a long idle time, and others with their connection.
+    The session last opened on a connection ends with that connection. Sessions of the 2020 protocol also end after a
+    long idle time.
     """
     last_used_ms: int = 0
     follows_redirects: bool = True

@@ -84,7 +84,10 @@ class BackupService:
         return Deadline.after(self._context.clock, self._context.settings.connection_time_out_ms)
 
     async def catalog(self, session_id: int, session: Session) -> structs.CatalogAnswer:
-        """Return the state of the meta group for a backup, with everything that was acknowledged before this call."""
+        """Return the state of the meta group for a backup, with everything that was acknowledged before this call.
+
+        The main account's password hash is left out, unless the caller is that account.
+        """
         cluster, deadline = self._node.cluster, self._admitted(session)
         await cluster.catch_up(deadline)
         # Between two turns, the indexes belong to the state.

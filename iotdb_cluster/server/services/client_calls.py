@@ -34,7 +34,10 @@ class ClientCalls(Generic[Status]):
         self._success, self._done, self._saying = success, done, saying
 
     def recording_refusals(self, handler: RowHandler) -> RowHandler:
-        """Wrap a handler that writes rows, so that its errors are recorded for SHOW REFUSED WRITES."""
+        """Wrap a handler that writes rows, so that its errors are recorded for SHOW REFUSED WRITES.
+
+        Nothing is recorded for a session whose client reports its refusals itself.
+        """
 
         async def write(request: Any, session: Session) -> Any:
             try:

@@ -91,7 +91,8 @@ class IncompleteWindows:
     def _first_window(self, time: int, line_gap: int) -> int:
         """Return the start of the first window whose result a point at `time` affects.
 
-        With linear interpolation, a point also affects the `line_gap` of time before it.
+        With linear interpolation, a point also affects the `line_gap` of time before it. The result is `LEAST_TIME` if
+        the query has windows and `time` is not after the first time that the run needs.
         """
         if not self._has_windows:
             return time

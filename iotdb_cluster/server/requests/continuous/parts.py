@@ -139,6 +139,7 @@ class SourceParts:
         """Return, for each pattern in SELECT, the matching series whose data type the selected function accepts.
 
         Other series are skipped silently if a wildcard matched them, and are recorded in `unfit` if they were named.
+        Only SELECT items with exactly one path are checked.
         """
         found = {pattern: self._catalog[pattern] for pattern in _selected_patterns(self._query)}
         for item in self._query.items:

@@ -42,7 +42,10 @@ from iotdb_cluster.types.write_rules import CURRENT_WRITES, RESULT_WRITES
 log = structlog.get_logger()
 
 _CELLS_MAX = 1_000_000
-"""The approximate limit on the results of one run. A run also covers at most a day, or an hour without GROUP BY."""
+"""The approximate limit on the results of one run. A run also covers at most a day, or an hour without GROUP BY.
+
+Neither limit reduces a run to less than one window.
+"""
 _TAG_CHANGES_MAX = 1_000
 """The most output series whose tags one run updates. There is a limit because each update takes a log entry."""
 
@@ -132,7 +135,8 @@ class ContinuousQueryRun:
         """Return a loss record if the query tests or combines several devices where one was probably meant.
 
         A loss record says that results may be wrong or missing. This one covers all results so far, because nothing
-        tells since when the query has matched several devices.
+        tells since when the query has matched several devices. There is no record if the cluster's format cannot store
+        it.
         """
         if not supports(self._node.cluster.state.format, Feature.MIXED_DEVICES):
             return []
@@ -145,7 +149,8 @@ class ContinuousQueryRun:
     async def _widen(self, changes: Sequence[TypeChange]) -> None:
         """Widen the types of output series that cannot hold their results, and raise `TypeChanged` if any was widened.
 
-        If widening would round one of its stored results, a series keeps its type, and gets no new results.
+        If widening would round one of its stored results, a series keeps its type, and gets no new results. Nothing is
+        widened while the cluster's format does not support it.
         """
         if not supports(self._node.cluster.state.format, Feature.WIDENED_SERIES):
             return
@@ -191,7 +196,10 @@ class ContinuousQueryRun:
         return start if later else self._query.created
 
     async def _update_tags(self, copies: Sequence[Copy], known: Mapping[str, KnownSeries]) -> None:
-        """Copy new and changed tags from the source series to the output series that exist already."""
+        """Copy new and changed tags from the source series to the output series that exist already.
+
+        At most `_TAG_CHANGES_MAX` series are updated.
+        """
         plans: list[ChangePropertiesPlan] = []
         for copy in copies:
             if copy.props and copy.path in known:

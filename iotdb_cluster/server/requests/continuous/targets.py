@@ -72,7 +72,8 @@ class RunTargets:
     def divide(self, part: BoundPart, windows: range, error: RequestError) -> list[BoundPart]:
         """Split a batch of source series whose computation has failed into halves, to find the faulty series.
 
-        If the batch has only one source, that source is recorded in `left_out` and gets no results.
+        If the batch has only one source, that source is recorded in `left_out` and gets no results. If the query cannot
+        be divided into batches at all, `error` is raised.
         """
         wanted = {(copy.path, copy.selected) for copy in part.copies}
         return [
@@ -134,7 +135,8 @@ class RunTargets:
         """Return the properties that an output series inherits: the tags that all source series of its column share.
 
         Tags that follow from a series' path count, too. If several sources could map to the same output series, the
-        source's path is added as a property, which marks it as the owner.
+        source's path is added as a property, which marks it as the owner, provided that the cluster's format supports
+        this.
         """
         every = [self._tag_keys.with_tags(self.known[path].schema).props for path in copy.selected]
         tags = [pair for pair in every[0] if pair[0].startswith(TAG) and all(pair in props for props in every)]

@@ -115,7 +115,8 @@ class WindowUpdate:
     async def compute(self, part: BoundPart) -> list[BoundPart]:
         """Compute and store the results for one batch of source series (a part), and return an empty list.
 
-        If the values cannot be computed, return the halves of the batch, which the caller must compute instead.
+        If the values cannot be computed, return the halves of the batch, which the caller must compute instead. A batch
+        of one source is left out, and a query that cannot be divided raises the error.
         """
         if not part.copies:
             return []
@@ -201,7 +202,7 @@ class WindowUpdate:
         """Make sure that the meta log knows of all lost data files in the source databases.
 
         A node may have set a damaged file aside just before this run read its points, and the leader of the data group
-        may not have reported that yet.
+        may not have reported that yet. Nothing happens if the cluster's format cannot record incomplete time ranges.
         """
         state = self._node.cluster.ready_state()
         if supports(state.format, Feature.INCOMPLETE_RANGES):
@@ -300,7 +301,8 @@ class WindowUpdate:
     def _may_wait(self, refused: RefusedPieces) -> bool:
         """Tell whether refused results can be computed again later, instead of failing the run.
 
-        That is so if the limit on the number of series has refused to create their output series.
+        That is so if the limit on the number of series has refused to create their output series, and the cluster's
+        format can record waiting results.
 
         In contrast, an output series that was deleted during the run fails the run.
         """

@@ -302,8 +302,8 @@ def blocks_of_plans(rows: Sequence[InsertPlan]) -> RowBlocks:
 
 
 def with_exact_texts(rows: RowBlocks, rules: Rules, cluster_format: int) -> RowBlocks:
-    """Mark untyped blocks so that leaders refuse large integers instead of rounding them, if the dialect
-    demands that.
+    """Mark untyped blocks so that leaders refuse large integers instead of rounding them, if the dialect demands that
+    and the cluster's format supports it.
     """
     if rules.rounds_integers or not supports(cluster_format, Feature.EXACT_INTEGERS):
         return rows

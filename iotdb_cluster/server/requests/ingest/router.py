@@ -166,9 +166,9 @@ class Router:
     async def database_of(self, path: str, deadline: Deadline, *, made_for: bytes | None) -> str:
         """Return the database that contains `path`.
 
-        If there is none, the first two levels of the path become a new database. `made_for` is the encoded plan that
-        needs the database: if that plan would be refused anyway, nothing is created. If `made_for` is None,
-        `StorageGroupUnknown` is raised instead.
+        If there is none, the first two levels of the path become a new database, or `PathNotFound` is raised if
+        `enable_auto_create_schema` is off. `made_for` is the encoded plan that needs the database: if that plan would
+        be refused anyway, nothing is created. If `made_for` is None, `StorageGroupUnknown` is raised instead.
         """
         found = self._cluster.ready_state().database_of(path)
         if found is None:

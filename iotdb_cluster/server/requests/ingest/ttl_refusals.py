@@ -14,7 +14,10 @@ from iotdb_cluster.types.ttl_rules import rule_for
 
 
 def with_ttl(outcome: Outcome, database: str, state: MetaState) -> Outcome:
-    """Return the outcome of a write, with the database's TTL added to the messages about expired rows."""
+    """Return the outcome of a write, with the database's TTL added to the messages about expired rows.
+
+    If no single TTL governs the whole database, the messages point to SHOW ALL TTL instead.
+    """
     if isinstance(outcome, RowsNotWritten):
         return RowsNotWritten([(_with_ttl(error, database, state), rows) for error, rows in outcome.refusals])
     return None if outcome is None else _with_ttl(outcome, database, state)

@@ -240,7 +240,8 @@ def _altered(
 ) -> Iterator[ChangePropertiesPlan]:
     """Yield the plans that give a device's existing series the wanted tags, attributes and alias.
 
-    An alias that still belongs to another series is left out. The sender's next call sets it, if it is free by then.
+    An alias that still belongs to another series is left out. The sender's next call sets it, if it is free by then. A
+    series whose data type differs from the wanted one gets no plan.
     """
     aliases = {paths.node_of(value): name for name in existing for key, value in existing[name].props if key == ALIAS}
     for new in wanted:

@@ -33,7 +33,8 @@ NOTABLE_DELAY = 0.01
 async def accept_clock(update: UpdateContext, statement: AcceptClock) -> None:
     """Execute ACCEPT CLOCK: trust the cluster's clock as it is, and expire points by it.
 
-    Unless the statement names the present time, it is refused with a message that says what would be deleted.
+    Unless the statement names the present time, it is refused with a message that says what would be deleted. If it
+    names no time and expiry follows the clock already, it only warns.
     """
     try:
         await _accept_once(update, statement)
@@ -94,7 +95,8 @@ def warning_of_ignored_jump(node: NodeParts, ttl_ms: int) -> str:
 def check_now_for_delete(node: NodeParts, statement: DeleteData) -> None:
     """Refuse a DELETE that uses `now()` if the clock may be far off, by raising `MetadataRefused`.
 
-    A nightly DELETE of old points would otherwise delete everything.
+    A nightly DELETE of old points would otherwise delete everything. A DELETE passes if the error of the clock cannot
+    widen its time range.
     """
     base = base_at(node.context, node.cluster, node.context.clock.wall_ns())
     # A clock that is ahead widens a range only at its end, and one that is behind only at its start.

@@ -56,7 +56,9 @@ class DialectComparison:
         self._is_wanted = session.rules.warns_of_differences
 
     async def of_statement(self, statement: sql.Statement, text: str) -> list[str]:
-        """Return a sentence for each way in which a statement would mean something else in the current dialect.
+        """Return sentences that say how a statement would mean something else in the current dialect.
+
+        Only the first difference of each kind is reported, such as the first pattern that matches other series.
 
         The series that a SELECT reads are not compared here. `of_series` does that after the binding.
         """

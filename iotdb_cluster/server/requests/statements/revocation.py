@@ -67,7 +67,8 @@ class Revocation:
     def change(self) -> AccountChange:
         """Return the account change that removes the grants.
 
-        Raises `AccountRefused` if the grantee has none to remove.
+        Raises `AccountRefused` if the grantee has none to remove, or none for one of the named privileges. For a group
+        of privileges such as ALL, one grant is enough.
         """
         statement = self._statement
         ended_rights = _own_rights_of(self._ended)

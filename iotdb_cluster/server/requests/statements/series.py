@@ -43,7 +43,10 @@ class SeriesStatements:
             )
 
     async def check_creation(self, schema: TimeseriesSchema) -> None:
-        """Raise if the path or the alias of a new series is invalid or taken."""
+        """Raise if the path or the alias of a new series is invalid or taken.
+
+        An existing series at the same path is certain to be refused here only in a dialect with `refuses_existing`.
+        """
         await self._check_new_series(schema.path)
         self._node.cluster.check_free(schema.path)
         paths.check_series(schema.path)

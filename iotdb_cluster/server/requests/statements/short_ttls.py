@@ -21,8 +21,10 @@ computed.
 
 
 def short_ttl_warnings(node: NodeParts, databases: Iterable[str], query_name: str | None = None) -> list[str]:
-    """Return a warning for each continuous query that needs points for longer than the TTL of their database keeps
-    them.
+    """Return a warning for each continuous query that needs points for longer than their database keeps them.
+
+    Points are kept for their TTL, plus `ttl_max_wait_s` if expiry can wait for queries. With `query_name`, only that
+    query is checked.
     """
     state, time_ns = node.cluster.ready_state(), node.context.clock.wall_ns()
     max_wait_s = node.context.settings.ttl_max_wait_s if supports(state.format, Feature.WAITING_EXPIRY) else 0

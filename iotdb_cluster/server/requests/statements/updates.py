@@ -125,7 +125,9 @@ class UpdateExecutor:
             await self.carry_out(part)
 
     async def _check_part(self, part: sql.Statement) -> None:
-        """Raise the error that one statement of a sequence would raise if it ran now.
+        """Check one statement of a sequence before any of them runs, and raise the error that refuses it.
+
+        The privileges are always checked. Only GRANT, REVOKE and CREATE TIMESERIES are also checked for other errors.
 
         The statement is written to the audit log here only if it is refused. Otherwise that happens when it runs.
         """

@@ -249,7 +249,7 @@ class CurrentClientService(ClientCalls[structs.TSStatus]):
     ) -> _Executed:
         """Run `query` with the series at these paths as its SELECT items, each with its function if any.
 
-        Missing series get no column.
+        Missing series get no column, and neither do series that the user may not see.
         """
         patterns, context = stored(paths), self._statements.new_context(session)
         found = await CatalogReader(self._node, context).named(patterns)

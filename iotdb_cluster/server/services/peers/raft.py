@@ -247,7 +247,10 @@ class RaftService:
     # -- plans and reads ---------------------------------------------------------------------------------------------
 
     async def execute_non_query_plan(self, request: structs.ExecutNonQueryReq, caller: Caller) -> structs.TSStatus:
-        """Execute any plan, on either port. The path in the plan determines the group, and the header is ignored."""
+        """Execute a plan, on either port. The path in the plan determines the group, and the header is ignored.
+
+        Plans that only a statement may make, such as WIDEN, are refused.
+        """
         plan = stored_plan(request.planBytes)
         kind, path = target_of(plan)
         check_target(kind, path)

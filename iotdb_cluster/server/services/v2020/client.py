@@ -160,7 +160,8 @@ class ClientService(ClientCalls[structs.TSStatus]):
     ) -> structs.TagKeysAnswer:
         """Return the tag keys that name the levels of device paths at and below `path` (an extension call).
 
-        First, `keys` are registered for the path, unless it already has a list of keys of that length.
+        First, `keys` are registered for the path, unless it already has a list of keys of that length. Only the keys
+        that the user may see are returned.
         """
         path = paths.stored_path(path)
         await self._writes.databases.claim_tag_keys(
@@ -182,6 +183,10 @@ class ClientService(ClientCalls[structs.TSStatus]):
 
         Tag keys name the levels of device paths. This call is our extension of the interface. If `claims` is empty, the
         node responds from its own state, and asks no other node.
+
+        A claim that is invalid, is not permitted or does not fit into memory is skipped without an error. With
+        `require_read_schema`, only a user who may write in the database gets its keys. With `takes_additions`, the
+        response may have only the keys that this call has added.
         """
         database = paths.stored_path(database)
         allowed: list[PathKeys] = []
@@ -394,7 +399,8 @@ class ClientService(ClientCalls[structs.TSStatus]):
     async def _change(self, statement: sql.Statement, text: str, session: Session) -> structs.TSExecuteStatementResp:
         """Run a statement that is not a query.
 
-        The response has a query id even if the execution fails (docs/internals/wire/client-2020.md).
+        The response has a query id even if the execution fails (docs/internals/wire/client-2020.md). It has none for an
+        admin command, or if the statement is refused before its execution begins.
         """
         change = await self._statements.change_for(statement, text, session)
         query_id = None if statement.is_admin else change.id
