@@ -22,10 +22,16 @@ from iotdb_cluster.storage.columns.shapes import SKIPPED, Shapes
 from iotdb_cluster.types.block import ColumnHead
 
 OWN_TABLE_VALUES = 400
-"""The number of values from which devices with the same fields get a table block of their own."""
+"""The number of values from which devices with the same fields get a table block of their own.
+
+These devices must also have at least `VALUES_PER_COLUMN` rows together.
+"""
 VALUES_PER_COLUMN = 8
 CELLS_PER_VALUE = 4
-"""The most cells per value in a table block. It also needs `VALUES_PER_COLUMN` values per column."""
+"""The most cells per value in a table block, apart from the small tables of `SMALL_TABLE_CELLS`.
+
+If sparse blocks are allowed, a table with empty cells also needs `VALUES_PER_COLUMN` values per column.
+"""
 FEW_COLUMNS = 64
 """The most fields for which rows that all have the same fields become a table block, however few the rows are.
 

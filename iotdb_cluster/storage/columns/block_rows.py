@@ -70,7 +70,7 @@ def divided_by_device(block: Block, shares: Sequence[Positions]) -> Iterator[Sel
 def kind_of(block: Block) -> object:
     """Return a key that is equal for blocks that can be merged.
 
-    Such blocks have the same rules, and either have the same columns or are both sparse.
+    Such blocks have the same rules, and either have the same columns or are sparse with the same `special_kinds`.
     """
     if isinstance(block.columns, CellList):
         return block.rules, CellList, block.columns.special_kinds

@@ -353,7 +353,7 @@ class MergedOrder:
 
     @cached_property
     def _numbers(self) -> list[NumberColumns] | None:
-        """The columns of each input, if all are `NumberArrays` with the same names and types, and otherwise None.
+        """The columns of each input, if all are `NumberArrays` with the same names, types and properties, else None.
 
         Such columns are copied together, as one two-dimensional array.
         """

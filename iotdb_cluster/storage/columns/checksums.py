@@ -115,7 +115,7 @@ def _sparse_hashes(of_rows: Hashes, columns: SparseColumns) -> Iterator[Hashes]:
 def bits_of_values(values: Values, data_type: DataType) -> Hashes:
     """Return 64 bits for each value, which are the same for equal values. A text is represented by its hash.
 
-    NaN equals itself, and -0.0 differs from 0.0.
+    Two NaNs are equal only if they have the same bits, and -0.0 differs from 0.0.
 
     Texts may be hashes already, as after `with_hashed_texts`.
     """

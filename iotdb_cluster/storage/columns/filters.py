@@ -101,7 +101,10 @@ def may_compare(op: CompareOp, least: Values, greatest: Values, data_type: DataT
 
 
 def time_bounds(condition: Filter | None) -> tuple[int, int]:
-    """The first and the last time that can match the filter, as i64. If no time can match, the first is greater."""
+    """Return a first and a last time, as i64, outside of which no time can match the filter.
+
+    The range may be wider than necessary. If the first time is the greater one, no time can match.
+    """
     if condition is None:
         return LEAST_TIME, GREATEST_TIME
     first, last = _bounds(condition, negated=False)
@@ -253,7 +256,10 @@ def _compare_floats(op: CompareOp, values: Values, constant: Any) -> Mask:
 
 
 def _as_double(op: CompareOp, constant: int) -> tuple[CompareOp, float | None]:
-    """Replace an integer constant by a double that gives the same result. None if no double equals the constant."""
+    """Replace an integer constant by a double that gives the same result, and adjust the operator to it.
+
+    For EQ and NEQ, the result has None in place of the double if no double equals the constant.
+    """
     near = float(constant)
     if near == constant:
         return op, near

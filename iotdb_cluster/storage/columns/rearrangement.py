@@ -22,7 +22,10 @@ def as_tables(block: Block) -> list[Selection]:
 
 
 def blocks_without_empty_cells(rows: DeviceRows) -> list[Selection]:
-    """Convert rows to one block, or arrange them anew if most of their cells are empty. Each row must have a value."""
+    """Convert rows to one block, or arrange them anew if they have more than `CELLS_PER_VALUE` cells per value.
+
+    Each row must have a value.
+    """
     block = block_of(rows)
     if len(rows) * len(rows.columns) <= CELLS_PER_VALUE * rows.points:
         return [(block, np.arange(len(rows)))]

@@ -103,7 +103,7 @@ def names_of(plan: InsertPlan | TabletPlan) -> tuple[str, tuple[str, ...]]:
 def block_of_tablet(plan: TabletPlan) -> Block:
     """Convert a tablet from a client of IoTDB 0.10 to a block. Raises `ValueRefused` for an invalid tablet.
 
-    If a measurement comes twice, its last column counts.
+    If a measurement comes twice, its last column counts. Two columns of it with different types are refused.
     """
     (device, names), rows = names_of(plan), plan.rows
     if WIDE_NUMBERS.issuperset(plan.data_types) and len(set(names)) == len(names):

@@ -18,7 +18,11 @@ _T = TypeVar("_T")
 
 @dataclass(frozen=True, slots=True, order=True)
 class Finding:
-    """A problem that the check has found in a file. If `is_damage` is False, the next start repairs it."""
+    """A problem that the check has found in a file.
+
+    `is_damage` is False for a torn end of the log, which the next start cuts off, and for the note that the node was
+    removed from its cluster.
+    """
 
     path: str
     offset: int

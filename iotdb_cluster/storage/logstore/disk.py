@@ -111,7 +111,7 @@ class RealAppendFile:
         os.fdatasync(self._witness)
 
     def write_durably(self, data: Bytes) -> None:
-        """Append all of `data` and sync it by one system call.
+        """Append all of `data` and sync it, by one system call where the system supports that.
 
         Between two system calls this thread would wait for the interpreter lock.
         """

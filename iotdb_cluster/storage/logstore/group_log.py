@@ -154,7 +154,8 @@ class GroupLog:
     def carry_over(self, oldest: int, newest: int, budget: int) -> CarriedRecord | None:
         """Move about `budget` bytes, and at least one entry, from segment `oldest` to `newest`.
 
-        Return the record to write, or None if this group needs nothing of `oldest`.
+        Return the record to write, or None if this group needs nothing of `oldest`. If the group needs only its
+        base from there, the record has no entries.
         """
         position = next((i for i in reversed(range(len(self._runs))) if self._runs[i].sequence == oldest), None)
         if position is None and self.base_sequence > oldest:

@@ -125,7 +125,7 @@ class _Writer:
 class Journal:
     """The durable Raft log of all groups of a node. Call `recover` first, and use it from one thread at a time.
 
-    After a `StorageFailure` every call raises it again, and the node must stop.
+    After a `StorageFailure`, every call that saves or syncs raises that error again, and the node must stop.
     """
 
     def __init__(
@@ -270,8 +270,8 @@ class Journal:
     def maintain(self, now_ms: int) -> bool:
         """Do one bounded step of housekeeping between two turns of the runtime. Return True if more is due now.
 
-        A step begins a new segment, or copies data out of the oldest one. If nothing was written since the last call,
-        it records that the log is durable, and writes the new commit indexes and histories.
+        A step begins a new segment, or copies data out of the oldest one. If neither is due and nothing was written
+        since the last call, it records that the log is durable, and writes the new commit indexes and histories.
         """
         self._now_ms = now_ms
         self.sync()
@@ -472,7 +472,10 @@ class Journal:
         return self._oldest_should_go(is_quiet=is_quiet)
 
     def _note_newest(self) -> None:
-        """Record the number of the newest segment beside the log, so that a start notices if that segment is gone."""
+        """Record the number of the newest segment beside the log, so that a start notices if that segment is gone.
+
+        Nothing is recorded while the cluster's format is too old for that, or the disk is nearly full.
+        """
         sequence = self._current.header.sequence
         if sequence != self._noted_newest and supports(self.format, Feature.NEWEST_SEGMENT) and self._has_room_for(0):
             note_newest(self._disk, self._directory, sequence)
@@ -536,7 +539,8 @@ class Journal:
     def _oldest_should_go(self, *, is_quiet: bool) -> bool:
         """Return True if the oldest segment should be removed now.
 
-        That is so if no group needs it, or if the log has damage, too many bytes or too many files.
+        That is so if no group needs its entries. It is also so if the log has damage, too many bytes or too many files,
+        and the disk has space for a copy of the needed entries.
         """
         state = self._state
         if not state.older:

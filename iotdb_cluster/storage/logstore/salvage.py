@@ -54,7 +54,7 @@ class SalvagedLog:
 def salvage_logs(disk: Disk, directory: str, damage: Corruption) -> dict[GroupId, SalvagedLog]:
     """Return what can be read of each group's log, by replaying every batch with a correct checksum.
 
-    `damage` is the reason why the log cannot be read as a whole.
+    Groups whose replica was dropped are left out. `damage` is the reason why the log cannot be read as a whole.
     """
     replay = Replay()
     sequences = segment_sequences(disk, directory)

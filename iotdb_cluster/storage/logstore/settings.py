@@ -12,12 +12,15 @@ SMALLEST_BYTES = 4096
 class JournalSettings:
     """The sizes and limits of the log's segments. The log takes at most about twice the needed bytes plus six segments.
 
-    While nothing is written, it shrinks to twice the needed bytes plus `quiet_slack_bytes`.
+    While nothing is written, it shrinks to twice the sum of the needed bytes and `quiet_slack_bytes`.
     """
 
     segment_max_bytes: int = 32 * MIB
     carry_over_step_bytes: int = 1 * MIB
-    """The most bytes that one `maintain` copies out of the oldest segment, so that it does not delay the runtime."""
+    """The bytes after which one `maintain` stops copying out of the oldest segment, so as not to delay the runtime.
+
+    The last entry that it copies may exceed this limit.
+    """
     quiet_slack_bytes: int = 2 * MIB
     spares_max_count: int = 3
     """The maximum number of files of removed segments that are kept to be overwritten by new segments."""

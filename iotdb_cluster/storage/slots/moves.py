@@ -122,7 +122,7 @@ _Change = Callable[[MoveRecord], MoveRecord]
 class MoveBook:
     """The meta group's list of all unfinished moves, sorted by number. `newest` is the last number given out.
 
-    Each method returns the book after an entry of that kind, or the book itself if the entry has no effect.
+    The methods that apply a log entry return the book after it, or the book itself if the entry has no effect.
     """
 
     records: tuple[MoveRecord, ...] = ()

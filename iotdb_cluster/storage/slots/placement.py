@@ -143,9 +143,10 @@ class Placement:
     ) -> dict[Slot, NodeId]:
         """Compute the next `wanted`, the planned owner of each slot.
 
-        Unsharded databases are balanced among all groups, and each sharded one among its own groups. `spare_bytes` has
-        the free disk space of each node that may take part in moving an `AUTO_GROUPS` database to other groups. Such a
-        move is planned only if all `staying` nodes are listed.
+        Only the databases that are `due` or `to_regroup` are planned anew. Unsharded databases are balanced among all
+        groups, and each sharded one among its own groups. `spare_bytes` has the free disk space of each node that may
+        take part in moving an `AUTO_GROUPS` database to other groups. Such a move is planned only if all `staying`
+        nodes are listed.
         """
         owners, wanted = book.owners_after(table.owners), dict(self.wanted)
         due_databases = self.due
@@ -240,6 +241,7 @@ def spaced(ring: Sequence[NodeId], first: NodeId, limit: int) -> list[NodeId]:
     """Choose up to `limit` data groups, beginning with `first`, and return their headers (first nodes).
 
     The headers lie far apart on the ring, so that the groups share few nodes. A limit of 0 stands for one per bucket.
+    If `first` is not on the ring, the choice begins with the ring's first node.
     """
     count, start = min(limit or BUCKETS, len(ring)), ring.index(first) if first in ring else 0
     return [ring[(start + step * len(ring) // count) % len(ring)] for step in range(count)]

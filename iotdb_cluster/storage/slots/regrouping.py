@@ -12,7 +12,7 @@ from iotdb_cluster.types.identity import NodeId
 
 
 def even_count(node_count: int, replica_num: int) -> int:
-    """Return the smallest number of groups whose replicas fill all nodes evenly."""
+    """Return the smallest number of groups whose replicas fill all nodes evenly, but at most `BUCKETS`."""
     return min(BUCKETS, node_count // gcd(node_count, replica_num))
 
 
@@ -20,7 +20,7 @@ def even_choices(ring: Sequence[NodeId], replica_num: int) -> list[list[NodeId]]
     """Return every smallest set of data groups that gives all nodes the same number of replicas.
 
     Each group is given by its header (first node). A group consists of consecutive nodes of the ring, so the headers of
-    a set lie at equal distances.
+    a set lie at equal distances. A set is cut to `BUCKETS` groups, and its shares are then no longer equal.
     """
     distance = gcd(len(ring), replica_num)
     return [list(ring[first::distance][:BUCKETS]) for first in range(distance)]
@@ -52,7 +52,7 @@ class DiskBudget:
     def take(self, moving_bytes: Mapping[tuple[NodeId, NodeId], int]) -> bool:
         """Reserve disk space for the bytes that move, which are keyed by source and target.
 
-        Returns False, and reserves nothing, if a node lacks the space.
+        Returns False, and reserves nothing, if a node lacks the space, or if a node's spare space is unknown.
         """
         ring, left = self._ring, dict(self._spare_bytes)
         if not left.keys() >= set(ring):

@@ -178,7 +178,8 @@ class Roster:
         """Apply a TAKEOVER entry: the replaced nodes begin to leave, and the joining `successor` is put on the ring.
 
         The successor is still a learner of the meta group. Its own data group starts with the nodes that stay.
-        The errors, `is_urgent` and `moving` are as in `after_removing`.
+        The errors, `is_urgent` and `moving` are as in `after_removing`. `ChangeRunning` is also raised, even with
+        `is_urgent`, while the successor is not a learner.
         """
         node = self.node(successor)
         if node is None or successor not in self.membership.learners:
@@ -228,7 +229,7 @@ class Roster:
         """Return the roster after a change of the meta group's members.
 
         A joining node that is now a voter gets its place on the ring and its group. A node that is no longer a member
-        becomes a tombstone.
+        becomes a tombstone. Neither happens while the membership is joint, that is, in the middle of a change.
         """
         before = self.membership.members
         roster = replace(self, membership=membership)

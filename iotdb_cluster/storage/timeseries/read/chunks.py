@@ -56,7 +56,8 @@ class Bounds(NamedTuple):
 class Source(Protocol):
     """A data file or a block in memory, as readers see it.
 
-    Its rows lie in chunks (row groups, or the whole block), sorted by device and time.
+    Its rows lie in chunks (row groups, or the whole block), sorted by device. A file's rows of one device are also
+    sorted by time, but a block's may not be.
     """
 
     clean: int

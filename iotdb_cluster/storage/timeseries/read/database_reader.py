@@ -69,7 +69,7 @@ Wanted = Callable[[], SeriesTable]
 """A function that returns the series which a reader still looks for, so that files without them can be skipped."""
 
 _PARTS_OF_A_FILE_BATCH = 1 << 18
-"""The most row ranges (parts) that are listed for one batch of files. Their table then takes about 20 MB.
+"""The rough number of row ranges (parts) up to which a batch of files grows. Their table then takes about 20 MB.
 
 With very many devices, a batch therefore has fewer files.
 """

@@ -56,8 +56,8 @@ def uncounted(file: DataFile) -> DataFile:
 def surveyed(file: DataFile, index: FileIndex, known: DatabaseDeletions = _NO_DELETIONS) -> DataFile:
     """Return the file with its `facts` filled in from its index, including the estimate of its deleted rows.
 
-    If the deletions in `known` turn out to remove nothing, the file counts as having applied them: its `clean` becomes
-    the number of the last deletion.
+    If deletions in `known` may hide points of the file, but turn out to remove nothing, the file counts as having
+    applied them: its `clean` becomes the number of the last deletion.
     """
     facts = file.facts or facts_of(index, file.size)
     file = replace(file, facts=replace(facts, deleted=NO_DELETED_ROWS))

@@ -137,9 +137,10 @@ def _newest_parts(pages: PageReader, search: RowSearch) -> Positions:
 
 
 def _with_known_rows(pages: PageReader, parts: Positions, limits: PageLimits) -> Positions:
-    """Replace the row ranges (`parts`) that hold a single wanted row by rows built from the file's statistics.
+    """Replace row ranges (`parts`) of which only the first or last row is wanted, where `with_edge_rows` can.
 
-    That saves decoding. It is done only if these rows fit into a page, and no other columns decide whether they exist.
+    Their rows are built from the file's statistics, which saves decoding. It is done only if these rows fit into a
+    page, and no other columns decide whether they exist.
     """
     columns = pages.columns
     count = int(np.count_nonzero(parts[:, FIRST] == parts[:, LAST]))

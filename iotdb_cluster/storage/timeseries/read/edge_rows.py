@@ -18,8 +18,9 @@ from iotdb_cluster.types.schema import DataType
 
 
 def with_edge_rows(reader: DatabaseReader, parts: Positions, keys: Sequence[ColumnKey]) -> Positions:
-    """Replace each row range (part) of a file whose first or last row alone is wanted by a row built from statistics.
+    """Replace row ranges (parts) of files whose first or last row alone is wanted by rows built from statistics.
 
+    A range stays if it has no statistics, or if its row may be deleted, replaced or have cells in another source.
     The new rows are in memory, and have only the columns `keys`.
     """
     tables = [reader.in_memory(parts)]

@@ -33,7 +33,7 @@ TEXT_POINT_BYTES = 66
 class WholePart:
     """The rows of one device in a row group of a file, seen as the points of one series, and not decoded yet.
 
-    A reader returns it in place of points if all of its points are wanted, and none is deleted or replaced.
+    A reader returns it in place of points only if all of its points are wanted, and none is deleted or replaced.
     """
 
     reader: FileReader
@@ -83,7 +83,10 @@ class WholePart:
         return times, self.reader.column(self.part, self.measurement, keep=keep).slice(low, low + len(times))
 
     def texts_between(self, first: int, last: int, max_bytes: int) -> tuple[Points, int | None]:
-        """The first strings between two times, up to `max_bytes`. If rows are left, also the time of the next one."""
+        """The first strings between two times, up to `max_bytes`. If rows are left, also the time of the next one.
+
+        The first row of the range is taken even if its string exceeds `max_bytes`.
+        """
         times, low = self._times_between(first, last)
         if not len(times):
             return Points(times, blank(0, DataType.TEXT)), None

@@ -165,7 +165,7 @@ class RowFilter:
 def runs_of(chunk: Chunk, rows: Positions) -> Positions:
     """Split the row ranges (parts) of a chunk into smaller ranges that contain only the ascending `rows`.
 
-    Rows that lie outside all of the chunk's ranges are ignored.
+    Rows that lie between or after the chunk's ranges are ignored. No row may lie before the first range.
     """
     parts = chunk.parts
     part_of = parts[:, BEGIN].searchsorted(rows, "right") - 1

@@ -43,7 +43,8 @@ class RowSearch:
     def range_of(self, limit: RowLimit) -> tuple[int, int]:
         """Return the time range that a scan must read to get the newest or oldest `limit.count` rows.
 
-        If there are no rows, the range is empty.
+        For a limit above `SCAN_MAX_LIMIT`, that is the whole range of the search. Otherwise, if there are no rows, the
+        range is empty.
         """
         if limit.count > SCAN_MAX_LIMIT:
             return self._first, self._last

@@ -119,7 +119,8 @@ class SeriesReader:
     def next_piece(self) -> Points | WholePart | None:
         """Return the next points, or None at the end.
 
-        If all the series' points in a row group are wanted, they come undecoded, as a `WholePart`.
+        The series' points in a row group come undecoded, as a `WholePart`, if all of them are wanted, no other source
+        overlaps them, and the reader has no condition beyond a time range.
         """
         while (piece := self._next(BATCH_MAX_BYTES)) is not None:
             if self._condition is None and isinstance(piece, Segment) and (whole := piece.whole):

@@ -117,9 +117,9 @@ class Timeline:
     ) -> Iterator[FileBatch]:
         """Divide a time range into batches of files, which cover each timestamp exactly once.
 
-        Where summaries rule out the wanted points, a batch has no files. A batch ends with the partition in which it
-        reaches `most_files`. For a reader that may stop early, the first batch has only `first_files`, and each further
-        one twice as many.
+        Where summaries rule out the wanted points, a batch may have no files. A batch ends with the partition in which
+        it reaches `most_files`. For a reader that may stop early, that number is `first_files` for the first batch, and
+        then doubles up to `most_files`. The few files of a young database are always one batch.
         """
         most_files = most_files or self.files.settings.batch_files
         count = first_files or most_files
@@ -150,7 +150,8 @@ class Timeline:
     def _border(self, first: int, last: int, count: int, *, newest_first: bool) -> int | None:
         """Return the partition boundary at which the next batch of `count` files ends, or None if no more files follow.
 
-        A boundary is given as the first timestamp after it.
+        A boundary is given as the first timestamp after it. The result is also None, whatever `count` is, if all files
+        of the database are on one page and number at most `batch_files`.
         """
         pages = self.files.pages
         if len(pages) == 1 and len(pages[0].files) <= self.files.settings.batch_files:

@@ -13,7 +13,7 @@ from iotdb_cluster.storage.timeseries.schema.tree import SchemaTree
 from iotdb_cluster.types.paths import ROOT, nodes_of
 
 _LEAST_SHARE = 10
-"""A path is reported if its series take more than the total memory divided by this number."""
+"""A path is reported only if its series take more than the total memory divided by this number."""
 
 _MOST_CHILDREN = 100
 """The search does not descend into a path with more children than this."""
@@ -43,7 +43,8 @@ def crowds(tree: SchemaTree) -> list[Crowd]:
 def _largest(tree: SchemaTree, path: str, least_bytes: int) -> Iterator[str]:
     """Yield the deepest paths whose series take more than `least_bytes`.
 
-    A device has no size of its own, so its parent stands for it.
+    A device has no size of its own, so its parent stands for it. The descent also ends at a path with more than
+    `_MOST_CHILDREN` children, or with most of its bytes outside of its large children.
     """
     children = tree.branches[path].children
     large = []

@@ -29,7 +29,7 @@ from iotdb_cluster.types.patterns import Pattern, Places
 from iotdb_cluster.types.schema import Measurement, TimeseriesSchema
 
 HASH_ORDER_MAX = 1_000
-"""The most children that a node lists in hash order, which is the order of their names in a Java hash map.
+"""The most children, including its own series, that a node lists in hash order (as names in a Java hash map).
 
 A node with more lists them in the order of creation, so that the first ones are found without a sort.
 """

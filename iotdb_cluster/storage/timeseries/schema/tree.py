@@ -189,7 +189,7 @@ class CheckedLayout(NamedTuple):
     """The result of checking the devices and columns of a block against the schema."""
 
     devices: tuple[str, ...]
-    """The paths of the devices, as the schema's own string objects.
+    """The paths of the devices, as the schema's own string objects if all of them exist.
 
     Blocks in memory share them, because they may take more memory than the values.
     """
