@@ -53,8 +53,6 @@ class AccountChange:
     The layout is `i32 change | name | other | secret | privilege[]`. `name` is the user or role that changes. Depending
     on `change`, `other` is a role, the path of a grant, or the former password hash. `secret` is the new password hash
     (`types.passwords.hashed`).
-
-    `other` is a role, a path or a former secret. `secret` is a password hash (`types.passwords.hashed`).
     """
 
     change: Change

@@ -178,8 +178,8 @@ class MetaGroupMember(RaftMember):
         """Wait until this member has applied all entries that the meta group had acknowledged before this call.
 
         An entry is applied only after it is synced to disk. A client would spend the whole timeout of its query waiting
-        at this node. So a node whose disk has hung for a long time raises `NoLeader` at once, and the client asks
-        another node.
+        at this node. So a node that lags, and whose disk has hung for a long time, raises `NoLeader` at once, and the
+        client asks another node.
         """
         index = await self.read_index(deadline)
         hung_ms = self.context.runtime.sync_times.running_ms

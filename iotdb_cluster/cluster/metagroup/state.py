@@ -586,7 +586,7 @@ class MetaState:
         """Return the state with the cluster's format raised.
 
         Raises `MetadataRefused` if a node was added after the leader had asked all nodes whether they can read that
-        format.
+        format. Raises `ReleaseTooOld` if this node cannot read it.
         """
         unasked = [node for node in self.nodes if node.identifier not in change.readers]
         if unasked:

@@ -49,7 +49,10 @@ class ClusterView:
         return state
 
     async def wait_until_set_up(self, clock: Clock, deadline: Deadline) -> None:
-        """Wait until a new cluster has its format and its first password. Raises `NotReady` on a timeout."""
+        """Wait until a new cluster has its format and its first password. Raises `NotReady` on a timeout.
+
+        The call returns at once while this node knows no cluster.
+        """
         while True:
             news = self.news.upcoming()
             if not self.state.is_being_set_up:

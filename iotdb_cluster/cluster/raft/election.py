@@ -55,7 +55,8 @@ class LeaderWatch:
 def refusal_before_term(state: GroupState, watch: LeaderWatch, request: VoteRequest) -> Verdict | None:
     """Return the refusal for a vote request whose term must not be adopted, or None for any other request.
 
-    That applies while a leader is alive, and to candidates that are not in the group. Without this rule, a removed or
+    That applies while a leader is alive, except in a leadership transfer. It also applies to removed nodes, and to
+    other candidates outside the group unless their log is newer than this member's. Without this rule, a removed or
     isolated node could depose a healthy leader with its high term.
     """
     if not request.handover and watch.is_live(state.now_ms, state.settings.election_timeout_min_ms):

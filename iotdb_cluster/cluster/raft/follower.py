@@ -118,6 +118,8 @@ class Follower:
     def commit_as_reported(self, committed: CommittedHistory) -> None:
         """Commit the durable entries that another member has committed. This needs no leader.
 
+        Nothing is committed unless that member's history proves that this log has the same entries.
+
         A member with damaged files does not vote, so its group may have no majority until it is repaired. But the
         repair needs the applied entries of this member, which has forgotten its commit index if it has restarted.
         """

@@ -19,7 +19,10 @@ class Flow(Enum):
     STREAMING = auto()
     """The last append has matched. The leader sends new entries without waiting for the answers."""
     PAUSED = auto()
-    """A call has failed. The leader probes again once a pause is over and the peer has answered a heartbeat."""
+    """An append or a snapshot has failed.
+
+    The leader probes again once a pause is over and the peer has answered a heartbeat.
+    """
     SNAPSHOT = auto()
     """The peer needs entries that the log has dropped. It gets no appends until `SnapshotSent`."""
 
@@ -38,7 +41,7 @@ class Progress:
     `flow` says what the peer gets next. Only the methods of this class change it:
 
     - A term begins with PROBING, and the first append that matches leads to STREAMING. A mismatch leads back.
-    - A failed call leads to PAUSED, so that a dead peer costs only heartbeats.
+    - A failed append or snapshot leads to PAUSED, so that a dead peer costs only heartbeats.
     - SNAPSHOT ends only with its own outcome, in PROBING or PAUSED. Late answers to appends do not end it.
 
     Three helper objects keep the rest: `heartbeats` times the heartbeats, `standing` says whether the peer's log can be
@@ -164,7 +167,11 @@ class Progress:
         return True
 
     def note_mismatch(self, message: AppendRequest, log: RaftLog) -> None:
-        """Move `next_index` back because the peer lacks `message.prev`, twice as far with each mismatch."""
+        """Move `next_index` back because the peer lacks `message.prev`.
+
+        If some entries are known to match, the next append begins after them. Otherwise the step back doubles with each
+        mismatch, until it reaches the snapshot point.
+        """
         tried = message.prev.index
         was_streaming = self.flow is Flow.STREAMING
         if was_streaming:

@@ -317,7 +317,8 @@ class Leadership:
         A voter that lost entries has an old copy of its disk, so the leader stops counting it, and tells it to stop.
         But a group that has no majority without this voter could never replace it. In such a group, the voter is sent
         the lost entries again instead. Stopping ends the whole node, so the same applies if the node's other groups
-        have no majority without that node.
+        have no majority without that node. Before the cluster's format allows `LogCheck`, the leader does neither: it
+        only stops counting and calling the voter.
         """
         state = self._state
         if not self._must_have(peer, progress, acknowledged):
@@ -416,7 +417,7 @@ class Leadership:
         return 0 < self.first_own_index <= self._state.commit_index
 
     def commit(self) -> None:
-        """Commit the entries that a quorum holds durably.
+        """Commit the entries that a quorum holds durably, if the last of them is of this term or is the bootstrap.
 
         They must also be durable here, because this member must find all applied entries in its log after a restart.
         """

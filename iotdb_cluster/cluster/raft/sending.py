@@ -50,7 +50,11 @@ class Sender:
         """
         self._appended_at_ms: int | None = None
         self._burst_until_ms = 0
-        """The end of the present burst of appends. Until then, only regular heartbeats carry the commit index."""
+        """The end of the present burst of appends.
+
+        Until then, no heartbeat is sent only to announce a new commit index, unless that news is urgent
+        (`_urgent_index`).
+        """
         self.next_delayed_ms = state.now_ms
         """When the next delayed call is due: a new commit index, or entries for a voter outside the last quorum."""
 

@@ -11,7 +11,8 @@ class RaftSettings:
     commit_heartbeat_interval_ms: int = 50
     """The minimum time between two heartbeats that only announce a new commit index.
 
-    While writes follow each other faster than this, no such heartbeats are sent.
+    While writes follow each other faster than this, no such heartbeats are sent unless a linearizable read waits, or an
+    entry such as a membership change is to be announced.
     """
     election_timeout_min_ms: int = 750
     election_timeout_max_ms: int = 1_500

@@ -90,7 +90,12 @@ class LeadershipTransfer:
     # ---- beginning ----
 
     def begin(self, to: NodeId | None, *, may_decline: bool = True) -> None:
-        """Hand over to `to`, or to the best follower. Do nothing if there is none."""
+        """Hand over to `to`, or to the best follower.
+
+        Nothing happens if there is no such voter, if a hand-over to it has failed lately, if another one is under way,
+        or before the bootstrap. With `may_decline`, a target that has declined before is first only asked whether its
+        meta log has caught up.
+        """
         if self.is_under_way or not self._state.is_bootstrapped:
             return
         if to is None:

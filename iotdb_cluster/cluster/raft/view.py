@@ -127,7 +127,7 @@ class RaftView:
 
     @property
     def has_heard_leader(self) -> bool:
-        """True once this member has heard from a leader since its start.
+        """True once this member has heard from a leader, or has led, since its start.
 
         Until then it may be far behind, so it makes all reads linearizable.
         """
@@ -182,14 +182,14 @@ class RaftView:
 
     @property
     def is_busy_appending(self) -> bool:
-        """True for a leader that can send no voter another append now."""
+        """True for a leader that has an append to a voter in flight, and can send no voter another one now."""
         return self._leadership is not None and self._leadership.is_busy_appending
 
     def awaits(self, event: Answered | CallFailed) -> bool:
         """Tell whether the outcome of a call must be processed at once, in an iteration of the event loop of its own.
 
-        The only exception is a follower's acknowledgement of the newest entry when that is already committed. It can
-        wait for the next event. Any thread may call this method.
+        The only exception is a follower's acknowledgement of the newest entry when that is already committed, and no
+        hand-over is under way. It can wait for the next event. Any thread may call this method.
         """
         message, last = event.message, self.last_id.index
         return not (

@@ -128,7 +128,7 @@ class ProposalBatcher:
         return None if of_group is None else of_group.batch
 
     def answered(self, group: GroupId, done: Sequence[Proposal], now_ms: int, *, is_alone: bool = False) -> None:
-        """Record that the callers of `done` were answered together, so that the next batch waits for them.
+        """Record that the callers of `done` were answered together, so that the next batch may wait for them.
 
         `is_alone` says that the group has no other member.
         """

@@ -156,7 +156,9 @@ class PlanForwarder:
 
 
 def _copy_of(error: RequestError) -> RequestError:
-    """Return a copy of a call's error for one of the callers that shared the call.
+    """Return a new error for one of the callers that shared a failed call.
+
+    `NotLeader`, `Unreachable` and `Busy` are copied. Any other error becomes `OutcomeUnknown`.
 
     One exception raised in several threads would mix their tracebacks.
     """

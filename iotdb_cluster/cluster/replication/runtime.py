@@ -1,8 +1,8 @@
 """Runs all Raft groups of a node in *turns*, the iterations of its event loop.
 
-A turn passes all waiting events to their groups, and sends the messages that need nothing to be durable. Then it writes
-and syncs the log once for all groups. Only after that does it release the effects that depend on the sync. The
-invariant is that no promise leaves the node before the state behind it is on disk.
+A turn passes the waiting events (up to a limit) to their groups, and sends the messages that need nothing to be
+durable. Then it writes and syncs the log once for all groups. Only after that does it release the effects that depend
+on the sync. The invariant is that no promise leaves the node before the state behind it is on disk.
 
 For example, appends for three groups arrive at a follower. One turn steps all three, syncs once, and then sends the
 three acknowledgements.
@@ -153,7 +153,7 @@ class Runtime:
         self._ordered = tuple(self._members[group] for group in sorted(self._members))
 
     def remove(self, group: GroupId) -> None:
-        """Remove a member and drop the events that wait for it."""
+        """Remove a member, and fail the proposals in its batch. Its queued events are refused when they are taken."""
         self.assert_in_turn()
         self._members.pop(group, None)
         self._saved.pop(group, None)
@@ -242,7 +242,10 @@ class Runtime:
         return more_to_do
 
     def _take(self, now_ms: int) -> None:
-        """Step all waiting events, grouped by member, so that their effects share writes and calls."""
+        """Step the waiting events, grouped by member, so that their effects share writes and calls.
+
+        At most `turn_max_events` items are taken from the inbox. The rest wait for the next turn.
+        """
         events: dict[GroupId, list[Event]] = {}
         self._batcher.collect()
         while self._late:

@@ -118,7 +118,8 @@ class WaitingProposals:
     def applied(self, entry: Entry, outcome: Outcome) -> Proposal | None:
         """Record the outcome of an applied entry. Return its proposal if all entries of the proposal are now applied.
 
-        If another leader's entry has this index, the proposal had no effect.
+        If another leader's entry has this index, the payload that was appended there had no effect, and its outcome is
+        `EntryReplaced`. Earlier payloads of the same proposal may have taken effect.
         """
         waiting = self._by_index.pop(entry.index, None)
         if waiting is None:

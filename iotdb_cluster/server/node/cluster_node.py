@@ -364,7 +364,7 @@ class ClusterNode:
         """Bootstrap a new cluster, or join an existing one.
 
         If a node finds an existing cluster while it bootstraps, it normally raises `ClusterExists`. With the start
-        option `is_auto`, it joins that cluster instead.
+        option `is_auto`, it joins that cluster instead, unless its own meta log already has entries.
         """
         parts = (self.context, self.cluster, self.introductions, self._controllers.other_clusters, self)
         joiner = Joiner(*parts, self._options)
@@ -447,7 +447,8 @@ class ClusterNode:
     async def flush_before_stop(self) -> None:
         """Flush the data groups whose points in memory can be written in a moment.
 
-        The points of the other groups are safe in the log, and are replayed at the next start.
+        This waits at most `FLUSH_AT_STOP_MS`, and does nothing if `flush_interval_s` is 0. The points that are not
+        flushed are safe in the log, and are replayed at the next start.
         """
         if not self._settings.flush_interval_s:
             return
@@ -542,7 +543,10 @@ class ClusterNode:
         self.context.runtime.journal.use_format(number)
 
     def _note_removals(self, before: Roster, after: MetaState, *, is_news: bool) -> None:
-        """Tell newly removed nodes of their removal, and make the Raft core ignore their vote requests from now on."""
+        """Tell newly removed nodes of their removal, and make the Raft core ignore their vote requests from now on.
+
+        The nodes are told only with `is_news`, so not after a replayed entry or a snapshot.
+        """
         assert self.cluster.member is not None
         for identifier in sorted(after.tombstones - before.tombstones):
             gone = before.node(identifier)

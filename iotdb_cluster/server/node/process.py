@@ -83,7 +83,7 @@ STOP_TIMEOUT_S = 1.0
 """How long a stopping node waits for each of its event loop, background threads and connections to end."""
 
 STOP_ALL_S = 4.5
-"""The time limit for the whole stop, so that it takes less than 5 s."""
+"""The time that the steps of a stop share, so that it normally takes less than 5 s. See `STOP_LEAST_S`."""
 
 STOP_LEAST_S = 0.2
 """The time that each remaining component of a stopping node still gets after `STOP_ALL_S` is over."""
@@ -93,7 +93,8 @@ class NodeProcess:
     """Runs a node as a process, with its threads, ports and child processes.
 
     `show_end` is called with the reason when the node exits, unless a signal has stopped it. If `gateway` is given, the
-    node runs two child processes: the HTTP gateway, and the process that serves the PostgreSQL port.
+    node runs up to two child processes, each only if its port is set: the HTTP gateway, and the process that serves the
+    PostgreSQL port.
     """
 
     def __init__(

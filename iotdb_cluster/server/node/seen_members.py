@@ -1,4 +1,4 @@
-"""Remembers the addresses of all members that this node has seen, also after their removal.
+"""Remembers the addresses of the members that this node has seen, also after their removal.
 
 The meta log keeps only the identifier of a removed node. With the address, `remove --if-needed` can tell the address of
 a removed node from a mistyped address. The file is only a hint: without it, that command fails, and nothing else
@@ -18,7 +18,7 @@ SEEN_MAX_COUNT = 256
 
 
 class SeenMembers:
-    """The list of all members that this node has seen, stored in a file.
+    """The list of the last `SEEN_MAX_COUNT` members that this node has seen, stored in a file.
 
     One thread adds to it; any may read `nodes`.
     """

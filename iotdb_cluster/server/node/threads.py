@@ -199,7 +199,10 @@ class Shutdown:
 
     @property
     def is_removal(self) -> bool:
-        """True if the node ends only because it was removed from its cluster. A signal or a fault makes this False."""
+        """True if the node ends only because it was removed from its cluster.
+
+        A signal makes this False, and so does a fault that came before the removal.
+        """
         return self._is_removed and not self._has_other_reason
 
     def stop(self, reason: str) -> None:

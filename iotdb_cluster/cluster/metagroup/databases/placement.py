@@ -57,7 +57,8 @@ def after_spread(step: Spread, roster: Roster, old: Placement, book: MoveBook) -
     """Return the partition table and the placement after a `Spread` entry, which shards a database.
 
     The slots of a new database are divided among its data groups at once. Those of an existing database stay in its
-    present group, until a later `PlacementPlan` assigns them to other groups.
+    present group, until a later `PlacementPlan` assigns them to other groups. If the path was ever spread before, its
+    slots also stay where they are until such a plan.
     """
     database, table, home = step.database, roster.table, slot_of(step.database)
     if not AUTO_GROUPS <= step.limit <= BUCKETS:

@@ -13,7 +13,10 @@ from iotdb_cluster.protocol.payloads.reader import PayloadReader, i64, text
 from iotdb_cluster.types.spans import joined_if_near
 
 LOSSES_MAX = 32
-"""The most loss records of one query or pipe. Beyond that, all records with the same cause are joined into one."""
+"""The most loss records of one query or pipe. Beyond that, all records with the same cause are joined into one.
+
+A query's notices (losses that raise no alarm) are counted separately.
+"""
 
 _SEVERAL = "several databases or series"
 

@@ -49,7 +49,8 @@ class Pipes:
     dropped_sources: tuple[Loss, ...] = ()
     """A loss record for each outgoing pipe that has ended because its database was dropped.
 
-    The record stays until a user clears it, drops the pipe, or starts a new pipe of that name.
+    The record stays until a user clears it, drops the pipe, or starts a new pipe of that name. Only the newest
+    `OUTGOING_MAX` records are kept.
     """
     former_targets: frozenset[str] = frozenset()
     """The databases whose incoming pipe was dropped, as at a failover. This distinguishes them from restored databases.
@@ -183,7 +184,8 @@ class Pipes:
         """Return the state with a database's changed time ranges added to the backlogs of the pipes that read it.
 
         A data group reports the unbounded time range when it begins to record changes. That does not prove that
-        anything has changed, so this range goes into the pipe's `checks` instead of its `changes`.
+        anything has changed, so this range goes into the pipe's `checks` instead of its `changes`. A pipe that does not
+        replicate deletes ignores the deleted time ranges.
         """
         unknown = [span for span in step.spans if span == ALL_TIMES]
         dropped = [span for span in step.spans if span.kind is SpanKind.DROPPED_SERIES]

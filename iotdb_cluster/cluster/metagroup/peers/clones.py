@@ -15,8 +15,9 @@ from iotdb_cluster.types.introduction import Introduction
 async def confirm_caller(context: Context, introductions: Introductions, caller: Introduction, source: str) -> None:
     """Raise `NotAuthenticated` unless the caller is the process that responds at its node's registered address.
 
-    This exposes a clone of a node. The caller must already have proved that it knows the cluster secret. `source` is
-    the address that the call comes from. It is only used in messages, because a machine may move.
+    This exposes a clone of a node. The address is called only if `Introductions.needs_call_back` says so: a new node,
+    or a process that is already known, passes unchecked. The caller must already have proved that it knows the cluster
+    secret. `source` is the address that the call comes from. It is only used in messages, because a machine may move.
     """
     if not introductions.needs_call_back(caller):
         return

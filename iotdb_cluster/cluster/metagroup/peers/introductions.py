@@ -60,7 +60,7 @@ class Introductions:
         self.removes_replaced = False
         """True if this node was told to remove the members that it replaces."""
         self.seen_members: Callable[[], Sequence[Node]] = tuple
-        """Returns the nodes that this one has ever known as members."""
+        """Returns the nodes that this one remembers as members, including removed ones."""
         self.pg_port = 0
         """The port for standard SQL, once the node has bound it."""
         self.rpc_port = settings.rpc_port
@@ -138,8 +138,9 @@ class Introductions:
         return self.refusal_of(peer) if expected is None else self.believe(peer)
 
     def believe(self, shown: Introduction) -> str | None:
-        """Accept and remember the introduction of the process at a node's registered address, or return why it is
-        refused.
+        """Check the introduction of the process at a node's registered address. Return why it is refused, or None.
+
+        An accepted introduction is remembered only if it is from a member, or if this node knows no cluster yet.
         """
         state, node = self._state(), shown.node
         with self._guard:

@@ -56,7 +56,7 @@ class SqlPortSupervisor(Supervisor):
     def open(cls, settings: Settings, link: SqlProcessLink, tls: Tls | None) -> "SqlPortSupervisor | None":
         """Bind `pg_port`, and return its supervisor.
 
-        Return None if the setting is 0, or if the port cannot be bound.
+        Return None if the setting is 0 or equals `http_port`, or if the port cannot be bound.
         """
         if not settings.pg_port:
             return None

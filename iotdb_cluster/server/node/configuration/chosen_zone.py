@@ -40,7 +40,10 @@ def is_default_in(file: Path, zone: str) -> bool:
 
 
 def notices_about_default(settings: Settings) -> list[str]:
-    """Return a notice if REST ignores a `time_zone` that `init` may have written, and the machine's zone differs."""
+    """Return a notice if REST ignores a `time_zone` that `init` may have written, and the machine's zone differs.
+
+    There is no notice without an HTTP port, or if `time_zone` has its default value.
+    """
     now = datetime.now(UTC)
     has_same_clock = now.astimezone().utcoffset() == now.astimezone(zone_of(normalised(settings.time_zone))).utcoffset()
     if has_same_clock or not settings.http_port or settings.time_zone == Settings().time_zone:

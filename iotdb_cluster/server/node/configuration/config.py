@@ -269,7 +269,8 @@ def check_address(settings: Settings) -> None:
     """Raise a `Fault` if `local_ip` is a name for a loopback address here, but other machines have to connect.
 
     Debian writes such a line for the machine's own name into /etc/hosts. systemd-resolved also resolves that name to a
-    loopback address until the network is up, so a later start may succeed.
+    loopback address until the network is up, so a later start may succeed. Nothing is checked if `bind_address` differs
+    from `local_ip`.
     """
     if settings.is_loopback_only or settings.bind_address != settings.local_ip:
         return

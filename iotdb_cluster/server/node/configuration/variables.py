@@ -66,7 +66,8 @@ def without_settings(environment: Mapping[str, str]) -> dict[str, str]:
 def settings_in_environment(environment: Mapping[str, str]) -> dict[str, Any]:
     """Return the settings that are set by environment variables. An invalid one raises `StartRefused`, which names it.
 
-    An empty variable counts as absent, because templates leave one for each value that nobody has given.
+    An empty variable counts as absent, because templates leave one for each value that nobody has given. Only an empty
+    password or password file is refused.
     """
     values: dict[str, Any] = {}
     for variable, text in _own_variables(environment):

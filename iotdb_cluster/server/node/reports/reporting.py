@@ -255,7 +255,10 @@ def _with_cluster(report: Report, state: MetaState, roster: Roster) -> Report:
 
 
 def _with_advice(report: Report) -> Report:
-    """If the nodes are unbalanced, add the advice to spread each database that has too much data in one group."""
+    """If the nodes are unbalanced, add the advice to spread each database that has too much data in one group.
+
+    No advice is given while nodes change or slots move, nor for a database that may already use all groups.
+    """
     shares, total = [report.share_of(node) for node in report.slots], sum(report.group_bytes.values())
     if report.change or min(shares) >= _UNEVEN * max(shares):
         return report
