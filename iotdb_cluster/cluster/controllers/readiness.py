@@ -39,7 +39,10 @@ class Readiness:
         self._note_at_ms = 0
 
     def leaderless_ms(self, group: GroupId) -> int | None:
-        """Return the time since the group was last seen with a leader, or None if it has had none since the start."""
+        """Return the time since the group was last seen with a leader, or None if it has had none since the start.
+
+        Once the node has caught up, a new group counts as having had a leader when it began.
+        """
         led_at_ms = self._led_at_ms.get(group)
         if led_at_ms is None:
             return 0 if self.backlog is None else None  # The group has begun after the last note.

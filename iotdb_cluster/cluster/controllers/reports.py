@@ -51,7 +51,7 @@ class MetaReports:
             self._unsent.append(payload)
 
     def send(self) -> None:
-        """Send all reports to the leader of the meta group in one call."""
+        """Send the queued reports to the leader of the meta group in one call, or drop them if no leader is known."""
         meta, payloads = self._cluster.member, self._unsent
         if meta is None or not payloads:
             return

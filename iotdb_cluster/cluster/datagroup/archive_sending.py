@@ -35,6 +35,8 @@ class _Request:
 class ArchiveSender:
     """Answers each `SendSnapshot` of the Raft core with one append of archived log entries, or else with a snapshot.
 
+    While the choice waits for a flush, it reports a failure instead, so that the core asks again.
+
     The core knows nothing of the archive. It hears that the follower has got as far as the last entry of the append,
     and asks again until its own log continues there. As after a snapshot, that proves no match. The follower gets an
     ordinary append of this leader's term, and checks it by the ordinary rules.

@@ -61,7 +61,8 @@ class FlushTiming:
     def may_skip_turn(self) -> bool:
         """Tell whether the check for due flushes and compactions may be skipped after this turn of the runtime.
 
-        It may if the turn has applied one write, and the group has hardly grown since the last check.
+        It may if the turn has applied one write, no flush is requested, and the group has hardly grown since the last
+        check.
 
         Checking for jobs after each single row would take a twentieth of its time. Any other turn checks, so a job that
         is due waits for the next heartbeat at most.

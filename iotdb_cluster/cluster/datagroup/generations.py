@@ -37,7 +37,7 @@ def check_generations(store: GroupStore, slots: HeldSlots, plan: Plan, generatio
     """Raise an error unless the databases that a plan concerns here have exactly the `generations` that its sender
     named.
 
-    A generation tells a database from dropped ones with the same path.
+    A generation tells a database from dropped ones with the same path. A plan that creates a database is not checked.
     """
     if isinstance(plan, SetStorageGroupPlan) or not (generations or store.schema.has_generations):
         # A creation leaves an existing database as it is. Its leader makes sure that it never follows the purge.

@@ -41,8 +41,8 @@ class LogKeeper:
     Every member keeps the newest entries in its log, which is in memory. A leader also *awaits* a follower that lacks
     older ones, such as a node that is off. It moves these entries to its archive, which is only on the disk.
 
-    - A follower is awaited while its missing entries are smaller than the data files, or as small as a usual log.
-      `log_keep_mb` and `log_keep_entries` replace that rule if the user has set them.
+    - A follower is awaited while its missing entries are smaller than the data files, or as small as a usual log. If
+      the user has set them, `log_keep_mb` replaces that rule, and `log_keep_entries` adds a limit on their number.
     - The core sends all that its log has. So the log drops the first entry that an absent follower lacks, as soon as
       the missed ones are large. `WayChooser` is then asked at the return.
     - The archive gives way long before the disk is low. Without room, the log awaits a follower as far as it can.
@@ -93,8 +93,9 @@ class LogKeeper:
     def _first_missed(self) -> LogIndex:
         """Return the index up to which the log must drop its entries for the sake of absent followers, or 0.
 
-        It is the first entry that an absent follower with a large backlog lacks. Once that entry has left the log, the
-        leader can choose between archived entries and a snapshot when the follower returns.
+        It is the first entry that an absent follower with a large backlog lacks (the latest such entry, if there are
+        several), provided that the archive has room. Once that entry has left the log, the leader can choose between
+        archived entries and a snapshot when the follower returns.
         """
         member, raft = self._member, self._member.raft
         missed = [
@@ -143,7 +144,8 @@ class LogKeeper:
         """Return the last entry to drop from the log if none are kept for an absent follower.
 
         Some entries stay for followers that are a little behind. More stay while a follower, or a repair of this
-        replica, fetches a snapshot. Otherwise it would need a newer snapshot right afterwards.
+        replica, fetches a snapshot. Otherwise it would need a newer snapshot right afterwards. None stay if they would
+        be too large, or if the group has only one member.
         """
         member, entries = self._member, self._member.raft.log
         settings = member.context.settings

@@ -161,7 +161,8 @@ class DiskRoom:
         """The error if a follower refuses these entries, or None. Only inserts are refused; other entries are small.
 
         A deletion cannot overtake the inserts before it. So a follower takes them if a deletion comes with them. It
-        also takes them if the group stands still, because then no deletion may be committed without this follower.
+        also takes them if the group stands still, because then no deletion may be committed without this follower. In
+        both cases, the entries must fit into `bytes_to_catch_up`.
         """
         if self._is_flush_stuck() and self._refuses_for_memory(request):
             return self._not_flushed()

@@ -87,7 +87,10 @@ class SeriesBudget:
         """The sets of measurements whose memory was counted. Devices with the same set share it, even across plans."""
 
     def check(self, plan: CreateSeriesPlan) -> None:
-        """Raise `TooManySeries` unless all series of a plan exist or fit."""
+        """Raise `TooManySeries` if the allowance is used up before each device with new series in a plan is admitted.
+
+        The last admitted device may exceed the allowance.
+        """
         if self._refused_devices(plan):
             raise too_many_series(self._node)
 

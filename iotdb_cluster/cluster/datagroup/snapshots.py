@@ -241,8 +241,8 @@ class SnapshotSender:
         self._context.peers.send_snapshot(to, member.group, encode_data_snapshot(image), done, on_progress)
 
     def _note_outcome(self, group: GroupId, to: Node, error: Exception | None) -> None:
-        """Record that a follower has taken or refused a snapshot, and when to retry. Each reason of a refusal is logged
-        once.
+        """Record that a follower has taken or refused a snapshot, and when to retry. A refusal is logged unless it
+        repeats the reason of the one before.
         """
         last = self._refusals.pop((group, to), None)
         if error is None:

@@ -37,7 +37,9 @@ class SpacePolicy:
         self._reclaim_at_ms = 0
 
     def flush_refusal(self) -> DiskNearlyFull | None:
-        """The error if a flush is likely to fill the disk. Then not even a flush that is due may run."""
+        """The error if less than the reserve is free, and a flush is likely to fill the disk. Then not even a flush
+        that is due may run.
+        """
         room, store = self._member.room, self._member.store
         needed_bytes = store.memory_bytes + store.space.schema_bytes
         if not room.is_short or room.measure() >= needed_bytes:

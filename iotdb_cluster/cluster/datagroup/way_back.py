@@ -67,8 +67,8 @@ class _Return:
         """Tell whether the follower is still in the same catch-up, so that the choice of entries or a snapshot still
         holds.
 
-        The choice is outdated if the term has changed, or if the follower has caught up, installed a copy or been away
-        since.
+        The choice is outdated if the term has changed, or if the follower has caught up. The choice of a snapshot also
+        ends when the follower has installed one, and any other choice when it has been away again.
         """
         if term != self.term or progress.match_index != self.match_index:
             return False

@@ -15,7 +15,7 @@ class CopyDeclined(RequestError):
 class CopyLimit:
     """Declines a snapshot that costs more than the missed log entries, whose size is `log_bytes`.
 
-    With 0, the leader no longer has these entries, so there is no limit.
+    With 0, the entries are no alternative, for example because the leader no longer has them, so there is no limit.
     """
 
     def __init__(self, clock: Clock, log_bytes: int) -> None:

@@ -87,8 +87,8 @@ class CopyPlan:
 
     @property
     def fetched(self) -> list[DataFile]:
-        """The files that must be fetched, in time order. So an interrupted copy leaves complete sets of overlapping
-        files.
+        """The files that must be fetched, by database and then in time order. So an interrupted copy leaves complete
+        sets of overlapping files.
 
         The damaged files come last, so that they hold up no others.
         """

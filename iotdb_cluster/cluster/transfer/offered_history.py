@@ -46,7 +46,7 @@ class OfferedHistory:
     The files stay on the disk meanwhile, and any thread may call it. Without `checksums_of`, all checksums are unknown.
 
     `tells_keys` is for a receiver that may have these very files. It adds digests of the list of files: a *key* for
-    each period, and *marks* for the history up to some timestamps.
+    each period, and *marks* for the history up to some timestamps. There are no marks if `unknown` has a range.
 
     `unknown` has the time ranges in which this replica is damaged or outvoted. Their periods are listed like all
     others, and the receiver decides what they are still good for.

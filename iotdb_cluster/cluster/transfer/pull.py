@@ -81,7 +81,7 @@ def pulled_bytes(disk: Disk, path: str) -> int:
 async def pull_file(
     disk: Disk, file: DataFile, path: str, read: Read, after_chunk: Callable[[], Awaitable[None]] | None = None
 ) -> None:
-    """Make `path` a durable copy of a file, unless it is one. Raises `ArrivedDamaged` if the copy is damaged.
+    """Make `path` a durable copy of a file, unless `path` exists. Raises `ArrivedDamaged` if the copy is damaged.
 
     `after_chunk` may raise to end the pull. The whole copy is read for its checksums, so this must not run in a turn.
     """

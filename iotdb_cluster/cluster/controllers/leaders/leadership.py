@@ -21,7 +21,7 @@ from iotdb_cluster.types.status.links import Reluctance
 log = structlog.get_logger()
 
 CLOSE_BYTES = 256 * 1024
-"""The most bytes of the log that a member may lack when the leadership is handed to it.
+"""The most bytes of the committed log that a member may lack when the leadership is handed to it.
 
 The group takes no writes until that member has caught up.
 """

@@ -78,7 +78,7 @@ class LinkWatch:
         return min(measured) if len(measured) == MEASURED_ROUNDS else 0
 
     def begin_round(self, node: Node, own: Links, timeout_ms: int, *, may_be_large: bool, is_suspect: bool) -> None:
-        """Send a small probe to the node, and a large one after it if that is due.
+        """Send a small probe to the node, unless one is still under way. A large one follows its answer if that is due.
 
         A link `is_suspect` if the peer does not reach this node, or if a third node does not reach the peer.
         """

@@ -25,8 +25,9 @@ class LeadingPause:
 
     The node tells the others about it in its probes.
 
-    A node with a bad disk or link looks well as long as it only follows. So each failure makes the pause longer,
-    whatever its reason. Trouble during a pause begins that pause again, and belongs to the same failure.
+    A node with a bad disk or link looks well as long as it only follows. So each failure within `FORGIVEN_MS` of the
+    last one makes the pause longer, whatever its reason, up to `LONGEST_PAUSE_MS`. Trouble during a pause begins that
+    pause again, and belongs to the same failure.
 
     The pause delays only hand-backs. The node still votes, campaigns, and takes a group from a leader in trouble.
     A restart forgets it.

@@ -58,7 +58,7 @@ class MoveActivity(NamedTuple):
 class Reachability:
     """Runs the rounds of probes, and keeps what the nodes have told each other in them.
 
-    `exchange` and `link_reports` are for any thread, the others are called in a turn.
+    `exchange`, `has_heard` and `link_reports` are for any thread, the others are called in a turn.
     """
 
     def __init__(
@@ -167,7 +167,9 @@ class Reachability:
         return heard is not None and heard.at_ms > after_ms
 
     def spare_bytes(self, nodes: Iterable[NodeId], now_ms: int) -> dict[NodeId, int]:
-        """Return the spare disk space that each node has recently reported. Silent nodes are left out."""
+        """Return the spare disk space that each of `nodes`, and this node, has recently reported. Silent nodes are left
+        out.
+        """
         known = {**self._recent_links(nodes, now_ms), self._context.me.identifier: self._own}
         return {node: links.spare_mb * MIB for node, links in known.items() if links.spare_mb is not None}
 

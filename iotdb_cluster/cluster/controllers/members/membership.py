@@ -23,14 +23,15 @@ def next_meta_membership(
     stalled: Nodes = frozenset(),
     successors: Nodes = frozenset(),
 ) -> Membership | None:
-    """Return the next membership of the meta group, or None if no change is due. It changes one node's role.
+    """Return the next membership of the meta group, or None if no change is due. At most one node gains or loses its
+    vote.
 
     `caught_up` are the learners that have caught up. `moving` are the headers of groups that take part in a move.
     `silent` are the members that have not answered the leader lately. `relieving` are the joining nodes that replace a
     silent member. `stalled` are the members that answer, but cannot catch up. `successors` are the nodes that get their
     place on the ring by a takeover, and must not vote before it.
 
-    A leaving node loses its vote before any other node gains one.
+    A leaving node loses its vote before any other node gains one, unless it is the only voter.
     """
     leaving = sorted(current.voters & roster.leaving)
     if leaving and len(current.voters) > 1:

@@ -29,7 +29,7 @@ WAIT_MS = 250
 """The pause before the next attempt while this node cannot ask for a removal yet."""
 
 RETRY_MS = 2_000
-"""The pause after a refused request for a removal. Each attempt is a line in the audit log."""
+"""The pause after a request for a removal, refused or not. Each attempt is a line in the audit log."""
 
 
 class RemovalRequests(Protocol):
@@ -47,8 +47,9 @@ class RemovalRequests(Protocol):
 class Predecessors:
     """Asks for the removal of each member that this node replaces.
 
-    If no person has ordered the replacement, the meta log records it first, so that `status` shows it. That entry also
-    makes sure that two nodes which have joined at the same time do not both go on.
+    If no person has ordered the replacement, `confirm_replacements` is set and the cluster's format allows it, the meta
+    log records the replacement first, so that `status` shows it. That entry also makes sure that two nodes which have
+    joined at the same time do not both go on.
     """
 
     def __init__(
@@ -129,7 +130,7 @@ class Predecessors:
         ]
 
     def _is_predecessor(self, node: Node) -> bool:
-        """Return True if this node replaces `node`.
+        """Return True if this node replaces `node`, and has the option `is_auto` or `removes_replaced` to remove it.
 
         That includes any other member at this node's address, because it cannot be running. Such a member may even be
         newer than this node, if it came from a start while the disk volume was not mounted.
@@ -141,7 +142,10 @@ class Predecessors:
         return is_listed or node.identifier == options.replaces or node.meta_address == me.meta_address
 
     async def _record_if_automatic(self, node: Node) -> None:
-        """Record a replacement that no person has ordered. Raises `RequestError` if the replacement must wait."""
+        """Record a replacement that no person has ordered, if `confirm_replacements` is set and the format allows it.
+
+        Raises `RequestError` if the replacement must wait.
+        """
         context = self._context
         is_automatic = not self._options.removes_replaced
         has_record = supports(self._cluster.state.format, Feature.CONFIRMED_REPLACEMENTS)

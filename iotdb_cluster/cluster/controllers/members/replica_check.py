@@ -66,7 +66,8 @@ class ReplicaCheck:
         """Return True if the replica may be dropped, because one of the nodes `witnesses` has committed all that it has
         committed.
 
-        Call this method in every turn until it returns True.
+        Call this method in every turn until it returns True. In a format without `Feature.LOG_CHECKS`, it does so at
+        once.
 
         If the group has ended, nobody commits any more. Then it is enough that no witness contradicts this member.
 

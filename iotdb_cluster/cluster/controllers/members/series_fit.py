@@ -76,12 +76,16 @@ class SeriesFit:
         return load
 
     def admits_replica(self, roster: Roster, member: DataGroupMember, node: NodeId) -> bool:
-        """Return True if `node` has enough memory for the leader `member` to add it as a learner."""
+        """Return True if `node` has enough memory for the leader `member` to add it as a learner.
+
+        Figures that are still unknown after `UNKNOWN_WAIT_MS` do not prevent that.
+        """
         return member.store.schema.series_bytes <= FEW_BYTES or self._fits(roster, node)
 
     def admits_move(self, move: Move) -> bool:
-        """Return True if the receiving nodes have enough memory for a move's series, so that its last phase may
-        begin.
+        """Return True if the receiving nodes have enough memory for a move's series, so that its last phase may begin.
+
+        Figures that are still unknown after `UNKNOWN_WAIT_MS` do not prevent that.
         """
         roster = self._cluster.state.roster
         assert roster is not None, "a cluster with moves has a roster"

@@ -49,7 +49,8 @@ class MoveController:
     - The fence waits for the members of the target that are still copying the bulk, or whose source is still splitting
       it. Otherwise the moved data would have fewer replicas for as long as they need. It also waits while a member
       lacks the memory for the series.
-    - The release waits until the members of the target have the install, because the source has their last files.
+    - From format 9 on, the release waits until the members of the target have the install, because the source has their
+      last files. It waits for `RELEASE_WAIT_MS` at most.
     """
 
     def __init__(
@@ -145,7 +146,8 @@ def _due_adoption(state: MetaState, member: DataGroupMember) -> Adoption | None:
     """Return the entry that tells a data group of the sharded databases that it does not know yet, or None if it knows
     all.
 
-    The entry (an *adoption*) lists the slots of these databases that the group owns.
+    The entry (an *adoption*) lists the slots of these databases that the group owns, except for buckets that have been
+    moved.
     """
     table, known = state.table, member.slots.states.slot_map
     if table is None or not (new := table.slot_map.spread[len(known.spread) :]):

@@ -70,8 +70,9 @@ class PlannedOffer:
 class RetryBackoff:
     """Decides when a step of a copy that keeps failing is attempted again.
 
-    The pause is a tenth of the time for which the step has been failing. So it makes no wait much longer than its cause
-    does, and a node that stays behind for minutes is asked only once a second.
+    There is no pause during the first `QUICK_RETRIES_MS`. Then it is a tenth of the time for which the step has been
+    failing, up to `LONGEST_RETRY_PAUSE_MS`. So it makes no wait much longer than its cause does, and a node that stays
+    behind for minutes is asked only once a second.
     """
 
     _failing_since_ms: int | None = None

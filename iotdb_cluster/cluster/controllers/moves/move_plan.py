@@ -73,7 +73,8 @@ class MovePlan:
         return tuple(file for file in content.files if file.directory_path in self._checksums[file.database].damaged)
 
     def _with_earlier_files(self, earlier: EarlierFiles) -> dict[str, list[Holding]]:
-        """Return the staged files by database. The first round adds those that an earlier node has left here.
+        """Return the staged files by database. The first round adds those that an earlier node has left here, unless
+        the source is this node.
 
         The deletions of those earlier files are left out, because they would hit the target's own buckets.
         """
@@ -148,8 +149,8 @@ def _without(content: MoveContent, files: Container[DataFile]) -> MoveContent:
 def _last_border(database: DatabaseContent, marked: Mapping[str, Sequence[int]]) -> int | None:
     """Return the latest timestamp in `marked` that lies inside no staged file of a database, or None.
 
-    Up to these timestamps, the source offers the same files as last time. But staged files from another replica may
-    have other boundaries than those of the present source.
+    Only the last `MARK_MAX_COUNT` are tried. Up to these timestamps, the source offers the same files as last time. But
+    staged files from another replica may have other boundaries than those of the present source.
     """
     for time in sorted(marked.get(database.path, ()), reverse=True)[:MARK_MAX_COUNT]:
         if not any(file.min_time <= time < file.max_time for file in database.files):

@@ -192,6 +192,7 @@ class MovePlanner:
         """Abort a move that has blocked writes for too long without progress, before the writers give up.
 
         An abort repeats the copy. So each attempt gets twice the time, and a move that needs a long fence still ends.
+        But a move that has blocked writes for `MoveSettings.timeout_s` is aborted even if it advances.
         """
         settings = self._context.settings
         least_ms = max(LEAST_FENCE_MS, FENCE_ELECTIONS * settings.election_timeout_max_ms)

@@ -5,7 +5,8 @@ from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.storage.slots.placement import Sizes
 
 _CHANGE_DIVISOR = 10
-"""A size is reported only when it has changed by more than its old value divided by this number.
+"""Unless a plan waits for it, a size is reported only when it has changed by more than its old value divided by this
+number.
 
 So a growing database needs few log entries.
 """

@@ -73,7 +73,7 @@ class SourceChooser:
     - A member stays with the node that gave it the bulk, for as long as that node is likely to serve.
     - Before format 9, an install names one set of files. Then all members ask the same nodes in the same order.
 
-    Each method returns an offer, or raises the refusal of the last node that it has asked.
+    Each `for_...` method returns an offer, or raises the refusal of the last node that it has asked.
     """
 
     def __init__(
@@ -170,7 +170,8 @@ class SourceChooser:
     def _waits_for_bulk(self, record: MoveRecord, progress: CopyProgress, node: Node, refusal: RequestError) -> bool:
         """Return True if this node should wait for a source that has refused, instead of asking the next one.
 
-        That is so if the source is flushing or splitting its files, or may hear of the move in a moment.
+        That is so if the source is flushing or splitting its files, or may hear of the move in a moment. Another node
+        is waited for only in a move of buckets, and only if it has responded.
         """
         is_busy = refusal.code == Busy.code
         if self._is_me(node) and self.may_choose_own_files and (is_busy or isinstance(refusal, OutcomeUnknown)):

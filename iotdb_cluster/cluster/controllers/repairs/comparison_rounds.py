@@ -37,7 +37,8 @@ class ComparisonRounds:
     The verdict lists the time ranges in which the replica differs from each peer, and those in which a majority is
     against it.
 
-    A difference stays in the verdict until a comparison with the same peer finds that time range equal.
+    A difference stays in the verdict until a comparison with the same peer finds that time range equal, or until that
+    peer leaves the group.
     """
 
     def __init__(self, member: DataGroupMember) -> None:
@@ -97,7 +98,7 @@ class ComparisonRounds:
     ) -> dict[NodeId, Comparison]:
         """Compare one database with each peer, and return the comparisons that succeed.
 
-        A peer that does not respond is added to `unreachable`.
+        A peer whose comparison fails with another error than `Busy` is added to `unreachable`.
         """
         member = self._member
         earlier = self._disputes.verdict_on(database).differences

@@ -142,7 +142,8 @@ def miswritten_in(
 
 
 def replace_if_missing(member: DataGroupMember, path: str) -> None:
-    """Put an empty file in the place of a missing data file. It still counts as damaged. Call this in a turn.
+    """Put an empty file in the place of a missing data file, if the disk has room. It still counts as damaged. Call
+    this in a turn.
 
     Otherwise, if an unfinished job had also left an unlisted file, the next start would conclude that the list of files
     (the catalog) is outdated.

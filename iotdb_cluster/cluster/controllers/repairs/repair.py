@@ -558,7 +558,8 @@ class RepairController:
     async def _check_source(self, source: Node, group: GroupId) -> None:
         """Raise a `RequestError` if the source does not respond, or has committed other entries than this replica.
 
-        Its files would then replace the effects of entries that this replica has committed.
+        Its files would then replace the effects of entries that this replica has committed. In a format without
+        `Feature.LOG_CHECKS`, nothing is checked.
         """
         context = self._context
         if not supports(context.runtime.journal.format, Feature.LOG_CHECKS):

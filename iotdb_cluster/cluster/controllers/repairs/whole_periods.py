@@ -73,7 +73,8 @@ async def _withdraw(offers: Sequence[RemoteHistory], database: str) -> None:
 async def check_choice(
     member: DataGroupMember, offers: RangeOffers, chosen: UnknownRange, shown: Sequence[Difference]
 ) -> None:
-    """Raise `Busy` unless replacing the `chosen` time range changes exactly the points of the `shown` differences.
+    """Raise `Busy` unless replacing the `chosen` time range changes exactly the points of the `shown` differences, or
+    none.
 
     A copy replaces whole sets of overlapping files, and a flush or a compaction may have extended these since the last
     comparison. Sets with a damaged file cannot be compared. They are replaced as in any repair.

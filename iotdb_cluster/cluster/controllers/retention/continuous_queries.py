@@ -54,10 +54,12 @@ computation.
 """
 
 ROOM_RETRY_MS = 10_000
-"""The shortest pause between two attempts to store results that the limit on series has refused."""
+"""The shortest pause after the limit on series has refused results, before the next attempt to store them."""
 
 ROOM_RETRY_SHARE = 20
-"""The pause after an attempt to store refused results is at least this many times as long as the attempt."""
+"""If results are refused again, the pause after the attempt to store them is at least this many times as long as the
+attempt.
+"""
 
 _LOST_BEFORE_FORMAT_5 = "windows have no result, or an outdated one, because they begin before the expiry by a TTL"
 

@@ -95,7 +95,7 @@ class PendingWindows:
         return self._first_window(query, only_due=True) < self.schedule_of(query).due(self._now)
 
     def lag_seconds(self, query: ContinuousQuery) -> float:
-        """The time since the end of the first window that is due, and is still to be computed."""
+        """The time since the end of the first window that is due and still to be computed, minus the query's delay."""
         if not self.is_behind(query):
             return 0
         return self._seconds_since(self._ready_at(query, self._first_window(query, only_due=True)))

@@ -17,7 +17,8 @@ from iotdb_cluster.zone_rules import rules_version, zone_of_format_7
 
 
 def has_older_rules(query: ContinuousQuery) -> bool:
-    """Return True if this node has newer time zone rules than those that the query has recorded.
+    """Return True if this node has newer time zone rules than those that the query has recorded, or if its zone has
+    rules and it has recorded none.
 
     Rules that are merely different do not count, so a leader with old rules never undoes an update.
     """
@@ -27,7 +28,8 @@ def has_older_rules(query: ContinuousQuery) -> bool:
 def adoption_of_rules(query: ContinuousQuery, precision: Precision, now: int) -> ZoneRulesAdopted:
     """Return the step that gives a query this node's time zone rules.
 
-    The step also lists the time ranges in which the old rules were wrong.
+    If the query's windows use days or months, and the old rules were wrong since the query recorded them, the step also
+    lists the time ranges in which they were wrong.
     """
     # Windows that were computed while the clock was ahead keep their times, too.
     computed = [span.first for span in query.backlog.taken if span.last == ALL_TIMES.last and not span.deleted]

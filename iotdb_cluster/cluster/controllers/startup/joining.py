@@ -77,7 +77,8 @@ class Joiner:
         """Ask to be added until the node is on the ring, is registered as a member's replacement, or is removed, or
         until `end` is done.
 
-        Raises `StartRefused` if all seed nodes refuse it.
+        Raises `StartRefused` if a seed node refuses it and no other one that responds may add it, if it finds no node
+        to ask, or if `JoinGuard` finds two clusters.
         """
         await self._ask_in_rounds(end)
         self._node.set_obstacle(None)
