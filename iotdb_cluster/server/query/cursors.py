@@ -146,7 +146,10 @@ class OpenQueries:
         raise Busy(f"{self._max_count} queries are open, which is query_open_max_count: close one, then try again")
 
     def find(self, session_id: int, query_id: int) -> OpenQuery:
-        """Return the open query with this id. Raises `NoSuchQuery` if it has ended or belongs to another session."""
+        """Return the open query with this id. Raises `NoSuchQuery` if it has ended or belongs to another session.
+
+        For a query that was recently killed, it raises `QueryKilled` instead.
+        """
         self.expire()
         with self._guard:
             query = self._queries.get(query_id)

@@ -43,7 +43,7 @@ class ValueTest:
 
 @value
 class Never:
-    """A condition that is never true, because the device does not have the compared series."""
+    """A condition that is never true, for example because the device does not have the compared series."""
 
 
 @value

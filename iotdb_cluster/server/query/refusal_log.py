@@ -44,7 +44,7 @@ class RefusalLog:
     """The recently refused writes, counted by user, address and cause.
 
     Any thread may use the log. Causes that differ only in their numbers share an entry. The least recently used entry
-    is evicted first.
+    is evicted first. If a client or the failed logins have reached their own limit, one of their entries is evicted.
     """
 
     def __init__(self) -> None:

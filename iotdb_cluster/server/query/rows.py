@@ -25,7 +25,8 @@ _SHORT_BATCH_ROWS = 64
 class Rows:
     """A batch of rows: timestamps, and columns of the same length. A row may be null in every column.
 
-    Timestamps ascend and are unique, except in the results of GROUP BY DEVICE and SHOW.
+    Timestamps ascend and are unique in the rows that are read from series. That need not hold after ORDER BY, or in
+    results such as those of GROUP BY DEVICE, SELECT LAST and SHOW.
     """
 
     times: Times

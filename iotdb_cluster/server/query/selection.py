@@ -32,7 +32,7 @@ class KnownSeries:
 
 
 Catalog = Mapping[str, Sequence[KnownSeries]]
-"""The matching series of each pattern, in the order of creation."""
+"""The matching series of each pattern, in the order of creation or in the order that the dialect demands."""
 
 
 BOUND_MATCHES = 4_000

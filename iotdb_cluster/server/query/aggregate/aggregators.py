@@ -141,7 +141,8 @@ def stored_aggregator(
 ) -> Aggregator:
     """Build an aggregator for a series that is stored on this node.
 
-    If the last point in a time range is enough for all functions, only that point is read.
+    If the last point is enough for all functions, there are no windows, and the condition is at most a time range, only
+    that point is read.
     """
     data_type, condition = series.data_type, series.condition
 

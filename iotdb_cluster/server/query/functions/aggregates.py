@@ -158,7 +158,10 @@ class Accumulator(Protocol):
         """Add a batch. Its columns are the arguments. `source` tells the series of GROUP BY LEVEL apart."""
 
     def result(self) -> Column:
-        """Return the result of each group. Without values, counts are 0 and other results are null."""
+        """Return the result of each group. Without values, counts are 0 and other results are null.
+
+        A sum without values is 0 instead if the rules say `empty_sum_is_zero`.
+        """
 
 
 def accumulator(

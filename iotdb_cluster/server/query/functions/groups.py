@@ -1,4 +1,4 @@
-"""Divides rows into groups for GROUP BY: into sessions, or into runs of rows with similar values."""
+"""Divides rows into groups for GROUP BY: by session, by row count, by a condition, or by similar values."""
 
 from itertools import pairwise
 from operator import eq, ge, gt, le, lt, ne

@@ -34,7 +34,10 @@ def steps_between(call: Call, points: Series) -> Results:
 
 
 def difference(call: Call, points: Series) -> Results:
-    """Compute the change of the value or of the timestamp since the previous point."""
+    """Compute the change of the value or of the timestamp since the previous point.
+
+    `non_negative_difference` gives the absolute value of the change.
+    """
     source = points.times if call.name == "time_difference" else points.values
     with np.errstate(over="ignore", invalid="ignore"):
         changes, exact = np.diff(source), subtract(source[1:], source[:-1])
@@ -60,7 +63,10 @@ def overflow(call: Call, bits: int) -> ExpressionRefused:
 
 
 def derivative(call: Call, points: Series) -> Results:
-    """Compute the change since the previous value, divided by the time between them."""
+    """Compute the change since the previous value, divided by the time between them.
+
+    `non_negative_derivative` gives the absolute value of that rate.
+    """
     rates = subtract(points.values[1:], points.values[:-1]) / distances(points.times[1:], points.times[:-1])
     return _after_first(points), np.abs(rates) if call.name.startswith("non_negative") else rates
 
@@ -102,7 +108,10 @@ def _first_ranks(values: Values, count: int, *, is_top: bool) -> Values:
 
 
 def runs_of_zeros(call: Call, points: Series) -> Results:
-    """Compute the row count or the duration of each run of zeros, or of non-zero values, at the run's first row."""
+    """Compute the row count or the duration of each run of zeros, or of non-zero values, at the run's first row.
+
+    Runs whose result lies outside of the options 'min' and 'max' are left out.
+    """
     is_zero = points.values == 0
     inside = ~is_zero if call.name.startswith("non_") else is_zero
     edges = np.diff(np.concatenate(([0], inside.astype(np.int8), [0])))

@@ -1,6 +1,6 @@
 """Builds the error for an unknown function.
 
-For the functions of IoTDB's extra library, the message says what to use instead.
+For some functions of IoTDB's extra library, the message says what to use instead.
 """
 
 from iotdb_cluster.server.query.functions.options import ExpressionRefused

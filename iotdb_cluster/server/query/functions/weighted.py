@@ -52,7 +52,7 @@ class Holding(NamedTuple):
     """The longest time for which a value is held, or None if the call has no 'max_gap'."""
     is_linear: bool
     may_restart: bool
-    """Whether a counter may restart from zero. If False, all its steps count as they are."""
+    """Whether a counter may restart from zero. If False, falls and leaps count as they are."""
 
     def max_gap(self, precision: Precision) -> int:
         """Return the maximum gap in timestamp units.

@@ -41,8 +41,8 @@ def materialize(
 ) -> RowStream:
     """Return a stream that has all rows of `stream` in one batch, sorted by `keys` if there are any.
 
-    The sort is stable. With a `limit`, only the first sorted rows are needed, and the others are dropped during the
-    read.
+    The sort is stable. With `keys` and a `limit`, only the first sorted rows are needed, and the others are dropped
+    during the read.
     """
     owner = object()
 

@@ -105,7 +105,8 @@ class AggregatePlanner:
     def streams(self, scopes: Sequence[Scope], offset: int, limit: int | None) -> Iterator[tuple[Scope, RowStream]]:
         """Yield each scope (independent part of the query) with a stream that has a row for each of its groups.
 
-        With time windows, `offset` and `limit` select among the windows of all scopes.
+        With time windows, `offset` and `limit` select among the windows of all scopes. A scope without a selected
+        window is left out.
         """
         count = 1 if self.calendar is None else self.calendar.count
         end = count * len(scopes) if limit is None else offset + limit
@@ -223,8 +224,8 @@ class AggregatePlanner:
     def _inputs(self, scope: Scope) -> list[Input]:
         """Return the sources of the rows to aggregate.
 
-        If each aggregate call needs only the rows of its own series, the series are divided among several sources, so
-        that only a few series are open at a time.
+        If the scope has no condition of its own and each aggregate call needs only the rows of its own series, the
+        series are divided among several sources, so that only a few series are open at a time.
         """
         if scope.devices:
             return [each for device in scope.devices for each in self._inputs(device)]
@@ -244,7 +245,10 @@ class AggregatePlanner:
         return self._read_ahead(inputs, parts)
 
     def _read_ahead(self, inputs: list[Input], parts: Sequence[Scope]) -> list[Input]:
-        """Make the inputs read ahead with device scans, if there are many and each has the series of one device."""
+        """Make the inputs read ahead with device scans, if there are many and each has the series of one device.
+
+        The cluster must also support such scans, and the condition on time must be a single range.
+        """
         devices = [{split_series(series.path)[0] for series in part.series} for part in parts]
         scanned = scan_condition(self._times, ())
         if not has_many_series(len(parts)) or not can_scan(self._sources.node):
@@ -269,7 +273,8 @@ def _types_of(scope: Scope) -> DataTypes:
 def _feeds(scope: Scope) -> list[_Feed]:
     """Return the index and the arguments of each aggregate call of a scope.
 
-    A call on series that GROUP BY LEVEL or TAGS merges appears once for each of these series.
+    A call on series that GROUP BY LEVEL or TAGS merges appears once for each of these series, or for each combination
+    of them if the call has several merged arguments.
     """
     feeds: list[_Feed] = []
     for number, call in enumerate(scope.aggregates):

@@ -118,7 +118,7 @@ class Binder:
         """Tell whether the query is a SELECT LAST of a few patterns, whose matches may be listed by device.
 
         Such a list (of `SeriesRun`s) needs no object for each series. The query treats all series alike, so one series
-        of each pattern is enough to bind it.
+        of each pattern is enough to bind it. A query with SLIMIT or SOFFSET does not qualify.
         """
         query = self._query
         has_all_series = query.series_limit is None and not query.series_offset
@@ -239,6 +239,7 @@ def _unmatched(query: Query, catalog: Catalog) -> tuple[tuple[str, str], ...]:
     """Find the names of a query that are probably misspelt, each as a path after FROM and a selected path.
 
     A name counts only if it matches nothing in any combination, because devices may well differ in their measurements.
+    At most `_MOST_UNMATCHED` pairs are returned.
     """
     names = paths_in(*[item.expression for item in query.items])
     pairs = [(prefix, name) for name in names for prefix in query.prefixes]
@@ -527,7 +528,8 @@ class _QueryBinder(ScopeBinder):
     def _column(self, label: str, place: int, scopes: Sequence[Scope]) -> OutputColumn:
         """Describe the result column for the output at `place`.
 
-        Its type must be the same in all scopes (devices or tag groups), unless all types are numeric.
+        Its type must be the same in all scopes (devices or tag groups), unless all types are numeric. With INTO, or
+        under strict rules, even numeric types must be the same.
         """
         found: dict[SqlType, Scope] = {}
         for scope in scopes:

@@ -77,7 +77,7 @@ class DeviceBatches:
     async def edge_time(self, limit: RowLimit) -> int | None:
         """Return the timestamp of the `limit.count`-th newest or oldest stored row among all devices.
 
-        Returns None if there are fewer rows.
+        Only rows within the time range of the query's scans count. Returns None if there are fewer rows.
         """
         scans = self._source.scans
         scan = replace(

@@ -25,7 +25,7 @@ from iotdb_cluster.types.helpers.bounded_cache import BoundedCache
 from iotdb_cluster.types.paths import nodes_of, series_path
 
 MANY_MATCHES = 64
-"""The number of matching series from which a statement is bound to sample devices only.
+"""The number of matching series from which a statement may be bound to sample devices only.
 
 Fewer series are quick to bind one by one.
 """

@@ -42,7 +42,9 @@ class DeviceScopes:
 def can_batch(finder: RouteFinder, bound: BoundQuery) -> bool:
     """Tell whether the devices of an ALIGN BY DEVICE query can be computed many at a time.
 
-    The results of each device must need only the rows of that device, and its time windows must fit into memory.
+    The results of each device must need only the rows of that device, and its time windows must fit into memory. The
+    cluster must support scans with conditions, and the query must have neither time-weighted aggregates nor the FILL of
+    IoTDB 0.10.
     """
     if not bound.query.by_device or bound.query.fill_at or not can_scan(finder.node):
         return False

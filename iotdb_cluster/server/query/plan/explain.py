@@ -1,7 +1,7 @@
 """Implements EXPLAIN, an extension that shows what a SELECT would read.
 
-The result has a row for each data group, with the node that is read, the amount of data, and the sources of the
-aggregates.
+The result has a row for each data group, with the node that is read and the amount of data. A verbose EXPLAIN adds the
+sources of the aggregates.
 """
 
 from collections.abc import Collection, Iterator, Sequence

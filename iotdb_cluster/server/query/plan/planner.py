@@ -94,7 +94,7 @@ class QueryPlanner:
         `may_read` filters the series, and without it all series count. `require` gets the series that will be read, and
         raises an error to refuse them. If these two functions restrict the user, `grants` must have the paths at and
         below which the user is not restricted. Unless `needs_all_series` is set, the scopes of a query about many
-        devices may have only sample devices.
+        devices may have only sample devices. In that case, `require` is not called.
         """
         binder = Binder(query, self._rules, self._node.caches.of(StatementCache))
         by_classes = None

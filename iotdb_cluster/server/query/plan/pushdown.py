@@ -25,7 +25,11 @@ Columns = Mapping[str, tuple[int, DataType]]
 
 
 def without_times(condition: Expression | None, rules: Rules) -> tuple[Predicate | None, Expression | None]:
-    """Divide a condition into the terms that only compare the time with constants, and the rest."""
+    """Divide a condition into the terms that only compare the time with constants, and the rest.
+
+    Only simple comparisons with integers are split off, and only from the outermost AND. Nothing is split off if the
+    rest has a function that needs other rows, such as `diff`.
+    """
     if condition is None:
         return None, None
     times: list[Predicate | None] = []
@@ -55,8 +59,8 @@ def push_down(
     """Translate a condition to a predicate that can be tested where the points are stored.
 
     Returns a predicate that is true wherever the condition is, and whether the two are equivalent. The predicate is
-    None if no part can be translated. If they are not equivalent, the rows must be tested again with the condition.
-    With `negated`, the negation of the condition is translated.
+    None if it would restrict nothing, for example because no part can be translated. If they are not equivalent, the
+    rows must be tested again with the condition. With `negated`, the negation of the condition is translated.
     """
     match condition:
         case Call(name, (Time(), Constant(int(time)))) if name in _OPERATORS and not isinstance(time, bool):

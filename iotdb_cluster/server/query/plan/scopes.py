@@ -195,7 +195,8 @@ class Scope:
     def pushed_calls(self) -> AggregatePlan | None:
         """Return the plan of the aggregates if all of them follow from partial aggregates of plain series.
 
-        Returns None otherwise, or if a part of WHERE cannot be pushed down.
+        Returns None otherwise. It also returns None if a part of WHERE cannot be pushed down, if the scope has nested
+        `devices`, or if a call other than `count` merges series of different types.
         """
         if self.pushed[1] is not None or self.devices:
             return None
@@ -264,11 +265,17 @@ class BoundQuery:
     warnings: tuple[str, ...] = ()
     """Warnings about places where the query most likely means something other than its user thinks."""
     unmatched: tuple[tuple[str, str], ...] = ()
-    """The pairs of a FROM path and a selected path in which one of the two matches no series at all."""
+    """The pairs of a FROM path and a selected path in which one of the two matches no series at all.
+
+    If there are many such pairs, only the first ones are kept.
+    """
 
     @property
     def series(self) -> list[KnownSeries]:
-        """Return all series that the query reads, without repeats."""
+        """Return the series of all scopes, without repeats.
+
+        If `runs` or `classes` is set, these are only samples of the series that the query reads.
+        """
         return list({series.path: series for scope in self.scopes for series in scope.series}.values())
 
     def drops_empty_rows(self, scope: Scope) -> bool:

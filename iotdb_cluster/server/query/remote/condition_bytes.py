@@ -16,7 +16,10 @@ from iotdb_cluster.types.filters import Compare, FilterKind, ValueClass
 from iotdb_cluster.types.schema import DataType
 
 MAX_DEPTH = 200
-"""The deepest nesting that is accepted, because evaluation is recursive. Statements cannot nest that deep."""
+"""The deepest nesting that is accepted, because evaluation is recursive.
+
+The planner does not push down conditions that nest that deep.
+"""
 
 
 class _Tag(IntEnum):

@@ -380,7 +380,8 @@ class _PageAggregator:
         """Choose the devices and windows that the page covers. Return the `parts` within them, and the choice.
 
         A part is the rows of one device in one row group. The page takes as many whole groups of devices as fit. If not
-        even the first group fits, it takes the first windows of that group.
+        even the first group fits, it takes the first windows of that group. The page also ends with the device at which
+        `most_read` cells are reached, even within a group.
         """
         devices = self._pages.in_request[parts[:, DEVICE]]
         rows = np.bincount(devices, parts[:, END] - parts[:, BEGIN], len(self._scan.devices))

@@ -104,7 +104,7 @@ async def schema_versions(finder: RouteFinder, pattern: str, grants: ReadGrants 
 async def version_after_page(finder: RouteFinder, device: str, grants: ReadGrants | None) -> int | None:
     """Return the hash that shows schema changes (`SchemaVersions.own`) for the database of a device that was just read.
 
-    Returns None if that would need a request to another node.
+    Returns None if that might need a request to another node, or if the device has no database.
     """
     state = finder.node.cluster.ready_state()
     database = state.database_of(device)

@@ -128,7 +128,7 @@ class FinishedWindows:
         """
 
     def page(self) -> DevicePage:
-        """Return the first page of the scan, and cache it for the next request."""
+        """Return the first page of the scan, and cache its finished windows for the next request if possible."""
         memory = self._windows_in_memory()
         known: Sequence[_KnownPage] = self._reader.results.get(self._key) or ()
         page = self._page_of(self._pieces(known, memory))
@@ -150,7 +150,8 @@ class FinishedWindows:
     def _valid_spans(self, known: _KnownPage, memory: _MemoryWindows) -> list[Span]:
         """Return the time ranges in which a cached page is still valid.
 
-        These are the windows that would be computed from the same files, deletions and rows in memory as before.
+        These are the windows that would be computed from the same files, deletions and rows in memory as before. If
+        changes have cut the page into too many ranges, only the longest ones are returned.
         """
         wanted = intersection([known.span], self._finished)
         if not wanted:
@@ -178,7 +179,10 @@ class FinishedWindows:
             yield _Piece(first, self._scan.last)
 
     def _page_of(self, pieces: Iterable[_Piece]) -> DevicePage:
-        """Join the results of as many leading time ranges as fit into one page. Uncached ranges are computed."""
+        """Join the results of as many leading time ranges as fit into one page. Uncached ranges are computed.
+
+        The page also ends before it would need more than `_MOST_GAPS` uncached ranges.
+        """
         pages: list[DevicePage] = []
         gap_count = 0
         for first, last, known in pieces:

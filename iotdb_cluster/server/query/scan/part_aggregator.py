@@ -1,11 +1,11 @@
 """Aggregates the stored rows of many devices by window, from statistics if possible, and otherwise by decoding.
 
 A *part* is the rows of one device in one row group. A *chunk* is a set of parts that are decoded together, and a *run*
-is the rows of one part in one window. A whole part within one window is taken from its statistics. Otherwise its hourly
-statistics are tried, and only the remaining parts are decoded, a chunk at a time.
+is the rows of one part in one window. A whole part within one window is taken from its statistics, if it has suitable
+ones and no filter applies. Otherwise its hourly statistics may serve, and only the remaining parts are decoded, a chunk
+at a time.
 
-Aggregates of many series and scans of devices both use this module. They differ only in the tables that collect its
-results.
+Scans of devices and the builder of summaries both use this module, each with its own tables to collect the results.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -217,8 +217,8 @@ class PartAggregator:
         """Return, for each table's column, the partial aggregates of a chunk by device and window.
 
         A chunk is the rows of one row group that are decoded together. An aggregate without windows cannot use the
-        cache of `finished_windows.py`. So its results are cached here, if the chunk has a cache key and is much larger
-        than these results.
+        cache of `finished_windows.py`. So its results are cached here, if no filter or grants affect them, and the
+        chunk has a cache key and is much larger than these results.
         """
         key = self._reader.key_of(chunk) if grid.windows is None else None
         if key is None or not all(map(self._is_stored, tables)):
@@ -266,7 +266,8 @@ class PartAggregator:
     def _columns(self, chunk: Chunk, tables: Sequence[RunTable]) -> Iterator[Column | None]:
         """Yield the column of each table from a chunk of rows, without the cells that are deleted or overwritten.
 
-        Values are left out if the table needs only their count and timestamps.
+        Values are left out if the table needs only their count and timestamps, and the column is known to be filled in
+        all rows.
         """
         source = chunk.source
         read = [each.key for each in tables if each.partials or not source.is_filled(chunk.parts, each.key)]
@@ -384,7 +385,8 @@ def _without(tables: Sequence[RunTable], answered: Sequence[RunTable]) -> list[R
 def _add_part_statistics(file: FileSource, parts: Positions, tables: Sequence[RunTable], grid: Grid) -> Mask:
     """Add the statistics of the whole parts that lie within one window, and return a mask of these parts.
 
-    A part is the rows of one device in one row group. Its stored statistics are added to each collector in `tables`.
+    A part is the rows of one device in one row group. Its stored statistics are added to each collector in `tables`. A
+    part for which the file has no statistics is left out, unless only rows are aggregated.
     """
     windows = grid.windows_of(parts[:, FIRST], parts[:, LAST])
     is_answered: Mask = (windows >= 0) & (parts[:, WHOLE] == 1)

@@ -18,8 +18,8 @@ ROWS_AT_ONCE = 65_536
 _FACTOR = 8
 """The factor by which the length of the time ranges is adjusted while rows are read backwards, range by range.
 
-If a range has less than 1/8 of the wanted rows, the next one is 8 times as long. If it has more than 8 times as many,
-it is shortened by at least the same factor.
+If a range has at most 1/8 of the wanted rows and of the wanted bytes, the next one is 8 times as long. If it goes on
+after more than 8 times the wanted rows, or twice the wanted bytes, it is shortened by at least the same factor.
 """
 
 _MEMORY_DIVISOR = 8

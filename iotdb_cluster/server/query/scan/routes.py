@@ -45,7 +45,8 @@ class Routes:
         self.need_meta = False
         """Whether the meta log must be synced first.
 
-        It is False if all patterns lie in known databases. Databases do not nest, so no others can match.
+        It is False if all patterns lie in known databases and have no wildcard. Databases do not nest, so no others can
+        match.
         """
         slots: dict[GroupId, set[Slot]] = {}
         for path in lookup.patterns:

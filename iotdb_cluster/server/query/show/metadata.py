@@ -17,7 +17,7 @@ HEAD = "===  Timeseries Tree  ===\n\n"
 
 
 class MetadataQueries:
-    """The handler of `fetchMetadata`. All errors have code 303, as in IoTDB 0.10."""
+    """The handler of `fetchMetadata`. Errors in finding a series or its type have code 303, as in IoTDB 0.10."""
 
     def __init__(self, node: NodeParts, context: QueryContext, sees: Callable[[str], bool] | None) -> None:
         """Create the handler. `sees` tells whether the user may see a path, and None means that all are visible."""

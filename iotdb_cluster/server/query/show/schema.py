@@ -117,7 +117,8 @@ class SchemaListing:
     def _listing(self, kind: Kind, summed_level: int | None) -> Listing:
         """Build the `Listing` that the data groups run.
 
-        Without a condition, a data group finds only the rows that are shown, and sums up what is counted.
+        A data group stops at the limit and sums up what is counted, unless the statement has a condition or LATEST, or
+        some paths may be hidden from the user.
         """
         statement, rules = self._statement, self._rules
         listing = Listing(self._pattern, rules.matches_below, kind, rules.in_creation_order or kind is Kind.DEVICE)
