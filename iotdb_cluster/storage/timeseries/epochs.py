@@ -51,7 +51,8 @@ def is_unchanged(epochs: Sequence[Epoch], after: LogIndex, first: int, last: int
 def after_flush(epochs: tuple[Epoch, ...], covered: LogIndex, changed: Sequence[Span]) -> tuple[Epoch, ...]:
     """Return a database's epochs with a new one for a flush, whose entries up to `covered` have changed `changed`.
 
-    An epoch is a sequence of log entries with the time ranges that they have written or deleted.
+    An epoch is a sequence of log entries with the time ranges that they have written or deleted. If `changed` is empty,
+    existing epochs stay as they are. Older epochs may be merged, or replaced by one that covers all timestamps.
     """
     if epochs and not changed:
         return epochs
@@ -63,7 +64,7 @@ def after_flush(epochs: tuple[Epoch, ...], covered: LogIndex, changed: Sequence[
 
 
 def _with_two_joined(epochs: tuple[Epoch, ...]) -> tuple[Epoch, ...]:
-    """Merge the two adjacent epochs whose merging loses the least information.
+    """Merge the two adjacent epochs whose merging loses the least information. The first epoch is never merged.
 
     A merge dates the changes of the earlier epoch too late. A replica whose last entry lies between the ends of the two
     epochs can then no longer be shown to be current in the earlier epoch's time ranges. Old epochs count less, because

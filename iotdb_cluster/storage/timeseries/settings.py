@@ -25,7 +25,7 @@ class StoreSettings:
     memtable_limit_bytes: int = 64 * MIB
     """The size of the points in memory above which the store asks for a flush."""
     rows_per_row_group: int = 65_536
-    """The most rows in a Parquet row group, which is read as a whole.
+    """The most rows in a Parquet row group, which is read as a whole. A sparse file goes by bytes instead.
 
     A larger value speeds up reads of whole series and slows down short ranges.
     """
@@ -87,14 +87,15 @@ class StoreSettings:
     A late point or a deletion causes a whole tile to be rewritten.
     """
     tile_group_rows: int = 32_768
-    """The number of rows per row group in a tile, a file that is sorted by series.
+    """The most rows per row group in a tile, a file that is sorted by series.
 
-    Reading a short time range costs this many rows for each device.
+    Reading a short time range costs up to this many rows for each device.
     """
     tile_group_cells: int = 7 << 19
     """The most cells in the row groups that hold one timestamp of a device, over all its files sorted by series.
 
-    A reader of whole rows needs these row groups at once, so they should fit the cache.
+    A reader of whole rows needs these row groups at once, so they should fit the cache. A very wide device exceeds this
+    limit, because it never makes a row group shorter than `rows_per_row_group_with` says.
     """
     band_columns: int = 256
     """The number of columns above which a device's history is split into *bands*, groups of columns with own files.
@@ -109,11 +110,12 @@ class StoreSettings:
     With fewer points, opening the file would take longer than reading them.
     """
     page_files: int = 256
-    """The most data files that one page of the catalog lists. Each job rewrites the pages that it changes."""
+    """The usual limit on the data files in one page of the catalog. Each job rewrites the pages that it changes."""
     compact_at_tiers: int = 4
     """The number of flushes (the files of one flush or merge) that must accumulate before compaction merges them.
 
-    They must have about the same number of cells, or be smaller ones after a larger one.
+    They must have about the same number of cells, or be smaller ones after a larger one. Fewer are merged if one more
+    would exceed the limits of a merge, or to take in late points.
     """
     many_device_rows: int = 16_384
     """The average rows per device and file that flushes need to count as *in order*, so that merging gains little.
@@ -131,11 +133,14 @@ class StoreSettings:
     The same holds for a flush with at least half of `compacted_max_cells`.
     """
     compact_at_deleted: float = 0.25
-    """The share of deleted rows above which the files of one flush or merge are rewritten without these rows."""
+    """The share of deleted rows above which the files of one flush or merge are rewritten without these rows.
+
+    Expired rows count only in part, because more of the same files will expire soon.
+    """
     compact_at_deletions: int = 64
     """The number of deletions in one file at which all files of its version are rewritten without deleted rows."""
     compacted_max_bytes: int = 256 * MIB
-    """Greatest total size of merged flushes. Larger ones are rewritten only to drop deleted points."""
+    """Greatest total size of merged flushes. Larger ones may be rewritten alone, for example to drop deleted points."""
     compacted_max_cells: int = 1 << 25
     """The greatest number of cells that one merge takes.
 
@@ -155,7 +160,7 @@ class StoreSettings:
     summary_files: int = 64
     """The approximate number of data files that one summary, a file of statistics by series, describes.
 
-    The newest data files get no summary until there are this many of them.
+    The newest data files get no summary until there are more than this many of them, unless they are sorted by series.
     """
     summary_runs: int = 1 << 19
     """The limit on hours times series in one summary file.

@@ -507,7 +507,10 @@ class StoreState:
             self.active_bytes += database.active.add(rows, self.next_deletion - 1)
 
     def _expire(self, plan: ExpirePlan) -> None:
-        """Delete all points up to a time. Refuse new points of that age until another plan changes the time."""
+        """Delete all points up to a time. Refuse new points of that age until another plan changes the time.
+
+        A numbered plan is ignored if one with a higher number was applied before.
+        """
         database = self._database(plan.path)
         if 0 < plan.number < database.device_expiry.number:
             return  # It comes late. A continuous query may have written older points since.
@@ -603,9 +606,9 @@ class StoreState:
     ) -> list[Database]:
         """Add a deletion, which is applied when points are read, joined or flushed. Return the affected databases.
 
-        An expiry repeats its deletion with a later time, and passes the previous time as `done_until`. Only the newer
-        range is then noted as deleted, so that the next flush need not count the deleted rows of all older files
-        again.
+        No deletion is added if none of these databases may have points in its time range. An expiry repeats its
+        deletion with a later time, and passes the previous time as `done_until`. Only the newer range is then noted as
+        deleted, so that the next flush need not count the deleted rows of all older files again.
         """
         databases = [database for path, database in self.databases.items() if pattern.may_match_below(nodes_of(path))]
         for database in databases:

@@ -40,8 +40,9 @@ class GroupStore:
     """Applies the log of one data group, and keeps the points in one directory.
 
     The thread of the node's event loop applies log entries, and begins and finishes background jobs. Any thread may
-    read. One job runs at a time, in any thread. Use `open` to get a store. Everything except applying entries is done
-    by the store's components, such as `reads` and `jobs`.
+    read. One job runs at a time, in any thread; only the job that sorts history by series runs beside the others. Use
+    `open` to get a store. Everything except applying entries is done by the store's components, such as `reads` and
+    `jobs`.
 
     Invariant: the files on disk hold exactly the state after the log entry `covered`. Later changes are in memory, and
     a restart reads them from the log.

@@ -150,7 +150,8 @@ class StoreFiles:
     def adopt(self, catalog: Catalog, widened: WidenedSeries | None = None) -> None:
         """Switch to a new catalog that is already durable. Remove the files that only the old catalog lists.
 
-        If the new catalog has another schema, `widened` gives the series whose data type was widened in that schema.
+        A file that a reader still holds is removed later. If the new catalog has another schema, `widened` gives the
+        series whose data type was widened in that schema.
         """
         old = self.catalog
         before = {file.directory_path: file for file in self._moves.take_covered(catalog.root)}

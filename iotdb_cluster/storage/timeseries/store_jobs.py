@@ -117,7 +117,7 @@ class StoreJobs:
     def remember_checksums(self, widened: WidenedSeries, database: str, written: FileChecksums, files: FileSet) -> None:
         """Save the checksums that a job has computed while verifying its new files. A job's thread calls this.
 
-        Copies and comparisons then need not read these files.
+        Copies and comparisons then need not read these files. Nothing is saved before `Feature.PERIOD_CHECKSUMS`.
         """
         if supports(self._files.place.settings.format, Feature.PERIOD_CHECKSUMS):
             self._history.checksums_of(database, widened).remember_proved(written, files)
@@ -130,8 +130,8 @@ class StoreJobs:
     def wants_flush(self, *, has_time: bool = True, worth_bytes: int | None = None) -> bool:
         """Return True if a flush should begin now.
 
-        That is so if no job runs, and memory is full, or a flush was requested, or it would free more than
-        `worth_bytes`.
+        That is so if no job runs, and memory is full, or `_DELETES_IN_MEMORY` deletes have gathered, or a flush was
+        requested, or it would free more than `worth_bytes`.
 
         A request, the space that it would free, and a damaged catalog count only with `has_time`. The last two also
         need `worth_bytes`. A damaged catalog is worth a flush however little space is freed.
@@ -270,9 +270,9 @@ class StoreJobs:
         The job may instead be a survey, which loads the file indexes that the choice needs first. So call this again
         after each job.
 
-        Old and new files exist together for a while, so files of more than `most_bytes` in total are not chosen. The
-        job stops without an effect if `should_stop` returns true, or if the points in memory exceed twice their limit.
-        Raise `Busy` if another job runs.
+        Old and new files exist together for a while, so no job is chosen whose new files are expected to exceed
+        `most_bytes` in total. The job stops without an effect if `should_stop` returns true, or if the points in memory
+        exceed twice their limit. Raise `Busy` if another job runs.
 
         A *split* is a job that writes separate files for the buckets (hash partitions of the devices) that are moving
         to another data group. It may continue up to four times the memory limit. With `only_splits`, no other job is

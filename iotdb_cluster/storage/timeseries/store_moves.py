@@ -74,8 +74,9 @@ def own_files(files: Iterable[DataFile], parts: Mapping[str, Buckets | None], ro
 
     `parts` gives the moving buckets (hash partitions) by database, or None for a whole database.
 
-    Raises `DiskNearlyFull` if such a file is larger than `room`. It will not be split then, so the move should take
-    another source.
+    `Busy` is also raised while the buckets of a file are unknown, unless its whole database moves. Raises
+    `DiskNearlyFull` if a file with both moving and other buckets is larger than `room`. It will not be split then, so
+    the move should take another source.
     """
     found = set()
     for file in (file for file in files if file.database in parts):

@@ -217,7 +217,8 @@ class StoreOrdering:
     def begin_switch(self) -> SwitchJob | None:
         """Return the job that puts the finished files, sorted by series, into the catalog. None if there are none.
 
-        Raises `Busy` if another job runs.
+        Raises `Busy` if another job runs. If the finished files can no longer replace their inputs, they are discarded,
+        and the result is None as well.
         """
         ordering = self._ordering
         if ordering is None or ordering.stage is not _Stage.READY:
@@ -268,7 +269,7 @@ class StoreOrdering:
 
 
 def _is_expiring(due: DueSpan, owner: Database) -> bool:
-    """True if a TTL has begun to delete a time range. Its files are about to be dropped, one after the other."""
+    """True if all devices have begun to expire in a time range. Its files are about to be dropped, one by one."""
     return span_of(due.files)[0] <= owner.expired
 
 

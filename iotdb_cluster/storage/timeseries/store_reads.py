@@ -82,7 +82,7 @@ class StoreReads:
         return found.device_expiry.latest(found.expired)
 
     def expires(self, database: str, until: int) -> bool:
-        """True if an `ExpirePlan` with this time would change something here."""
+        """True if an `ExpirePlan` with this time may delete points here, or would move the expiry time back."""
         found = self._state.databases.get(database)
         if found is None or until == found.expired:
             return False
@@ -133,8 +133,8 @@ class StoreReads:
     def devices_between(self, database: str, first: int, last: int, too_many: int) -> set[str] | None:
         """Return a superset of a database's devices with points in a time range, from its indexes and its memory.
 
-        The result is None if there may be `too_many` devices or more, if the range has very many files, or if the
-        database is not here.
+        The result is None if the search gives up at `too_many` devices, if the range has very many files, or if the
+        database is not here. A returned set may still have `too_many` devices or more; see `_union`.
         """
         with self._state.lock:
             found = self._state.databases.get(database)
@@ -204,7 +204,10 @@ class StoreReads:
         return None if point is None else point[1]
 
     def last_point(self, path: str, data_type: DataType, first: int, last: int) -> tuple[int, Value] | None:
-        """The last point of a series between two times, both included. None if there is none of this type."""
+        """The last point of a series between two times, both included. None if there is none of this type.
+
+        If the series was widened from `data_type` to another type, raise `TypeChanged` instead.
+        """
 
         def find(view: SeriesView) -> tuple[int, Value] | None:
             if view.data_type is data_type:

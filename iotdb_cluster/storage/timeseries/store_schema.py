@@ -50,7 +50,10 @@ class StoreSchema:
     def series(
         self, pattern: str, *, in_creation_order: bool = False, by_alias: bool = False
     ) -> list[TimeseriesSchema]:
-        """The series that match a path or pattern, sorted by path or by creation. See `matching` for `by_alias`."""
+        """The series that match a path or pattern, sorted by path or by creation.
+
+        With `by_alias`, a series may also match by its alias.
+        """
         key = pattern, in_creation_order, by_alias
         version = self._state.schema.version
         known = self._matched.get(key)

@@ -26,7 +26,7 @@ class StoreSnapshots:
     def take(self, databases: Iterable[str] | None = None, *, with_series: bool = True) -> StoreSnapshot:
         """Return a snapshot of all or some databases, without the points in memory. The files stay until `release`.
 
-        Raise `FileDamaged` while the schema file is damaged.
+        With `with_series`, raise `FileDamaged` while the schema file is damaged.
         """
         with self._state.lock:
             catalog = self._files.catalog

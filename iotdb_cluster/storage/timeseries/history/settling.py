@@ -57,8 +57,8 @@ class SettledPeriods:
     ) -> Iterator[Period]:
         """Yield the periods that lack a checksum and whose files have not changed since the previous round began.
 
-        The latest page of the catalog comes first. The caller computes each checksum before it takes the next
-        period.
+        Periods that are expiring, have a damaged file, or were already yielded in this round are skipped. The latest
+        page of the catalog comes first. The caller computes each checksum before it takes the next period.
         """
         settled = self._settled
         if settled is None:

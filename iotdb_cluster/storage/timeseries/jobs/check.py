@@ -76,7 +76,10 @@ def damage_in(
     only: Container[str] | None = None,
     on_progress: OnProgress | None = None,
 ) -> Iterator[Corruption]:
-    """Yield all damage in the manifest, the schema and the data files of a store. See `damaged_files` for `only`."""
+    """Yield all damage in the manifest, the schema and the data files of a store. See `damaged_files` for `only`.
+
+    If the manifest is damaged, nothing else is tested.
+    """
     try:
         manifest = current_manifest(disk, directory, at_least)
     except Corruption as error:

@@ -72,10 +72,11 @@ class _IndexMissing(Exception):
 class Chooser:
     """Chooses the next compaction, and records in each partition's state when it must be looked at again.
 
-    The first step looks in changed partitions for files to merge, or to rewrite without deleted rows. The second step
-    is a *round* through all deferred partitions, from the latest to the earliest. It also looks for *folds*, which
-    rewrite much data for a few late or deleted points. A round runs only while `may_fold` is true, and over as many
-    choices as it needs. After a job was stopped because it took too long, the chooser picks smaller jobs.
+    The first step looks in a batch of changed, and then deferred, partitions for files to merge, or to rewrite without
+    deleted rows. The second step is a *round* through all deferred partitions, from the latest to the earliest. It also
+    looks for *folds*, which rewrite much data for a few late or deleted points. A round runs only while `may_fold` is
+    true, and over as many choices as it needs. After a job was stopped because it took too long, the chooser picks
+    smaller jobs.
     """
 
     def __init__(self, settings: StoreSettings, cached_index: Callable[[DataFile], FileIndex | None]) -> None:
@@ -244,8 +245,8 @@ class Chooser:
     def note_stopped(self, choice: Choice, *, is_memory_full: bool) -> None:
         """Record that a job was stopped early, so that the next job is smaller or comes later.
 
-        The next merge is half as large. If full memory has stopped a rewrite, the next rewrite waits for twice as many
-        flushes as the last one did.
+        If the job was a merge, the limit on the cells of a merge is halved. If full memory has stopped a rewrite, the
+        next rewrite waits for twice as many flushes as the last one did, up to `_DOUBLINGS_MAX` doublings.
         """
         if choice.flushes > 1:
             self._merge_cells = max(1, self._merge_cells // 2)
@@ -316,7 +317,8 @@ def next_split(
 ) -> Choice | IndexSurvey | None:
     """Choose the latest file that must be split because its devices will move to different groups.
 
-    If the buckets of such a candidate are not known yet, return a survey that reads its index instead.
+    Paused files, and files larger than `most_bytes`, are not chosen. If the buckets of such a candidate are not known
+    yet, return a survey that reads its index instead.
     """
     for usable in databases:
         path = usable.database.path

@@ -94,9 +94,9 @@ class FlushTask:
 class FlushJob(Job):
     """Writes the frozen memory tables to files, then the catalog that covers everything up to an entry.
 
-    It also counts the deleted rows of the older files that new deletions affect, and drops those without any points
-    left from the catalog. If the new files do not read back with the right points, the job raises `JobFailed`, and
-    changes nothing.
+    It also counts the deleted rows of the older files that new deletions affect, if their indexes are cached and up to
+    `_COUNTED_FILES_MAX` files per database. It drops the files that are deleted as a whole from the catalog. If the new
+    files do not read back with the right points, the job raises `JobFailed`, and changes nothing.
     """
 
     def __init__(
@@ -246,7 +246,7 @@ def _times_of(rows: DeviceRows) -> Span:
 def save_changes(
     place: StoreDirectory, mark: SchemaMark | None, changes: Sequence[Change], next_file: int
 ) -> tuple[SchemaMark | None, int]:
-    """Append changes to the schema file, and rewrite the file if it has grown much.
+    """Append changes to the schema file, and rewrite the file if it has grown much and the disk has space for that.
 
     Return the `SchemaMark` that the manifest records for the file, and the next unused file number.
     """

@@ -3,7 +3,7 @@
 Late points slow down only the readers of their own device. A device with a wrong clock sends some with each flush, for
 years. So a fold must either change a fair share of what it writes, or be rare:
 
-- A partition is folded whenever half of its rows are late. It has then doubled since its last fold.
+- A partition may be folded whenever half of its rows are late. It has then doubled since its last fold.
 - Otherwise a file is folded at most once between two *sweeps*, and only if many readers gain from it.
 - A sweep comes about once a week, and folds the rest. A deleted series leaves a few deleted points in all history, so
   one sweep rewrites only a share of a store for such points.

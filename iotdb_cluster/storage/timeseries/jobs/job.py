@@ -108,5 +108,5 @@ class Job:
 
 
 def file_name(number: int) -> str:
-    """The name of a data file. No number is used twice in a group's directory."""
+    """The name of a data file. A store uses a number again only if the job that took it had no effect."""
     return f"{number:010d}.parquet"

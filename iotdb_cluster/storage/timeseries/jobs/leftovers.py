@@ -25,7 +25,8 @@ _FIXED_NAMES = (MANIFEST_FILE, CHECKSUMS_FILE, DISPUTES_FILE, STAGED_DIRECTORY, 
 def remove_leftovers(disk: Disk, directory: str, manifest: Manifest, more: Iterable[str] = ()) -> None:
     """Remove all files and directories that neither the manifest nor a running move needs.
 
-    If `manifest` is the root of a catalog, `more` must have all other paths of that catalog.
+    The entries in `_FIXED_NAMES`, such as the cached checksums and the staged snapshots, stay as well. If `manifest` is
+    the root of a catalog, `more` must have all other paths of that catalog.
     """
     named = {*manifest.paths, *more}
     kept_directories = {database.path for database in manifest.databases}

@@ -43,7 +43,7 @@ class MoveStaging:
         """Record durably which files the move needs. Call it again if the source offers newer files.
 
         Any record of the move keeps all its files through a restart, whichever files it lists. So with `is_urgent`, an
-        existing record is not written again.
+        existing record is not written again. Nor is it once the move has an intact seal, which depends on the record.
         """
         check_narrow(content)
         # After a start, a member may copy the bulk again until it has applied the meta log.

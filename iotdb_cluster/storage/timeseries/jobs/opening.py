@@ -77,7 +77,8 @@ def _latest_files(catalog: Catalog, count: int) -> list[DataFile]:
 def surviving_catalog(place: StoreDirectory, at_least: LogIndex) -> Catalog | None:
     """Load the catalog of a damaged store. Return None if it is damaged, missing or known to be outdated.
 
-    A catalog that is returned may still be outdated, so it must not decide which files are removed.
+    A store of format 1 gets an empty catalog. A catalog that is returned may still be outdated, so it must not decide
+    which files are removed.
     """
     if not place.disk.exists(f"{place.directory}/{MANIFEST_FILE}"):
         return None
@@ -93,7 +94,7 @@ def surviving_catalog(place: StoreDirectory, at_least: LogIndex) -> Catalog | No
 def catalog_from_footers(place: StoreDirectory, on_read: Callable[[int], None]) -> Catalog:
     """Build a catalog from the intact data files of the directory.
 
-    It reads every file, and passes the size of each intact one to `on_read`.
+    It reads every data file except those of recorded moves, and passes the size of each intact one to `on_read`.
 
     The catalog has no deletions, and may list files that interrupted jobs have left. So only a comparison of checksums
     with another replica can tell which of its time ranges are right.
@@ -142,7 +143,7 @@ def keep_unnamed_files(place: StoreDirectory, catalog: Catalog) -> None:
     """Move the files that the catalog does not list from the databases' directories into the directory `damaged`.
 
     In a damaged store, they must not be deleted. A missing file may only have been renamed, and the inputs of a merge
-    may have the rows of its damaged result.
+    may have the rows of its damaged result. The files of recorded moves stay where they are.
     """
     disk, directory = place.disk, place.directory
     named = {file.directory_path for file in catalog.files}

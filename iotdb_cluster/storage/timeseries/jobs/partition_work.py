@@ -107,7 +107,7 @@ class _Flush:
     cells: int = 0
     rows: int = 0
     deleted: float = 0
-    """About how many of the rows are deleted."""
+    """About how many of the rows are deleted. An expired row counts only as `_EXPIRED_WEIGHT` of a row."""
     deletions: int = 0
     """The greatest number of deletions in one of the files."""
     has_released_rows: bool = False
@@ -337,8 +337,8 @@ def _runs(flushes: Sequence[_Flush], settings: StoreSettings, index_of: IndexOf)
 def _similar(flushes: Sequence[_Flush], start: int, settings: StoreSettings) -> tuple[list[_Flush], bool]:
     """Return the flush at `start` and the older ones that may be merged with it, and whether that merge is full.
 
-    It is full if one more flush like the first would exceed the limits. No flush in it is much larger than all newer
-    ones together, so a file must grow a lot before its points are written again.
+    It is full if it has several flushes, and one more like the first would exceed the limits. No flush in it is much
+    larger than all newer ones together, so a file must grow a lot before its points are written again.
     """
     first = flushes[start]
     run, size, cells = [first], first.size, first.cells
@@ -363,7 +363,7 @@ def _is_large(flush: _Flush, settings: StoreSettings) -> bool:
 def _are_in_order(run: Sequence[_Flush], settings: StoreSettings, index_of: IndexOf) -> bool:
     """Tell whether a merge would only append the files to each other, and so gain little.
 
-    Each device then has many rows in each file, and those of newer files are later.
+    The files then have many rows per device on average, and each device's rows in newer files are later.
     """
     files = [each for flush in reversed(run) for each in flush.files]
     rows = sum([file.rows for file in files])

@@ -36,7 +36,11 @@ class Reclaimer:
         """For each file whose rewrite ran out of disk space, the free bytes that the next attempt waits for."""
 
     def choose(self, files: Iterable[DataFile], reclaim: Reclaim) -> Choice | None:
-        """Choose the file that frees the most space per written byte, among those whose rewrite fits on the disk."""
+        """Choose the file that frees the most space per written byte, among those whose rewrite fits on the disk.
+
+        Only files with a deleted share of at least `reclaim.least_share` count, and only the first
+        `_COMPARED_FILES_MAX` suitable files are compared.
+        """
         ready = (file for file in files if self._wait_of(file, reclaim) is Wait.TURN)
         file = max(islice(ready, _COMPARED_FILES_MAX), key=lambda file: file.deleted_share, default=None)
         if file is None:

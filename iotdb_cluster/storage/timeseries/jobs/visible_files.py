@@ -109,7 +109,7 @@ class VisibleFiles:
     def _shares(self, files: Sequence[Indexed], names: frozenset[str]) -> list[_Share]:
         """Divide the rows by their hash into as many shares as memory requires. The files are read once for each share.
 
-        There is more than one share only if very many row groups overlap.
+        There is more than one share only if very many row groups overlap, and there are never more shares than files.
         """
         limit_bytes = 2 * self.place.settings.held_bytes
         count = 1 if len(files) == 1 else min(len(files), ceil(_overlapping_bytes(files, names) / limit_bytes))

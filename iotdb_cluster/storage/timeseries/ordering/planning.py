@@ -6,8 +6,9 @@ A span must be long enough to help the readers of one series, but small enough f
 the TTLs. The search starts with all time, and halves it until a piece fits these limits. Partitions come from the same
 halving. So the spans of different replicas either nest or do not overlap, even if their limits differ.
 
-A span is *due* if it has ended and has no tiles yet. An ordered partition is due again once it has enough *late files*,
-which were flushed after its tiles. A *sweep*, the weekly pass of compaction, lowers that threshold.
+A span is *due* if it has ended, gets no more points, is long and large enough, and has no tiles yet. An ordered
+partition is due again once it has enough *late files*, which were flushed after its tiles. A *sweep*, the weekly pass
+of compaction, lowers that threshold.
 
 The new tiles get the greatest version of their inputs. So a job must take every file that may share a point with one of
 its inputs, or an overwritten value could return.
@@ -125,7 +126,9 @@ def choose_ordering(
 ) -> Choice | None:
     """Choose the inputs of the next job that sorts history by series, or return None. Raise `FileDamaged`.
 
-    The job is for the latest time range that is due, and that `is_allowed` accepts.
+    The job is for the latest time range that is due, and that `is_allowed` accepts. A range is skipped while compaction
+    has not looked at its changed partitions, while a file lacks its `FileFacts`, or if the inputs would exceed
+    `limits.room_bytes`.
     """
     for due in due_spans(files, limits):
         is_compacted = all(each.state is not PartitionState.CHANGED for each in files.partitions_between(*due.span))

@@ -71,7 +71,10 @@ class Rebuild:
 
 
 def may_share_points(file: DataFile, other: DataFile) -> bool:
-    """Tell whether the time ranges and the ranges of series of two files overlap."""
+    """Tell whether the time ranges and the ranges of series of two files overlap.
+
+    A file without a recorded range of series counts as having all series.
+    """
     if file.max_time < other.min_time or other.max_time < file.min_time:
         return False
     ours, theirs = file.series, other.series

@@ -4,7 +4,7 @@ from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 
 FIRST_PAUSE_MS = 10_000
-"""The pause after a job's first failure. It doubles with each further failure.
+"""The pause after a job's first failure. It doubles with each further failure, up to `LONGEST_PAUSE_MS`.
 
 A retry usually succeeds if faulty memory was the cause, whereas a bug makes the job fail each time.
 """

@@ -302,7 +302,8 @@ class FileSet:
     ) -> "FileSet":
         """Return a set in which some files are removed and others are added.
 
-        An affected partition is halved if it now has too many cells. The partitions get `state` unless it is None.
+        An affected partition may be halved if it now has too many cells (see `divided`), and partitions that an added
+        tile reaches across are joined. The partitions get `state` unless it is None.
 
         A file may be both removed and added, in order to update its `FileFacts`.
         """
@@ -355,7 +356,7 @@ class FileSet:
     def _arranged(
         self, span: Span, files: list[DataFile], old: Partition | None, state: PartitionState | None
     ) -> Iterator[Partition]:
-        """Yield the partitions for the files that begin in `span`, which is halved as long as it has too many cells."""
+        """Yield the partitions for the files that begin in `span`, which `divided` may halve, even repeatedly."""
         files.sort(key=OLDEST_FIRST)
         if state is None:
             state = PartitionState.CHANGED if old is None else old.state
@@ -394,10 +395,13 @@ class FileSet:
 
 
 def _append_pages(pages: list[CatalogPage], partitions: list[Partition], most_files: int) -> None:
-    """Append partitions to `pages`, as new pages with at most `most_files` files each, unless a partition has more.
+    """Append partitions to `pages`, as new pages that usually have at most `most_files` files each.
 
     A full page is cut into halves, and two neighbours that together fill only half a page are joined. So no page is cut
     and joined again and again, and the number of pages stays proportional to the number of files.
+
+    A partition is never cut, so a page may exceed the limit if one of its partitions has more than half that many
+    files.
     """
     if not partitions:
         return

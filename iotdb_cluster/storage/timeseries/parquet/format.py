@@ -547,7 +547,7 @@ _SHARED_MAX = 64
 
 
 def _shared_names(names: Iterable[str]) -> tuple[str, ...]:
-    """Return the names as a tuple, and the same tuple object for equal lists. Different tuples share common strings."""
+    """Return the names as a tuple, which is shared with recent equal lists. Different tuples share common strings."""
     return _first_equal(tuple(map(sys.intern, names)))
 
 

@@ -58,8 +58,9 @@ class PartitionState(IntEnum):
 class Partition:
     """A time range of a database with the files that begin in it, sorted by version and name. There is at least one.
 
-    No job writes a file across a border, but an existing file crosses one if its partition is halved later.
-    `first` and `last` may lie beyond the times that points can have.
+    Flushes and merges write no file across a border. But a file may cross one, for example if its partition is halved
+    later, and a job that only splits it for a move or frees disk space keeps its time range. `first` and `last` may lie
+    beyond the times that points can have.
     """
 
     first: int
@@ -141,7 +142,7 @@ def cells_by_kind(loads: Iterable[Load]) -> Counter[int]:
 
 
 class _Loads:
-    """The time ranges and cells of some files, with their total cells and their common time range.
+    """The time ranges and cells of some files, with their total cells and the time range that covers them all.
 
     Most halvings of a partition leave all files on one side, and then need not look at each file.
     """
@@ -169,6 +170,9 @@ def divided(span: Span, own: list[Load], earlier: list[Load], settings: StoreSet
 
     A range is also halved if the equally long one before it is too full. So new data gets its final borders before it
     is merged. `earlier` describes the files before the range.
+
+    A range stays whole if it has the shortest length, if halving would cut a tile (a file sorted by series), or if
+    `_is_stored_by_kind` holds.
     """
     return _divided(span, _Loads(own).within(span), _Loads(earlier), settings)
 

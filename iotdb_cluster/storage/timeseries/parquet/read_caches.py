@@ -53,7 +53,7 @@ class ReadCache:
             return found[0]
 
     def put(self, key: Hashable, value: Any, size: int) -> None:
-        """Keep a value of so many bytes, unless it alone exceeds the limit."""
+        """Keep a value of so many bytes, unless it alone exceeds the limit, or the key already has a value."""
         if size > self.limit_bytes:
             return
         entries = self._entries

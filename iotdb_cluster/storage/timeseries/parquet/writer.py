@@ -179,7 +179,8 @@ def text_groups(piece: DeviceRows, thresholds: StoreSettings) -> Iterator[tuple[
 def write_data_file(disk: Disk, plan: FilePlan, rows: SortedRows) -> tuple[DataFile, FileIndex] | None:
     """Write a file and make it durable. Without rows, write no file and return None.
 
-    The index comes from the footer on the disk, as after a start. Raise `JobFailed` if that cannot be read.
+    The index comes from the footer on the disk, as after a start. Raise `JobFailed` if that cannot be read, or if the
+    plan has a measurement with two types.
 
     If the disk fails, raise `StorageFailure`. The incomplete file keeps its temporary name.
     """
@@ -197,7 +198,8 @@ def _write_in_best_form(disk: Disk, plan: FilePlan, rows: SortedRows) -> DataFil
     """Write a file with a column per measurement, and begin again if it needs the sparse form or a binary column.
 
     The sparse form stores no empty cells, and a binary column is for strings that are not UTF-8. In the dense form,
-    each piece of `rows` becomes a row group. The points of all rows are counted only if the first rows are sparse.
+    each piece of `rows` becomes a row group, or several if its strings are long. The points of all rows are counted
+    only if the first rows are sparse.
     """
     binary: frozenset[str] = frozenset()
     is_written_sparse = False

@@ -27,7 +27,7 @@ class _DatabaseSummaries:
     usable: tuple[Summary, ...] = ()
     """The usable summaries in ascending order of time. They do not overlap."""
     unusable: list[str] = field(default_factory=list)
-    """The paths of damaged files, until they are removed."""
+    """The paths of damaged files, and of those that overlap a usable summary after a crash, until they are removed."""
     compared: tuple[FileSet, Coverage] | None = None
     """The files and the result of the last call of `coverage`, from which the next result is derived."""
 

@@ -52,7 +52,10 @@ def unsummarized_count(files: FileSet, coverage: Coverage) -> int:
 
 
 def unfolded_count(files: FileSet) -> int:
-    """Return the number of data files in partitions that compaction has not finished with."""
+    """Return the number of data files in partitions that compaction has not finished with.
+
+    Partitions that only wait for a sweep, the weekly pass of compaction, do not count.
+    """
     unfinished = files.partitions_in((*_UNSETTLED, PartitionState.DEFERRED), before=inf)
     return sum([len(partition.files) for partition in unfinished])
 
@@ -60,8 +63,8 @@ def unfolded_count(files: FileSet) -> int:
 def _divided(files: FileSet, first: int, last: int) -> Iterator[Span]:
     """Divide a time range without summaries into ranges of about `summary_files` files each.
 
-    The newest files of a database get no range until there are enough of them. The range before another summary may
-    have twice as many files, so that a late file does not leave a tiny range over.
+    The newest files of a database get no range until there are enough of them, unless they are sorted by series. The
+    range before another summary may have twice as many files, so that a late file does not leave a tiny range over.
     """
     count = files.settings.summary_files
     most = count if last == GREATEST_TIME else 2 * count
