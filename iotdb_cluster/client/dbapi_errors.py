@@ -1,4 +1,4 @@
-"""The exceptions of PEP 249. Each has the server's status `code`, and the original error as its cause."""
+"""The exceptions of PEP 249. A translated error has the original as its cause, and its status `code`, if any."""
 
 import builtins
 from collections.abc import Iterator
@@ -22,7 +22,11 @@ class Warning(builtins.Warning):
 
 
 class Error(Exception):
-    """The base class of all errors of this module. `code` is None if no server was involved."""
+    """The base class of all errors of this module.
+
+    `code` is the status code of a failed request, even if the client itself found the failure, such as an unreachable
+    node. It is None for other errors, such as the use of a closed cursor.
+    """
 
     def __init__(self, message: str, code: StatusCode | None = None) -> None:
         super().__init__(message)

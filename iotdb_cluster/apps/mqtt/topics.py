@@ -18,7 +18,10 @@ class Template:
     """
 
     def __init__(self, text: str = "") -> None:
-        """Check the template, and raise `CommandRefused` if it is malformed. An empty `text` chooses all levels."""
+        """Check the template, and raise `CommandRefused` if it is malformed.
+
+        With an empty `text`, every level of a topic becomes a level of the series path.
+        """
         self._text = text or "{1...}"
         if re.search("[{}]", _PLACEHOLDER.sub("", self._text)):
             raise CommandRefused(

@@ -228,7 +228,11 @@ class BackgroundNode:
         return self._last_message()
 
     def _last_message(self) -> str:
-        """Return the last line that the node has printed or logged since its start, with the name of the file."""
+        """Return the message since the node's start that best explains its exit, with the path of the file that has it.
+
+        The log file is read only if the node has printed nothing. The message is the reason in the file's last
+        `node_ends` line, or else the file's last line.
+        """
         for path in self._logs():
             if lines := self._new_lines(path):
                 # Other threads may still log after the line with the reason for the end.

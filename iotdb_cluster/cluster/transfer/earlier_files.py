@@ -56,9 +56,10 @@ class EarlierFiles:
 
     @cached_property
     def _manifests(self) -> dict[str, Manifest]:
-        """The readable manifests of the earlier stores, by directory.
+        """The manifests (lists of data files) of the stores that earlier nodes have left here, by directory.
 
-        The earlier replica of the same group comes first, because it most likely has that group's buckets.
+        A manifest is left out if it is unreadable, has another version, or has a newer format than the cluster. The
+        earlier replica of the same group comes first, because it most likely has that group's data.
         """
         manifests: dict[str, Manifest] = {}
         own_group = f"/{self._history.directory}"

@@ -80,7 +80,11 @@ class RemoteHistory:
 
     @classmethod
     def paged(cls, data: bytes, ask: Ask) -> "RemoteHistory":
-        """Decode `PAGED_OFFER` followed by an `OfferHead`. Raise `MalformedInput`."""
+        """Decode another replica's offer of its files for a copy, in the form that lists the files later, page by page.
+
+        `data` is the marker `PAGED_OFFER` followed by an `OfferHead`, and `ask` fetches a page from the offering node.
+        Raise `MalformedInput` if `data` cannot be decoded or its content is invalid.
+        """
         head = decode_message(OfferHead, data.removeprefix(PAGED_OFFER))
         node = read_all(read_node, "the node of an offer", head.node)
 

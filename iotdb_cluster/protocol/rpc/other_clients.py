@@ -46,7 +46,10 @@ def call_inside(frame: bytes) -> bytes:
 
 
 def with_protocol_advice(refusal: str, message: bytes) -> str:
-    """Add the remedy to the refusal of a message, if that begins like none of the protocols that are served."""
+    """Return the error text `refusal`, with advice on what works if `message` begins like no supported protocol.
+
+    For a THeader message, a text that names THeader as unsupported takes the place of `refusal`.
+    """
     if message.startswith(_THEADER_MAGIC):
         return f"THeader is not supported; {_WHAT_WORKS}"
     if message and message[0] not in (Protocol.BINARY, Protocol.COMPACT):

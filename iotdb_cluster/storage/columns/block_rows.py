@@ -70,7 +70,9 @@ def divided_by_device(block: Block, shares: Sequence[Positions]) -> Iterator[Sel
 def kind_of(block: Block) -> object:
     """Return a key that is equal for blocks that can be merged.
 
-    Such blocks have the same rules, and either have the same columns or are sparse with the same `special_kinds`.
+    Such blocks have the same `WriteRules`, which say how a write converts values and creates series. They also have the
+    same columns, or they are sparse (a list of cells instead of columns) and have the same `special_kinds`, which are
+    the pairs of a data type and series properties for the cells that have properties.
     """
     if isinstance(block.columns, CellList):
         return block.rules, CellList, block.columns.special_kinds

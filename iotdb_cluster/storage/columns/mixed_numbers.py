@@ -31,7 +31,12 @@ def in_common_type(column: Column, own: DataType, common: DataType, name: str) -
 
 
 def is_same_as_float(number: float) -> bool:
-    """Tell whether comparing a FLOAT with this number gives the same result before and after `in_common_type`."""
+    """Tell whether FLOAT values are sure to compare with `number` in the same way after their conversion to DOUBLE.
+
+    `in_common_type` converts a FLOAT to the DOUBLE with the same shortest decimal text, which may change its value. So
+    `number` must be exactly a FLOAT, and one that this conversion leaves unchanged. That holds for 0.5, but neither for
+    0.1 nor for 0.10000000149011612, the FLOAT nearest to it.
+    """
     with np.errstate(over="ignore"):
         rounded = np.array([number], np.float32)
     return float(rounded[0]) == number == float(_shortest_decimals(rounded)[0])

@@ -138,11 +138,13 @@ def open_import(
 ) -> Iterator[ImportJob]:
     """Read and check the files of an import, and yield the job that `loader.load` writes.
 
-    `sources` has the files by the names that messages use. Temporary files last until the context ends.
+    `sources` has the files by the names that messages use. Temporary files last until the context ends. If the check
+    refuses the files' content, the error is not raised, but stored in the job's `refusal`.
 
     `zone` is for local times, unless the options or the file name one. Without a `session`, no series exists and times
     are milliseconds. With `skip_bad`, rows that cannot be read are left out instead of refused.
-    `unit_session` is of the same user, in the current dialect. Without it, units are neither looked up nor stored.
+    `unit_session` looks up and stores units of measure, which are skipped without it. It is of the same user, but in
+    the current dialect, because the 2020 dialect does not list the attributes of series.
     Unless `is_zone_known`, `zone` is only the machine's present offset, and local times in it are refused.
     """
     with temporary_directory("iotdb-import-") as directory:

@@ -96,9 +96,13 @@ class Overlaps:
     def take(self, times: Times, keys: NDArray[np.intp], owners: NDArray[np.intp], points: int) -> None:
         """Mark the timestamps of a batch that may collide with another point.
 
-        `keys` has a number for each timestamp, and different keys stand for different series. `owners` has a row for
-        each key, with the numbers of its devices or series. A timestamp is marked if it occurs twice with one key, or
-        if it lies among the earlier timestamps of the key's owners.
+        `keys` has a number for each timestamp, which says what is written at that time: one series, or all series of a
+        table row. Different keys have no series in common, but hold only within this batch. Across batches, time ranges
+        are remembered by *owner*, which is the number of a device or a series. `owners` has a row with the owners of
+        each key, since a table row may span several devices. `points` is the number of points in the batch, at most.
+
+        A timestamp is marked if it occurs twice with one key, or if it lies within a time range that earlier batches
+        have covered for one of the key's owners. Timestamps between such ranges may be marked, too.
         """
         self.points_max += points
         if not are_ascending(times, keys):

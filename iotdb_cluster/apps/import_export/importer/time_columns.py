@@ -310,7 +310,10 @@ def numbers_in(texts: Sequence[str]) -> list[float]:
 
 
 def _are_within(column: pa.Array, low: int, high: int) -> bool:
-    """True for whole numbers in a range. A few rows may have a word such as `Total`; they are refused later."""
+    """Tell whether the first values of a column are whole numbers from `low` to `high`, of at most four digits.
+
+    Fewer than half of them may be words such as `Total`. Those rows are refused later.
+    """
     texts = first_texts(column)
     numbers = [text for text in texts if not text.isalpha()]
     is_mostly_numbers = 2 * len(numbers) > len(texts)

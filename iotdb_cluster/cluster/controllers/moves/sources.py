@@ -186,7 +186,11 @@ class SourceChooser:
     async def _first_offer(
         self, record: MoveRecord, nodes: Sequence[Node], waits: Callable[[Node, RequestError], bool], *, fenced: bool
     ) -> MoveSource:
-        """Ask the nodes in order, and return the first offer. A refusal for which `waits` is true is raised at once."""
+        """Ask the nodes in order to offer their files for a slot move, and return the first offer.
+
+        A refusal for which `waits` is true is raised at once. If all nodes refuse, the last refusal is raised. With
+        `fenced`, the files must have everything up to the log entry that stops writes to the moving slots.
+        """
         refusal = RequestError(f"group {record.move.source} has no members")
         for node in nodes:
             try:

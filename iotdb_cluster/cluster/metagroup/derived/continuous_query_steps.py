@@ -48,12 +48,15 @@ _ZONE_RULES_ADOPTED = b"\x1f"
 
 
 class RulesAdded(NamedTuple):
-    """A log entry that adds continuous queries, and the timestamps up to which points have expired.
+    """A log entry that adds continuous queries, expiry times and TTLs to the cluster's metadata. Each may be empty.
 
-    Only the entry of a restore has `ttls`. Such an entry skips the queries whose names exist.
+    `expired` has, by path, the timestamp up to which points have expired. `ttls` has retention durations by path, and
+    only the entry of a restore has any. Such an entry keeps the TTLs that exist, and skips the queries whose names
+    exist.
 
-    Each replica checks the new queries for conflicts with the existing ones when it applies the entry. From format 5
-    on, `ContinuousQueryAdded` leaves that check to the proposer.
+    Each replica checks the new queries for conflicts with the existing ones when it applies the entry. Once the
+    cluster's data format has version 5, a statement that creates a query uses `ContinuousQueryAdded` instead, which
+    leaves that check to the proposer.
     """
 
     queries: tuple[ContinuousQuery, ...] = ()

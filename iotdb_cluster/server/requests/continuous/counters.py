@@ -204,6 +204,9 @@ class RunCounters:
         Such a reading would change the increases before and after it. For example, a meter shows 100 on Monday and 130
         on Thursday. A reading for Tuesday that arrives after Tuesday has expired would take a part of Thursday's
         result, 30.
+
+        If a target gets first results for expired windows without such a reading, and its own results expire, the loss
+        `FIRST_READING` is noted instead: an earlier reading may have expired without a result.
         """
         revived = [target for target in targets if self._rules.decide(target).has_revived]
         series = self._series_of(revived)

@@ -51,7 +51,7 @@ class WindowReader:
         return await self._planner.catalog.matching(list(dict.fromkeys(patterns)), RULES)
 
     def bind(self, query: Query, catalog: Catalog, windows: range) -> BoundQuery:
-        """Limit a query to some windows, and bind it to these series."""
+        """Limit a query to some time windows, and resolve its paths against the series in `catalog`."""
         start, end = self._schedule.start_of(windows.start), self._schedule.end_of(windows.stop - 1)
         if isinstance(query.grouping, TimeGroups):
             query = replace(query, grouping=replace(query.grouping, start=start, end=end))

@@ -92,7 +92,12 @@ class RepetitionLimit:
         return new
 
     def _uses_in(self, root: exp.Expr) -> dict[_Mark, list[_Use]]:
-        """Return the operands of a rule's result, each with all the places where the result uses it."""
+        """Find the operands in `root`, an expression that a SQL rewrite rule has produced, and where each is used.
+
+        A rewrite may repeat an operand, as when `nullif(a, b)` becomes a CASE with `a` twice. The operands are the
+        subexpressions that were rewritten and marked before. All columns and constants share the one entry `_LEAF`,
+        which counts the copies of the most repeated of them.
+        """
         uses = defaultdict(list)
         pending, leaf_times = [_Use(root, 1, can_move=True)], 1
         while pending:
