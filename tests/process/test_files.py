@@ -4,6 +4,7 @@ from pathlib import Path
 
 import numpy as np
 import pandas
+import pyarrow.parquet as pq
 import pytest
 
 from iotdb_cluster.client.admin.series import SeriesReader
@@ -18,6 +19,15 @@ TIMES = 1_600_000_000_000 + 60_000 * np.arange(5_000, dtype=np.int64)
 VALUES = np.sin(np.arange(5_000) / 100)
 
 
+def frame_of(path):
+    """Read a data file with one row group, and convert its times to milliseconds as docs/internals/formats.md says."""
+    frame = pandas.read_parquet(path)
+    if units := pq.read_metadata(path).metadata.get(b"iotdb_cluster.time_units"):
+        _, unit = units.split()
+        return frame.assign(time=[cell["ticks"] * int(unit) for cell in frame["time"]])
+    return frame.assign(time=frame["time"].astype("datetime64[ms, UTC]").astype("int64"))
+
+
 def test_pandas_reads_the_files_that_a_node_flushes_by_itself(cluster_of):
     # A short log makes the node flush its memory soon.
     cluster = cluster_of(3, log_keep_entries=20)
@@ -28,13 +38,12 @@ def test_pandas_reads_the_files_that_a_node_flushes_by_itself(cluster_of):
                 "root.weather.station", ["temperature"], [DataType.DOUBLE], TIMES[part], [VALUES[part]]
             )
     wait_for(lambda: list(node.directory.glob("data/*/root.weather/*.parquet")), "a data file")
-    files = [pandas.read_parquet(path) for path in sorted(Path(node.directory).glob("data/*/root.weather/*.parquet"))]
-    frame = pandas.concat(files)
+    frame = pandas.concat(map(frame_of, sorted(Path(node.directory).glob("data/*/root.weather/*.parquet"))))
     assert {"device", "time", "temperature"} == set(frame.columns)
     expected = dict(zip(TIMES.tolist(), VALUES.tolist(), strict=True))
     # In a large file the column is a struct. These values have too many digits to be scaled, so all are in `plain`.
     values = [cell["plain"] if isinstance(cell, dict) else cell for cell in frame["temperature"]]
-    found = dict(zip(frame["time"].astype("datetime64[ms, UTC]").astype("int64"), values, strict=True))
+    found = dict(zip(frame["time"], values, strict=True))
     assert found
     assert found.items() <= expected.items()
 

@@ -99,6 +99,13 @@ def find(page: Page, text: str, name: str) -> Locator:
     return page.locator(".tree .series", has_text=name)
 
 
+def series_in_view(page: Page, count: int) -> Locator:
+    """Scroll past the databases of other tests to the listed series, because only visible ones get their values."""
+    series = page.locator(".tree .series")
+    series.nth(count - 1).evaluate("row => row.scrollIntoView()")
+    return series
+
+
 def run(page: Page, sql: str) -> None:
     page.get_by_label("SQL", exact=True).fill(sql)
     page.get_by_role("button", name="Run").click()
@@ -674,7 +681,7 @@ def test_units_stand_on_their_axes_and_old_values_show_their_age(
         session.insert_tablet(device, [name], ["DOUBLE"], times, [[1.5] * 5])
     page = visit(http, chart_of(device, "silent", "slow"))
     expect(page.locator(".panel .unit")).to_have_text(["°C", "<b>bar</b>"])
-    expect(page.locator(".tree .series")).to_have_text(["silent1.53 h ago", "slow1.5"])
+    expect(series_in_view(page, 2)).to_have_text(["silent1.53 h ago", "slow1.5"])
     expect(page.locator(".tree .value.old")).to_have_count(1)
 
 
@@ -686,7 +693,7 @@ def test_a_point_in_the_future_is_marked_and_hides_no_present_value(
     session.insert_row(device, now + 30_000, ["both", "right"], [5.5, 2.5])
     session.insert_row(device, now - 60_000, ["both"], [4.5])
     page = visit(http, chart_of(device, "both"))
-    expect(page.locator(".tree .series")).to_have_text(["both5.5ahead", "onlyahead", "right2.5"])
+    expect(series_in_view(page, 3)).to_have_text(["both5.5ahead", "onlyahead", "right2.5"])
     expect(page.get_by_label("To", exact=True)).to_have_value("now")
     session.execute(f"DELETE FROM {device}.* WHERE time > {now + 60_000}")
     expect(page.locator(".tree .ahead:not(:empty)")).to_have_count(0)
