@@ -47,6 +47,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     """Parse the command line, then run a node until it is stopped, remove a node, or print the data directory.
 
     Returns the exit status: 2 if a person must do something before the next start, 1 after any other error.
+    A removal that ends without an error returns its `RemovalResult`.
     """
     parser = argparse.ArgumentParser(prog="python -m iotdb_cluster", description="A node of the cluster.")
     mode = parser.add_mutually_exclusive_group(required=True)

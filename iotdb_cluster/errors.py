@@ -1,4 +1,4 @@
-"""All errors that this project raises on purpose.
+"""The errors that the layers of this project share. Some modules define additional errors of their own.
 
 A `RequestError` concerns one request: the node answers it and continues. A `Fault` stops the node.
 """
@@ -73,7 +73,7 @@ class DataWarning(UserWarning):
 
 
 class ClusterError(Exception):
-    """Base class of all errors of this project."""
+    """Base class of the errors in this module, except the warning `DataWarning`."""
 
 
 class RequestError(ClusterError):
@@ -533,7 +533,7 @@ class CommandRefused(ClusterError):
 
 
 class NodeEnded(CommandRefused):
-    """The process of a node has ended too early; `status` is its exit status."""
+    """The process of a node has ended too early; `status` is its exit status, or 1 after a signal or status 0."""
 
     def __init__(self, last_message: str, status: int) -> None:
         super().__init__(f"the node has exited: {last_message}")

@@ -71,7 +71,10 @@ class Pending(Generic[T]):
         return cast(T, self._value)
 
     def add_done_callback(self, callback: "Callable[[Pending[T]], None]") -> None:
-        """Call `callback(self)` once the future is settled, in the settling thread. The callback must not raise."""
+        """Call `callback(self)` once the future is settled, in the settling thread. The callback must not raise.
+
+        If the future is settled already, the callback runs at once in the calling thread.
+        """
         with self._guard:
             if self._callbacks is not None:
                 self._callbacks.append(callback)
@@ -184,6 +187,7 @@ async def gather(coroutines: Sequence[Coroutine[Any, Any, T]]) -> list[T]:
     """Run several coroutines at the same time in one thread and return their values in order.
 
     All run up to their first call before any answer is awaited. The first error, in order, ends the others.
+    An error before a coroutine's first call is raised at once, so the later coroutines never start.
     """
     if len(coroutines) == 1:
         return [await coroutines[0]]

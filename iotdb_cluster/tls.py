@@ -43,7 +43,7 @@ _CAUSES = {
 
 
 def cause_of(error: OSError) -> str:
-    """Explain why a handshake has failed or a certificate file is unusable, and name the remedy."""
+    """Explain why a handshake has failed or a certificate file is unusable, with the remedy if one is known."""
     if isinstance(error, ssl.SSLCertVerificationError):
         remedy = _REMEDIES.get(error.verify_code, "it is not from a trusted authority; compare both sides' ca files")
         return f"the certificate is refused: {error.verify_message.rstrip('.')}; {remedy}"

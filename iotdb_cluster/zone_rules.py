@@ -86,7 +86,7 @@ def load_zone(name: str) -> tzinfo:
     """Load a zone like `named_zone`, but without counting it as in use.
 
     A mount on the link `/etc/localtime` overwrites one of the system's files, usually that of UTC. So these files are
-    read only if they can have newer rules.
+    read only if they can have newer rules, or if the package `tzdata` lacks the zone.
     """
     may_be_newer = _system_version() > tzdata.IANA_VERSION and not is_utc(name)
     if may_be_newer or name not in packaged_names():

@@ -32,7 +32,7 @@ _FAULTY = "temperature"
 def two_sites(cluster: LocalCluster, data: Path, plot: Path, console: Console) -> bool:
     """Run the scene, with a cluster that is not started yet as the station.
 
-    Return True if the centre has every point at the end.
+    Return True if the centre has every point at the end, and `pipe --verify` has succeeded.
     """
     sites = load_sites(data, SOURCE)[:SITE_COUNT]
     half = len(sites[0].station.tablets) // 2

@@ -40,6 +40,7 @@ class BackgroundTime:
     The duration of a step becomes a debt of its account, and the next step waits until that is paid. Each millisecond
     that passes pays off `TIME_SHARE` milliseconds of debt, divided equally among all accounts with debts. So an account
     alone gets the whole budget, and no account waits for the debt of another one, however long that one's steps are.
+    Work that is listed in `CREDIT_MS` waits only for the part of its debt that exceeds its credit.
 
     Each kind of work has one account. If each replica decides by itself when it works, it names its group and gets an
     account of its own. Otherwise the replica that asks most often would get all the time.

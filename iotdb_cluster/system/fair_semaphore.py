@@ -30,8 +30,8 @@ class FairSemaphore:
     No user gets all permits, unless there is only one. A free permit goes to the waiting user who has the fewest.
     So busy users cannot keep a further one waiting for long.
 
-    A user runs one costly statement at a time. Costly statements that could not finish before their client gives up
-    wait behind those that could.
+    A statement that is known to be costly waits while its user runs another such statement. Among users with equally
+    many permits, costly statements that could not finish before their client gives up wait behind those that could.
     """
 
     def __init__(self, count: int) -> None:

@@ -33,7 +33,7 @@ def sockets_on(port: int) -> Iterator[LocalSocket]:
 
 
 def holder_of(host: str, port: int) -> str:
-    """Describe the process that listens on an address.
+    """Describe the process that listens on an address, or else one that listens on this port at another address.
 
     The result is empty if it is not found, as for another user's process.
     """

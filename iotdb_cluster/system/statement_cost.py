@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 
 COSTLY_CPU_S = 0.5
-"""The CPU time from which a statement counts as costly.
+"""The CPU time from which a statement counts as costly, until it reaches `LONG_CPU_S`.
 
 Two such statements at once take twice as long each, which can be more than their clients wait.
 """

@@ -10,7 +10,7 @@ from iotdb_cluster.types.identity import Node, NodeId, Start
 class Introduction:
     """A node's description of itself.
 
-    The fields from `refusal` on describe the caller, and only responses have them.
+    Only responses have the fields from `refusal` on. Except for `members`, these describe the caller.
     """
 
     node: Node

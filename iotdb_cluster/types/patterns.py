@@ -85,7 +85,7 @@ class Pattern:
     def measurement_of(self, device_nodes: tuple[str, ...]) -> str | None:
         """Return which measurements of a device the pattern matches: one name, `*` for all, or None for none.
 
-        The pattern must have no wildcard but `*`.
+        The pattern must have no wildcard but `*`. It also matches the paths below a match, whatever `matches_below` is.
         """
         levels = len(device_nodes)
         if len(self.nodes) > levels + 1 or not self.may_match_below(device_nodes):

@@ -106,6 +106,7 @@ class DeletePlan:
     """Delete the points from `first` to `time`, both included, of all series that match `path`.
 
     It is sent as DELETE, which every peer knows. If `first` is not the least time, it is sent as DELETE_BETWEEN.
+    With `named`, it deletes only from the series that `named` matches, and is sent as DELETE_NAMED.
     """
 
     time: int
@@ -232,7 +233,7 @@ class WidenPlan:
 
 @value
 class DeleteTimeseriesPlan:
-    """Delete all series that match `path`, and their data."""
+    """Delete all series that match `path`, and their data. With `named`, only those that `named` matches."""
 
     path: str
     named: NamedSeries | None = None

@@ -25,7 +25,7 @@ def reserved_name(measurement: str, keys: Sequence[str]) -> str:
 def split_keyed_name(name: str, count: int) -> tuple[str, tuple[str, ...]] | None:
     """Split a result of `keyed_name` or `reserved_name` into its measurement and `count` keys.
 
-    Return None if it has fewer keys.
+    Return None if it has fewer keys, or if `count` is 0.
     """
     parts = _SEPARATOR.split(name.rstrip("\\"))
     if not 0 < count < len(parts):

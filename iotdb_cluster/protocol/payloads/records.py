@@ -1,4 +1,4 @@
-"""Records with tagged fields, for the entries and snapshots of the meta group from format 9 on.
+"""Records with tagged fields, from format 9 on: for the meta group's entries and snapshots, and for some messages.
 
 A record is a frozen dataclass whose fields name their tags:
 

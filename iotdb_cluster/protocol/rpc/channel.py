@@ -21,7 +21,7 @@ SILENT_MS = 3_000
 """The time without a response after which the caller checks whether the other side is still alive."""
 
 ASKING_MS = 4_000
-"""The longest time that this liveness check takes."""
+"""The longest time that this liveness check takes on a link with a short round trip. A slower link gets more."""
 
 NOTES_MAX_COUNT = 10_000
 """The maximum number of progress notes (empty frames that say that a request advances) before one response.

@@ -111,7 +111,7 @@ class Service:
         """Run the handler of a call. Returns its result, or a coroutine.
 
         If the method has no answer for errors (`Method.refused`), they are raised. Otherwise an error becomes that
-        answer, and `on_refusal` is called with it.
+        answer, and `on_refusal` is called with it, unless an async handler has raised `UncountedRefusal`.
         """
         method = self.methods[call.method]
         if method.refused is None:

@@ -58,7 +58,10 @@ def _in_units(duration_ms: int) -> list[tuple[int, _Unit]]:
 
 
 def warning_text(warnings: Sequence[str]) -> str:
-    """Return the message of a successful status, with a line for each warning. It is empty without warnings."""
+    """Return the message of a successful status, with a line for each warning. It is empty without warnings.
+
+    The warnings after the first `_MOST_WARNINGS` are only counted, in one more line.
+    """
     lines = list(warnings[:_MOST_WARNINGS])
     if len(warnings) > _MOST_WARNINGS:
         lines.append(f"and {len(warnings) - _MOST_WARNINGS:,} more")

@@ -39,6 +39,7 @@ class RefusedWrite:
 def is_listed(error: RequestError) -> bool:
     """Tell whether SHOW REFUSED WRITES lists an error.
 
-    It omits the errors of an election or a restart: clients retry those, and the list of problems has the cause.
+    It omits timeouts, and the errors of an election, a restart or a busy node: clients retry those, and the list of
+    problems has the cause.
     """
     return error.code not in _RETRIED
