@@ -60,7 +60,8 @@ class SqlState(StrEnum):
 
 
 class PgError(ClusterError):
-    """An error that ends one statement. The connection can continue."""
+    """An error for the client, with its SQLSTATE code. It usually ends only one statement, but some also end the
+    connection, such as a refused login or an idle timeout."""
 
     def __init__(self, state: SqlState, message: str) -> None:
         super().__init__(message)

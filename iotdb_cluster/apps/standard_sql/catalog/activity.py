@@ -130,7 +130,8 @@ class Signals:
     def _send(self, name: str, pid: int) -> bool:
         """Cancel or terminate the connection `pid`, as the function `name` requires.
 
-        Returns False if there is no such connection, or if it does not close within the requested timeout.
+        Returns False if there is no such connection, or if another connection does not close within the requested
+        timeout. Raises `PgError` for another user's connection, unless the caller has the privilege MAINTAIN.
         """
         own = self._context.backend
         with self._context.backends.holding(pid) as target:

@@ -38,7 +38,8 @@ class ListingCache:
         self._turns_lock = Lock()
 
     def tables(self, user: str, schema: str, database: str, reader: NodeReader) -> Tables:
-        """Return the current tables of a database, listing its devices only if the schema version has changed.
+        """Return the current tables of a database, listing its devices only if the cache has no list for the current
+        schema version.
 
         The version also covers the user's grants, and is fetched from the node on each call.
         """

@@ -105,7 +105,8 @@ class Statement:
     def evaluate(self, query: exp.Expr, rows: pa.Table | None = None) -> Values | None:
         """Run a part of the query in advance, and return its values. It may read `rows` under the name `GIVEN`.
 
-        Returns None if the part fails. The run of the whole query then decides whether that is an error.
+        Returns None if DuckDB finds fault with the part or its data. The run of the whole query then decides whether
+        that is an error. Other failures are raised, such as a refusal by a rewrite rule or by `check_statement`.
         """
         query = query.copy()
         types = self.types_in(query, lambda node: None if rows is None else rows.schema)

@@ -18,12 +18,13 @@ HOUR_US = 3600 * SECOND_US
 DAY_US = 24 * HOUR_US
 
 RANGES_MAX_COUNT = 16
-"""The most time ranges of one scan.
+"""The most time ranges that one condition or join gives a scan. Intersecting several such sets can give more.
 
 Each range costs a request, so additional ranges are merged across their shortest gaps.
 """
 _GAP_MIN_US = HOUR_US // 6
-"""The gap up to which two ranges are always merged, because skipping it is not worth another request."""
+"""The gap up to which `joined_ranges` merges two ranges by default, because skipping it is not worth another
+request."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -63,7 +63,8 @@ def _free_disk_bytes(settings: Settings) -> int:
 
 
 class Watchdog:
-    """Stops the queries that break a limit, or whose client is gone. Its thread sleeps while no query runs."""
+    """Stops the queries that break a limit, or whose client is gone. Its thread sleeps while no query runs and the
+    memory is within its limit."""
 
     def __init__(
         self,

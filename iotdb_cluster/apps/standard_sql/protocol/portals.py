@@ -147,7 +147,8 @@ class Registry(Generic[T]):
         """Add a prepared statement or a portal under a name. Raises `PgError` if the name is taken or a limit is
         reached.
 
-        A new unnamed item replaces the old one, but a named one must be closed before its name is reused.
+        A new unnamed item replaces the old one, whatever the limits. A named one must be closed before its name is
+        reused.
         """
         kind = self._kind
         if name == UNNAMED:

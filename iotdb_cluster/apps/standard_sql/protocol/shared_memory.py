@@ -15,7 +15,8 @@ _GROWTH_FACTOR = 4
 """The largest share of the memory pool that a query gets while a larger query runs, as a multiple of the memory that it
 uses.
 
-This keeps a small query from taking half of the pool."""
+This keeps a small query from taking half of the pool. However, no share is smaller than a connection's own memory
+limit."""
 
 _PROCESS_MB = 256
 """The approximate memory that the process needs for its libraries and connections."""

@@ -44,7 +44,8 @@ class Transaction:
             self.status = Status.FAILED
 
     def end(self, *, commits: bool) -> None:
-        """End the transaction. Without BEGIN, the statements of one request are a transaction, too."""
+        """End the transaction. Without BEGIN, the statements of one request are a transaction, too, but its end undoes
+        only SET LOCAL, even if `commits` is false."""
         if self._savepoints and not commits:
             self._lasting = self._savepoints[0].lasting
         self._variables.restore(self._lasting)

@@ -91,7 +91,8 @@ def _whole_number(node: exp.Floor | exp.Ceil, types: Types) -> exp.Expr:
 
 def _null_if(node: exp.Nullif, types: Types) -> exp.Expr:
     """Cast the first argument of `nullif` to the type in which it is compared with the second, which PostgreSQL makes
-    the result type.
+    the result type. This is done only for an integer or numeric that is compared with a float, and for an integer that
+    is compared with a numeric.
 
     As a result, `a / nullif(b, 0.0)` keeps its fraction even if `a` and `b` are integers."""
     first, second = types.of(node.this), types.of(node.expression)

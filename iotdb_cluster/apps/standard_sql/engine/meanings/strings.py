@@ -24,7 +24,8 @@ _ESCAPE_OR_SET = re.compile(r"\\.|\[\^?+\]?+(?:\[:\w++:\]|\\.|[^\]])*+\]?", re.D
 
 
 def _like(node: exp.Like | exp.ILike) -> exp.Expr:
-    """Add `ESCAPE` to LIKE where it matters, because in PostgreSQL a backslash is the default escape character."""
+    """Add `ESCAPE` to a LIKE whose pattern may contain a backslash, which is PostgreSQL's default escape character.
+    LIKE ANY and LIKE ALL stay as they are."""
     pattern = string_in(node.expression)
     is_plain = pattern is not None and "\\" not in pattern
     if is_plain or isinstance(node.parent, exp.Escape) or isinstance(node.expression, exp.Any | exp.All):

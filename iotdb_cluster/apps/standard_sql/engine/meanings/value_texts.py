@@ -46,7 +46,8 @@ _ELEMENT = "<element>"
 def text_of(value: exp.Expr, kind: str | None) -> exp.Expr:
     """Return an expression that gives a value's text as a cast in PostgreSQL would.
 
-    The value is returned unchanged if DuckDB's own conversion gives the same text.
+    The value is returned unchanged if DuckDB's own conversion gives the same text, and also if its type is unknown or a
+    nested array.
     """
     scale = type_names.scale_of(kind)
     if type_names.is_inexact(kind) and scale is not None and scale <= SCALE_MAX:

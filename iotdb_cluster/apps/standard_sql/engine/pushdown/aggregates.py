@@ -80,8 +80,9 @@ class _Call(NamedTuple):
 def push_aggregates(use: TableUse, selection: Selection, limit: WindowLimit | None) -> Scan | None:
     """Rewrite a table's SELECT to use aggregates that the nodes compute, and return the scan that delivers them.
 
-    If only the first or last timestamp is needed, the SELECT stays as it is, and the scan reads just the rows at that
-    end. If the query's result might differ, change nothing and return None."""
+    If the SELECT has no time windows, and needs only the last timestamp (overall or per group of devices) or only the
+    overall first one, the SELECT stays as it is, and the scan reads just the rows at that end. If the query's result
+    might differ, change nothing and return None."""
     table = selection.table
     calls = _calls_in(use)
     if calls is None:

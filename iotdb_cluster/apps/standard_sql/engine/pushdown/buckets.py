@@ -159,7 +159,8 @@ def _without_span(bucket: Bucket | None) -> Bucket | None:
 
 
 def _shift_of(node: exp.Expr, time: exp.Expr, statement: Statement) -> int | None:
-    """Return the microseconds that an expression such as `time - interval '6 hours'` adds, or None for other forms.
+    """Return the microseconds that an expression such as `time - interval '6 hours'` adds. Returns None for other
+    forms, and unless the interval is a constant of at most 24 hours without days and months.
 
     Factories use this form to set the start of their days and shifts.
     """
@@ -198,7 +199,8 @@ def _zone_of_time_bucket(function: exp.Expr, statement: Statement) -> str | None
 def _name_by_position(position: int, value: exp.Expr) -> str:
     """Return the name of an optional positional argument of `time_bucket`.
 
-    The type of the first optional argument shows which one it is. An unknown argument counts as an offset.
+    The type of the first optional argument shows which one it is. The second one counts as the origin unless it is an
+    interval literal. Any other argument counts as an offset.
     """
     if position == 0 and string_in(value) is not None:
         return "timezone"
@@ -211,7 +213,7 @@ def _name_by_position(position: int, value: exp.Expr) -> str:
 def _bins(function: exp.Expr, time_type: str, statement: Statement) -> Bucket | None:
     """Return the bucket for a call of `date_bin` or `time_bucket`, whose buckets have a constant width.
 
-    DuckDB computes a sample bucket, so the origin and the offset may have any form.
+    DuckDB computes a sample bucket, so the origin and the offset may be constants of any form.
     """
     width, _, *options = function.expressions
     values = [each.expression if isinstance(each, exp.Kwarg | exp.PropertyEQ) else each for each in options]

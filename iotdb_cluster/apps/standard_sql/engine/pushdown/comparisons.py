@@ -82,7 +82,8 @@ def has_cast_to_real(node: exp.Expr) -> bool:
 
 def sides_of(condition: exp.Expr) -> Iterator[tuple[exp.Expr, CompareOp, exp.Expr]]:
     """Yield each `<`, `<=`, `=`, `>=` or `>` that a comparison or BETWEEN states, as (left, operator, right). Each is
-    yielded twice, the second time with its sides swapped."""
+    yielded twice, the second time with its sides swapped. Comparisons with ANY, ALL or COLLATE are left out, and so is
+    BETWEEN SYMMETRIC."""
     pairs: list[tuple[exp.Expr, type[exp.Expr], exp.Expr]] = []
     if isinstance(condition, exp.Between) and not condition.args.get("symmetric"):
         pairs = [(condition.this, exp.GTE, condition.args["low"]), (condition.this, exp.LTE, condition.args["high"])]

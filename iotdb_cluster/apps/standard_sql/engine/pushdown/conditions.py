@@ -167,7 +167,8 @@ def _of_filtered_aggregates(relation: exp.Expr, select: exp.Select, bindings: Bi
     """For a SELECT without GROUP BY whose aggregates all have a FILTER on the columns of `relation`, return a list with
     the OR of these filters.
 
-    Such a SELECT needs only the rows that pass one of the filters. For any other SELECT, the list is empty."""
+    Such a SELECT needs only the rows that pass one of the filters. For any other SELECT, the list is empty. It is also
+    empty if the SELECT has, for example, ORDER BY, LIMIT, DISTINCT or a window function."""
     clauses = [*select.expressions, *filter(None, [select.args.get("having")])]
     functions = [function for clause in clauses for function in find_all(clause, exp.AggFunc)]
     if not functions or not has_only(select, "expressions", "from_", "joins", "where", "with_", "having"):

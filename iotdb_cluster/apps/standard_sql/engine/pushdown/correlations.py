@@ -23,7 +23,7 @@ from iotdb_cluster.types.filters import CompareOp
 
 def join_correlated_bounds(select: exp.Select, bindings: Bindings) -> None:
     """Rewrite as joins the correlated minimum and maximum subqueries with which a SELECT's WHERE compares a `time`
-    column.
+    column. This applies only to a subquery of one table that is correlated by nothing but equal tags or devices.
 
     An outer row without a matching group would have compared its time with null, so the join may drop that row.
     """

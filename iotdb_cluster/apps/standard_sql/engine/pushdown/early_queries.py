@@ -24,8 +24,8 @@ class Runner(Protocol):
     def run(self, query: exp.Expr, most: int, *, keeps_types: bool) -> pa.Table | None:
         """Run a query and return its rows. The query's tree may be changed.
 
-        Returns None if the query fails or has more than `most` rows. Set `keeps_types` if the rows will replace the
-        query.
+        Returns None if, for example, DuckDB refuses the query or it has more than `most` rows. The error of a failed
+        scan is raised. Set `keeps_types` if the rows will replace the query.
         """
 
     def table_for(self, rows: pa.Table) -> exp.Table:

@@ -56,7 +56,8 @@ def is_nearest_partner(relation: exp.Expr) -> bool:
 
 
 def binding_joins(relation: exp.Expr, select: exp.Select) -> list[exp.Join]:
-    """Return the joins that drop a row of the relation if the row has no match."""
+    """Return the joins that drop a row of the relation if the row has no match. If the SELECT has any RIGHT or FULL
+    join, the list is empty."""
     if keeps_right_rows(select):
         return []
     if is_nearest_partner(relation):

@@ -30,8 +30,8 @@ from iotdb_cluster.types.devices import RowLimit
 from iotdb_cluster.types.precision import Precision
 
 COUNT_MAX = 1_000_000
-"""The largest LIMIT that is passed on to the nodes. A larger one is usually just a tool's guard against endless
-results."""
+"""The largest sum of LIMIT and OFFSET for which this module limits a scan. A larger one is usually just a tool's guard
+against endless results."""
 
 SAMPLE_ROWS = (2_000, 50_000)
 """The sizes of the samples that are taken at the newest or oldest end of a table.
@@ -72,8 +72,9 @@ def time_order_of(key: exp.Expr, use: TableUse, *, is_descending: bool, is_last:
 
 
 def with_row_limit(rows: RowScan, use: TableUse) -> RowScan | None:
-    """Return a scan that reads fewer rows than `rows`, if the SELECT reads one table and needs only its newest or
-    oldest rows (ORDER BY time with LIMIT). Otherwise return None."""
+    """Try to narrow the scan `rows` for a SELECT that reads one table and needs only its newest or oldest rows (ORDER
+    BY time with LIMIT). Returns None if this rule does not apply. Where samples are needed and contain too few matching
+    rows, the returned scan reads as much as `rows`."""
     select = use.select
     head = _head_of(select)
     if head is None or not has_only(select, *_CLAUSES) or not all(map(is_scalar, clauses_of(select))):

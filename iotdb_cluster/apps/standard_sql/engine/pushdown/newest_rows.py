@@ -53,8 +53,8 @@ def limit_of_each_device(use: TableUse) -> RowLimit | None:
 
 
 def _of_clauses(select: exp.Select) -> _Choice | None:
-    """Return how many first rows of which groups a SELECT needs, if it has ORDER BY with DISTINCT ON or with LIMIT.
-    Otherwise return None."""
+    """Return how many first rows of which groups a SELECT needs, if it has ORDER BY with DISTINCT ON or with LIMIT, and
+    computes each value from a single row. Otherwise return None."""
     order = select.args.get("order")
     distinct = select.args.get("distinct")
     if order is None or not all(map(is_scalar, [*select.expressions, order, *filter(None, [distinct])])):

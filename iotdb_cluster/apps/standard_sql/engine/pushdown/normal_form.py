@@ -47,7 +47,8 @@ def truth_of(constant: exp.Expr, statement: Statement) -> bool | None:
 
 
 def _drop_columns_of_exists(select: exp.Select) -> None:
-    """Replace the selected columns of a subquery in EXISTS with a constant, because EXISTS needs none of them."""
+    """Replace the selected columns of a subquery in EXISTS with a constant, because EXISTS needs none of them. This is
+    done only if all are plain columns, and the subquery has no DISTINCT, GROUP BY or ORDER BY."""
     if not isinstance(select.parent, exp.Exists) or any(map(select.args.get, ("distinct", "group", "order"))):
         return
     if all(isinstance(item.unalias(), exp.Column) for item in select.expressions):

@@ -158,8 +158,9 @@ def _lists_its_keys(link: Link, required: _Required, bindings: Bindings) -> bool
     """Tell whether the list of devices on the other side of a join tells which tag values occur there, about as well as
     reading its rows would.
 
-    That is assumed unless the other side has a condition on measurement values. Such a condition is meant to exclude
-    devices, whereas a condition on the time rarely does."""
+    That is assumed if the joined value is a table's tag or `device`, unless that table has a condition on measurement
+    values that does not name the time. Such a condition is meant to exclude devices, whereas a condition on the time
+    rarely does."""
     origin = _origin_of(link.partner, link.other, bindings)
     if origin is None:
         return False

@@ -79,7 +79,8 @@ def _is_required(condition: exp.Expr) -> bool:
 
 
 def constants_of(rows: pa.Table) -> list[exp.Expr] | None:
-    """Return the distinct values of a one-column result as constants, or None if they cannot be written as such.
+    """Return the distinct non-null values of a one-column result as constants, or None if they cannot be written as
+    such.
 
     An empty result gives one null.
     """

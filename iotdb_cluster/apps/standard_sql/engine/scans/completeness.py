@@ -23,7 +23,8 @@ While series are being created, each check lists the devices, and this pause kee
 
 
 class CompleteScan:
-    """Checks between the batches of a scan, and after the last one, that its series can still be read."""
+    """Checks from time to time between the batches of a scan, and after the last one, that its series can still be
+    read."""
 
     def __init__(self, scan: Scan, reader: NodeReader, list_tables: ListTables) -> None:
         self._scan = scan
