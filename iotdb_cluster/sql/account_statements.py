@@ -44,7 +44,10 @@ class DropRole(Statement):
 
 @dataclass(frozen=True, slots=True)
 class GrantPrivileges(Statement):
-    """A GRANT of privileges on a path to a user or role. The privileges are named as written, but in upper case.
+    """A GRANT of privileges on a path to a user or role.
+
+    The privileges are named in upper case. In the syntax of the current dialect, the parser has replaced groups such as
+    ALL and READ by their members.
 
     `with_option` stands for WITH GRANT OPTION: the grantee may grant and revoke these privileges.
     """
@@ -58,7 +61,7 @@ class GrantPrivileges(Statement):
 
 @dataclass(frozen=True, slots=True)
 class RevokePrivileges(Statement):
-    """A REVOKE of privileges on a path from a user or role. The privileges are named as written, but in upper case.
+    """A REVOKE of privileges on a path from a user or role. The privileges are named as in `GrantPrivileges`.
 
     `only_held` is set for groups such as ALL and READ, where the grantee need not have each of the privileges. `is_all`
     is set for ALL in the current dialect, which also covers the privileges of the 2020 dialect.

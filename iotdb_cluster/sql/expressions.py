@@ -90,13 +90,16 @@ def parts_of(expression: Expression) -> Iterator[Expression]:
 
 
 def every_path(*expressions: Expression | None) -> list[str]:
-    """Return the paths of the series in these expressions, including duplicates."""
+    """Return the paths of the series in these expressions, including duplicates.
+
+    The paths inside a `MergedSeries` are left out.
+    """
     found = [part.path for each in expressions if each for part in parts_of(each) if isinstance(part, Path)]
     return [path for path in found if path != END_OF_GROUP.path]
 
 
 def paths_in(*expressions: Expression | None) -> list[str]:
-    """Return the paths of the series in these expressions, without duplicates."""
+    """Return the paths of the series in these expressions, without duplicates or those inside a `MergedSeries`."""
     return list(dict.fromkeys(every_path(*expressions)))
 
 
@@ -130,7 +133,7 @@ def combinations(
 ) -> list[Expression]:
     """Return every expression that results from replacing each path by one of its `choices`.
 
-    Raises `OverflowError` if there would be more than `max_count` combinations.
+    Raises `OverflowError` if a call would have more than `max_count` combinations. A path alone has no such limit.
     """
     if isinstance(expression, Path):
         return [expression] if expression == END_OF_GROUP else list(choices(expression))

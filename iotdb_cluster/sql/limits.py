@@ -7,16 +7,16 @@ MAX_TOKENS = 6_000
 """The maximum number of tokens in a statement. A name, a number, a string, a timestamp or a sign is one token."""
 
 MAX_TOKENS_OF_ROWS = 300_000
-"""The maximum number of tokens in an INSERT.
+"""The maximum number of tokens in an INSERT, except for clients of IoTDB 0.10, to which `MAX_TOKENS` applies.
 
 A value and its comma are two tokens, so this is enough for 10,000 rows of 12 measurements.
 """
 
 MAX_WORD_CHARACTERS = 2_048
-"""The maximum length of a name, a number or a duration."""
+"""The maximum length of a token that is a name, an integer or a duration."""
 
 MAX_DEPTH = 128
-"""The maximum nesting depth of parentheses. Functions that walk a condition recurse this deep."""
+"""The maximum nesting depth of parentheses, function calls, unary operators and CASE. The parser recurses this deep."""
 
 MAX_PATHS = 2_000
 """The maximum number of paths in one list of a SELECT, FROM or DELETE, for clients of IoTDB 0.10 (strict sessions)."""

@@ -178,7 +178,8 @@ def _offset(sign: str, hours: str, minutes: str) -> tzinfo:
 def time_literal(time: int, precision: Precision = Precision.MS) -> str:
     """Write a timestamp so that any statement accepts it.
 
-    The result is a number, or a date if the timestamp is before 1970, because INSERT takes no sign.
+    The result is a number, or a date if the timestamp is before 1970, because the INSERT of IoTDB 0.10 takes no sign.
+    Raises `OverflowError` for a timestamp before the year 1.
     """
     if time >= 0:
         return str(time)

@@ -21,7 +21,7 @@ SELECT SET SHOW SLIMIT SOFFSET STORAGE TASK TEXT TIMESERIES TIMESTAMP TO TS_2DIF
 USING VALUE VALUES VERSION WATERMARK_EMBEDDING WHERE WITH
 """
 RESERVED = frozenset(_RESERVED.split())
-"""The reserved words, which can be neither values nor user names.
+"""The reserved words, which need quotes as values, and also as user names for clients of IoTDB 0.10.
 
 They can be nodes of a path, and most of them can be measurements.
 """

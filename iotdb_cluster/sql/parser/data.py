@@ -85,7 +85,11 @@ def _row(reader: Reader, time_column: int | None) -> tuple[Constant, ...]:
 
 
 def _value(reader: Reader) -> Constant:
-    """Parse one value of a row. An integer beyond 64 bits becomes a float, so that a DOUBLE series can take it."""
+    """Parse one value of a row.
+
+    In the current dialect, an integer beyond 64 bits becomes a float, so that a DOUBLE series can take it. Such an
+    integer is refused if it has a sign, or more than `_MOST_DIGITS` digits.
+    """
     if reader.is_2020:
         return NULL if reader.accept_new("NULL") else v2020_forms.required_value(reader)
     token = reader.next

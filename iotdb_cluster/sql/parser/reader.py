@@ -88,7 +88,7 @@ class Reader:
         return self.tokens[min(self.position + distance, len(self.tokens) - 1)]
 
     def take(self) -> Token:
-        """Return the next token and go on to the one after it."""
+        """Return the next token, and go on to the one after it unless it is the last."""
         token = self.tokens[self.position]
         self.position += token is not self.tokens[-1]
         return token
@@ -191,7 +191,10 @@ class Reader:
     # ---- names and numbers
 
     def name(self) -> str:
-        """Parse a name: a word, or any text in backticks."""
+        """Parse a name: a word other than `root`, or any text in backticks.
+
+        In a strict session, no reserved word is a name without backticks.
+        """
         token = self.next
         if self.is_strict:
             is_name = token.kind == "word" and token.key not in v2020.RESERVED
@@ -276,7 +279,10 @@ class Reader:
             self.invalid(token, f"{shown(token.text)}: {error}", is_literal=is_literal)
 
     def calendar_duration(self) -> CalendarDuration:
-        """Parse a duration whose days and months follow the calendar."""
+        """Parse a duration whose days and months may follow the calendar.
+
+        Months do so only in the current dialect, and days only if the duration has no shorter unit.
+        """
         self.duration()
         source = self.source
         return window_length(self.peek(-1).text, source.precision, calendar_months=source.rules.calendar_months)

@@ -62,7 +62,8 @@ def _is_last(reader: Reader) -> bool:
 def _last_in_parentheses(found: Query) -> Query:
     """Rewrite `SELECT last(s) FROM ...` as SELECT LAST, which is how IoTDB reads it.
 
-    Only where SELECT LAST would have no meaning does `last` remain a function.
+    `last` remains a function if it has an alias, if another item is not a path, or if the query has GROUP BY, HAVING,
+    INTO, ALIGN BY DEVICE or a condition on values.
     """
     match found.items[0]:
         case Item(Call(arguments=(Path() as path,), written=name), None) if name.lower() == "last":

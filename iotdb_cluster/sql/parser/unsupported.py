@@ -124,7 +124,8 @@ _CLAUSES = {
 def explained(error: ParseError, reader: Reader) -> ParseError:
     """Return the syntax error of a statement, with a hint if there is one.
 
-    Raises `Unsupported` instead if the statement uses a feature of IoTDB that this project lacks.
+    Raises `Unsupported` instead if the statement matches one of `_STATEMENTS`, the features of IoTDB that this project
+    lacks. Clients of IoTDB 0.10 get neither that nor a hint, except for the statements in `_DROPPED`.
     """
     keys = [token.key or token.kind for token in reader.tokens]
     for name in (keys[0], " ".join(keys[:2])):

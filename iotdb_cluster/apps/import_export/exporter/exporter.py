@@ -82,7 +82,8 @@ class Parts:
     def begin(self, source: str, *, resume: bool) -> State:
         """Return the state to continue from, which is a new one unless `resume` is set.
 
-        Raises `CommandRefused` if the directory belongs to another export.
+        Without `resume`, the saved rows of any earlier export are removed. With it, raises `CommandRefused` if the
+        saved state is damaged or belongs to another export.
         """
         self.state = State(source)
         file = self.directory / STATE_FILE
@@ -142,8 +143,8 @@ def export_query(
 
     The file appears when it is complete. `on_progress` is called with the number of fetched rows. After an
     interruption, `resume` continues. Series are read from the last time on. A query runs again and skips the rows that
-    were saved. `guard` keeps spreadsheets from running the strings of a CSV file as formulas. `form` is the dialect of
-    CSV.
+    were saved. `guard` keeps spreadsheets from running the strings of a CSV file as formulas, but only in the plain
+    dialect. `form` is the dialect of CSV.
     """
     kind = shape or target.suffix.removeprefix(".").lower()
     if kind not in FORMATS or (form != PLAIN and kind != CSV):

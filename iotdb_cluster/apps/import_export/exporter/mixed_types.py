@@ -36,7 +36,8 @@ Only such a query gives the same rows when it is split by device.
 def split_by_types(session: Session, query: str) -> tuple[pa.Schema, Iterator[pa.Table]] | None:
     """Run a query with ALIGN BY DEVICE whose measurements have mixed types, and return its columns and rows.
 
-    Returns None for any other query.
+    Returns None for any other query, and for one that cannot be split by device, such as a query with functions,
+    aliases or LIMIT.
     """
     found = _BY_DEVICE.fullmatch(query)
     if found is None:

@@ -54,7 +54,7 @@ def is_plain_value_heading(heading: str) -> bool:
 
 
 def possible_ids(layout: Layout, sample: Sequence[pa.Array], declared: Mapping[int, str]) -> dict[int, bool]:
-    """Find the columns that could have ids of sensors, by position and the likeliest first.
+    """Find up to five columns that could have ids of sensors, by position and the likeliest first.
 
     A column maps to True if it could also have measured values.
     """
@@ -132,7 +132,10 @@ class IdColumn:
         self.steps += [np.count_nonzero(steps > 0), np.count_nonzero(steps < 0)]
 
     def repeats(self, rows: int) -> bool:
-        """Tell whether the column has several ids, with at least two of the `rows` per id on average."""
+        """Tell whether the column has several ids, with at least two of the `rows` per id on average.
+
+        It must also have fewer than `_IDS_MAX` ids.
+        """
         return 1 < len(self.ids.keys() - {""}) <= min(rows // 2, _IDS_MAX - 1)
 
     def rotates(self, rows: int) -> bool:

@@ -121,8 +121,9 @@ def load(
     """Write the files of a job, or raise its refusal.
 
     Refused rows go to the file `bad_rows`, with number and reason. With a `state_file`, the batches that an earlier run
-    has sent are compared with the cluster, and sent again only if it lacks one of their values. So the result is that
-    of an import without interruption: what was refused is refused again, and what was deleted meanwhile comes back.
+    has sent are compared with the cluster, and sent again only if it lacks one of their values, or if the comparison
+    would read too many cells. So the result is that of an import without interruption: what was refused is refused
+    again, and what was deleted meanwhile comes back.
     """
     plan = job.accepted_plan()
     if state_file and state_file.state.points and not plan.types.existing:

@@ -132,7 +132,8 @@ def _options_for(layout: Layout, *more: str) -> str:
 def note_on_interleaved(surveys: Sequence[ImportProfile]) -> str:
     """Return a warning if two files, or two sections of a concatenated file, write the same series in the same period.
 
-    The exports of two sensors with equal headings do that.
+    The exports of two sensors with equal headings do that. Files are compared only if their rows name at most one
+    device and measurement, and if they have exactly the same set of series.
 
     Returns "" if there are none.
     """

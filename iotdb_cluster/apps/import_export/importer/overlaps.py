@@ -47,7 +47,10 @@ class Repeats:
 
     points: int = 0
     rows: int = 0
-    """The number of table rows that lose a value, because the point that replaces it has another one."""
+    """An estimate of the table rows that lose a value, because the point that replaces it has another one.
+
+    In each batch, only the measurement that loses the most values is counted.
+    """
     row_example: Example = _NO_EXAMPLE
     rounded: int = 0
     """The number of points of line protocol that collide only because the cluster's unit shortens their timestamps."""

@@ -37,7 +37,11 @@ _IMPORT = "import the file"
 
 
 def check_times(survey: ImportProfile, options: ImportOptions) -> None:
-    """Raise `ValueRefused` if a guessed format gives implausible times."""
+    """Raise `ValueRefused` if a guessed format gives implausible times.
+
+    Small example timestamps such as 1, 2, 3 may pass. A file with whole paths is refused only if a guessed unit other
+    than the cluster's puts a time in the year 2100 or later.
+    """
     reader, layout = survey.reader, survey.reader.layout
     # Files with whole paths come from a database like this one, where any number in its unit is a time.
     has_paths = not layout.prefix or layout.form == TOOL or any(each.startswith(WHOLE) for each in layout.headings)

@@ -43,7 +43,10 @@ _NO_STATEMENT = re.compile(r"\W*(?:n/?a|none|unknown|(?:lo[ck]al|system|device).
 
 
 def mentions_in(lines: Sequence[str]) -> list[str]:
-    """Find the lines that name a time zone or an offset."""
+    """Find the first 20 lines that name a time zone or an offset.
+
+    An abbreviation directly after a time, as in `10:00 UTC`, counts only in a line that mentions a start.
+    """
     found = []
     for line in lines:
         text = line[:_LINE_MAX_CHARACTERS].strip()

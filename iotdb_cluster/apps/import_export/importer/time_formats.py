@@ -122,7 +122,10 @@ def time_reader(layout: Layout, zone: tzinfo, precision: Precision, *, is_descen
 
 
 def time_cells(layout: Layout, columns: Sequence[pa.Array]) -> list[pa.Array]:
-    """Pick the time columns from all columns. A time of day under a heading such as `hhmm` gets its leading zeros."""
+    """Pick the time columns from all columns.
+
+    The last of several time columns gets its leading zeros if it has a heading such as `hhmm`.
+    """
     places = [layout.place_of(name, "--time-column") for name in layout.time_columns]
     cells = [columns[place] for place in places]
     compact = COMPACT_CLOCK_NAME.search(layout.headings[places[-1]])

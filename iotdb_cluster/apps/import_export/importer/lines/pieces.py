@@ -124,7 +124,10 @@ def _skipped_lines(text: bytes) -> Fates:
 
 
 def is_line_protocol(head: Sequence[str]) -> bool:
-    """True for an export of InfluxDB, or if half of the first lines look like `name field=value`."""
+    """True for an export of InfluxDB, or if at least half of the first lines look like `name field=value`.
+
+    In the second case, the first line that is not a comment, a statement or blank must also contain `=`.
+    """
     text = "".join(head).encode(errors="surrogateescape")
     if text.startswith((_EXPORT_TITLE, b"# DDL\n", b"# DML\n")):
         return True

@@ -76,7 +76,8 @@ class Header:
 def find_header(head: Sequence[str], layout: Layout) -> Header:
     """Find the header of the first table in a file's first lines.
 
-    Raises `ValueRefused` if some rows have no headings above them.
+    Raises `ValueRefused` if some rows have no headings above them. If --header-line leaves such rows out, the layout
+    only gets a note.
     """
     header = _likeliest_header(head, layout)
     while row := _row_above(head, header, layout):
@@ -266,7 +267,10 @@ def _fate_above(line: Line, names: Line | None) -> Fate:
 
 
 def _data_rows(lines: Sequence[Line]) -> tuple[int, list[Line]]:
-    """Find the column that most often has a date, or else a number, and the lines that have one there."""
+    """Find the column that most often has a date, or else a number, and the lines that have one there.
+
+    Numbers also win over dates if they are in more than twice as many lines, or in a wider table below the dates.
+    """
     date_column, dated = _fullest_column(lines, DATE)
     number_column, numbered = _fullest_column(lines, NUMBER)
     # A short table of numbers may follow settings such as `Date,2024-03-14`, which are narrower.
@@ -300,7 +304,8 @@ def _usual_width(rows: Sequence[Line]) -> int:
 def _possible_names(lines: Sequence[Line], rows: Sequence[Line], anchor: int, separator: str) -> list[Line]:
     """List the lines that could have the headings.
 
-    A later row must have a cell for each heading, and the line must not be a remark.
+    A later row must have a cell for each heading, unless all rows have only one cell, and the line must not be a
+    remark.
     """
     # For each shape of the rows, as the cells up to the last value and all cells: the last line that has it.
     last_lines = {(len(trimmed(row.cells)), len(row.cells)): row.number for row in rows}
@@ -323,7 +328,10 @@ def _possible_names(lines: Sequence[Line], rows: Sequence[Line], anchor: int, se
 
 
 def _is_remark(cells: Sequence[str], separator: str) -> bool:
-    """True for a section title, a setting such as `Range = 20 m` or `Created:,2024-03-14`, or a comment."""
+    """True for a section title, a setting such as `Range = 20 m` or `Created:,2024-03-14`, or a comment.
+
+    A comment that mentions the time does not count, because it may be the line of headings.
+    """
     if any(map(_FULL_DATE.match, cells)) or _SECTION_TITLE.fullmatch(" ".join(cells).strip()):
         return True
     if separator == " " and any(cell.startswith("=") or cell == ":" for cell in cells[1:]):

@@ -63,7 +63,8 @@ class InfluxTable:
 def influx_tables(path: Path, head: Sequence[str], layout: Layout) -> list[InfluxTable]:
     """Divide a CSV file of InfluxDB into its tables.
 
-    Returns an empty list if the file does not begin as InfluxDB writes it, or if the options describe another layout.
+    Returns an empty list if the file does not begin as InfluxDB writes it, or if the options describe another layout. A
+    single table that begins with `name,time,` counts only with `--form influx`.
     """
     is_described = layout.names or layout.header_line or layout.separator not in ("", ",")
     if layout.form not in ("", INFLUX) or is_described or not _begins_with_header(head):

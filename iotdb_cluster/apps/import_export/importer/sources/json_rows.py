@@ -104,7 +104,7 @@ class _JsonRows:
         """Yield an object as one row.
 
         If it has a list of objects, yield the rows of that list instead, each with the other values of the outer
-        object.
+        object. If that object is the whole file, its values are left out, unless it has the time and the rows do not.
         """
         if not isinstance(value, dict):
             raise ValueRefused(f"{self._name}: each row must be a JSON object, not '{shown(self._text(value, depth))}'")

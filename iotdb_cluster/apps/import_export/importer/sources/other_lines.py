@@ -141,7 +141,8 @@ class OtherLines:
     def _are_names(self, cells: Sequence[str]) -> bool:
         """Tell whether a line looks like headings.
 
-        It does if it has the heading of the time, or if it has only words and resembles the first header.
+        It does if it has the heading of the time, or if it has only words and resembles the first header. A line with a
+        date or with only one cell never does, and a comment must have the heading of the time.
         """
         if len(cells) == 1:
             cells = re.split(f"[{SEPARATORS}]", cells[0])

@@ -36,7 +36,7 @@ _LINE_RANGE = re.compile(r"\s*([0-9]{1,18})(-([0-9]{0,18}))?\s*")
 
 
 def as_utf_8(path: Path, layout: Layout, spool: Spool) -> Path:
-    """Return the file itself, or a copy in UTF-8 with line feeds and without the skipped lines.
+    """Return the file itself, or a copy in UTF-8 with line feeds in which the skipped lines are empty.
 
     It also sets the encoding of the layout.
     """
