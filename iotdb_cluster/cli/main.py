@@ -62,7 +62,10 @@ def _use_utf_8_on_windows() -> None:
 
 
 def main() -> None:
-    """Run the command line. An error is one line on standard error and exit status 1."""
+    """Run the command line. An expected error becomes a message on standard error and usually exit status 1.
+
+    If a node that the command has started exits, the status is that of the node.
+    """
     run_under_init()
     _widen_ascii_output()
     if sys.platform == "win32":

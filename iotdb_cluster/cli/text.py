@@ -32,7 +32,10 @@ def cell_texts(column: pa.ChunkedArray) -> list[str]:
 
 
 def short_names(headings: Sequence[str]) -> Names:
-    """Shorten headings that name series: their common path is returned separately."""
+    """Shorten headings that name series: their common path is returned separately.
+
+    They are shortened only if there are several, all name series, and they share more than `root`.
+    """
     found = [_NAMES_SERIES.fullmatch(heading) for heading in headings]
     common = path_above(each["path"] for each in found if each)
     if len(found) < 2 or None in found or common == ROOT:

@@ -45,9 +45,10 @@ class JobReporter:
     reporter.report_stop()
     ```
 
-    It has no thread, so a job that hangs becomes silent. Only the `report_` methods call the cluster, each for at most
-    `timeout_ms`. They raise no `RequestError`: a job goes on if the cluster is away, is too old to have the list, or
-    refuses the report. The cause is logged once, and later reports try again.
+    It has no thread, so a job that hangs becomes silent. Only the `report_` methods call the cluster. A report takes at
+    most `timeout_ms`, but the query after `note_drop_if_restarted` has the timeout of the session. These methods raise
+    no `RequestError`: a job goes on if the cluster is away, is too old to have the list, or refuses the report. The
+    cause is logged once, and later reports try again.
 
     - `kind` is a lower-case word. `name` is any string; a long one is shortened. The user, the kind and the name
       identify the job.

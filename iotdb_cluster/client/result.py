@@ -114,8 +114,9 @@ class Result:
     Without alignment (DISABLE ALIGN) each series has its own pages, so all rows are fetched before the first one is
     returned.
 
-    If a node fails before any row was returned, a `repeatable` query runs again on the next node. Later,
-    `OutcomeUnknown` or `Unreachable` is raised: the rows so far are right, but incomplete.
+    If a node fails before its first response, a `repeatable` query may run again on the next node. `read` may also run
+    it again if the node fails later, but before any row was returned. Otherwise, `OutcomeUnknown` or `Unreachable` is
+    raised: the rows so far are right, but incomplete.
     """
 
     def __init__(
@@ -136,7 +137,10 @@ class Result:
         self._fetch_size = fetch_size
         self._ask = ask
         self.on_rows: Callable[[int], None] | None = None
-        """Called after each page with the number of rows so far; not used by `read`."""
+        """Called after each page with the number of rows so far.
+
+        `read` calls it only if another way of reading has begun.
+        """
         self.keeps_bytes = False
         """For Arrow tables: texts that are not UTF-8 make their column binary, instead of losing bytes.
 
@@ -193,7 +197,8 @@ class Result:
 
         Issues a `DataWarning` if an earlier read took them all, or if `close` has cut the result off.
 
-        If the node fails before any row was returned, the query runs again on the next one.
+        If the node fails before any row was returned, a `repeatable` query runs once more, unless the failed read took
+        as long as the timeout.
         """
         with self._turn:
             self._check_unbroken()

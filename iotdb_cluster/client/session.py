@@ -122,7 +122,8 @@ class Session:
 
     A call that overlaps another thread's call raises `SessionInUse`; only `cancel`, `drop` and `close` may overlap.
 
-    All errors are `RequestError`s with the `code` of the interface.
+    A failed request raises a `RequestError` with the `code` of the interface. The constructor raises `ValueError` if
+    `nodes` is empty or has a malformed address.
     """
 
     _limits_only_silence = False
@@ -382,8 +383,8 @@ class Session:
         """Write rows of many devices from a table or a dict of numpy columns. Returns the number of points.
 
         `device` is the column with the device of each row: a name below `prefix`, or a whole path if there is no
-        prefix. The other columns are as for `insert_tablet`. The table may be of any length. It is sent in parts of at
-        most 8 MB and `rows_max` rows; after each, `on_progress` gets the number of rows that are done.
+        prefix. The other columns are as for `insert_tablet`. The table may be of any length. It is sent in parts of up
+        to about 8 MB and `rows_max` rows; after each, `on_progress` gets the number of rows that are done.
 
         Numbers are converted to the type of their series if they fit. Unknown series are created with the types of the
         columns if the cluster allows it. Raises `ValueRefused` for columns that can't be written, and `RowsRefused` at
@@ -474,7 +475,10 @@ class Session:
         return {row: precision.refusal(int(times[row])) for row in late}
 
     def _warn(self, *messages: str | None) -> None:
-        """Replace `warning` by the messages that are not None, and issue each as a `DataWarning`."""
+        """Replace `warning` by the messages that are not None, and issue each as a `DataWarning`.
+
+        An `InternalSession` does neither.
+        """
         if self._is_for_users:
             self.warning = as_warning_lines(filter(None, messages))
             for message in filter(None, messages):
@@ -568,7 +572,7 @@ class Session:
             raise
 
     def _suggestions(self, paths: Sequence[Sequence[str]]) -> list[str]:
-        """Return a hint for each path that matches no series.
+        """Return hints for the paths that match no series. Only the first `MOST_CHECKED` paths are looked up.
 
         Each path is a pair: the path after FROM, and the selected path.
         """

@@ -105,7 +105,10 @@ class Authority:
 
 
 def _time_left(days: int) -> timedelta:
-    """Return how long from now a new certificate is valid, allowing for Apple's limit."""
+    """Return how long from now a new certificate is valid.
+
+    The validity is kept within Apple's limit, unless `days` itself exceeds `APPLE_MAX_DAYS`.
+    """
     if days > APPLE_MAX_DAYS:
         return timedelta(days=days)
     # Apple counts from the start of the validity, which lies in the past. A minute is spared for rounding.

@@ -94,8 +94,9 @@ class BackgroundNode:
     def start(self, *, show_address: bool = False) -> int:
         """Start the node as a seed node. Wait until it serves, or until it is known which nodes it waits for.
 
-        Returns the exit status for a script: 0, or `STILL_STARTING` after `START_TIMEOUT_S`. If the node exits, this
-        raises `NodeEnded` with its last message.
+        The wait also ends if the node knows its cluster, but still lacks leaders after `LEADER_TIMEOUT_S`. Returns the
+        exit status for a script: 0, or `STILL_STARTING` after `START_TIMEOUT_S`. If the node exits, this raises
+        `NodeEnded` with its last message.
         """
         if self.is_running:
             pid = running_pid(self.directory)
@@ -273,7 +274,10 @@ class BackgroundNode:
         return f"keep {self.directory}, and see 'After the loss of a majority' in docs/recovery.md"
 
     def _possible_members(self) -> Generator[Address, None, None]:
-        """Yield the addresses to try: the seed nodes, the members that this node knew, and then nodes that call it."""
+        """Yield the addresses to try: the seed nodes, the members that this node knew, and then nodes that call it.
+
+        It listens for callers only if this node is not running.
+        """
         named = (*self.settings.seeds, *known_members(self.settings))
         yield from dict.fromkeys((node.ip, node.meta_port) for node in named)
         if not self.is_running:
@@ -358,9 +362,9 @@ class BackgroundNode:
     def rejoin(self, timeout_s: float) -> RemovalResult:
         """Move the content of the directory away, and replace the old node by a new one in this directory.
 
-        If the directory has the new node of an earlier call, and that node has not finished, this call continues with
-        it. Raises `CommandRefused` before anything is changed if another member runs here, or if the cluster needs the
-        data in this directory.
+        A removed node that still runs is asked to do that itself. If the directory has the new node of an earlier call,
+        and that node has not finished, this call continues with it. Raises `CommandRefused` before anything is changed
+        if another member runs here, or if the cluster needs the data in this directory.
         """
         identity = self._identity()
         if self.is_running and identity is not None and identity.tombstone is not None:

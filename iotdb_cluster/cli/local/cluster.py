@@ -222,7 +222,9 @@ class LocalCluster:
         """Start the nodes, and wait until they are ready and listen on all their ports. Raises `StartRefused`.
 
         Another program may take a port between its choice and the start of its node. Then all nodes start again, and
-        the port that was taken is replaced by another one. The arguments are those of `wait_until_ready`.
+        the port that was taken is replaced by another one, for up to `START_ATTEMPTS` starts. Client ports that the
+        user has chosen are never replaced, nor are the meta, data and client ports of an existing cluster. The
+        arguments are those of `wait_until_ready`.
         """
         for attempt in range(1, START_ATTEMPTS + 1):
             self.start()
@@ -249,7 +251,8 @@ class LocalCluster:
     def _replace_lost_ports(self) -> bool:
         """Choose new ports for those that other programs have taken, and tell whether any port has changed.
 
-        The new ports are random. Two clusters that raced for the first free ports would otherwise race again.
+        The new ports are random. Two clusters that raced for the first free ports would otherwise race again. Raises
+        `StartRefused` if a taken port must stay, because the user has chosen it or the cluster knows its node by it.
         """
         before = [node.described() for node in self.nodes]
         free = _free_ports(

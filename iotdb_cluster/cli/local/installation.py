@@ -77,7 +77,10 @@ class Installation:
         return [*lines, f"installed the node {configuration.settings.local_ip} in {self.conf}"]
 
     def add_units(self) -> list[str]:
-        """Add the system user and the units, unless the Debian package provides them. Return messages for the user."""
+        """Add the system user and the units that are missing, and return messages for the user.
+
+        No unit is added if this command runs from the Debian package, and no user if `ROOT_VARIABLE` replaces `/`.
+        """
         lines = self._add_user() if self._is_real else []
         _make_public_directory(self.conf)
         if runs_from_package():

@@ -146,8 +146,10 @@ class _Growth:
 
     @property
     def _predecessors(self) -> dict[str, Node]:
-        """Map each host with a new address to an unresponsive member that it should replace, if that member is lost for
+        """Map hosts with new addresses to the unresponsive members that they should replace, if those are lost for
         good.
+
+        Hosts and replaceable members are paired in order, and any that are left over are omitted.
         """
         replaceable = [node for node in self._awaited if node not in self._irreplaceable]
         return dict(zip(self._further_hosts, replaceable, strict=False))
@@ -162,7 +164,8 @@ class _Growth:
 
     @property
     def _leaves_loopback(self) -> bool:
-        """Tell whether the existing node is on a loopback address, where the new hosts cannot call it.
+        """Tell whether the existing node is on a loopback address, and either lacks a secret or gets a new host that is
+        not on loopback.
 
         A new node on the same machine must then take its place.
         """

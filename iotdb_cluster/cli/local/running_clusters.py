@@ -44,7 +44,7 @@ def running_nodes() -> list[LocalNode]:
 
 
 def check_ports(conf: Path) -> None:
-    """Raise `CommandRefused` if a running local cluster has a port of the node that `conf` describes."""
+    """Raise `CommandRefused` if a running local cluster has the meta, data or client port of the node in `conf`."""
     try:
         settings = load(conf).settings
     except StartRefused:

@@ -28,7 +28,10 @@ Curve = tuple[str, NDArray[np.datetime64], NDArray[np.float64]]
 
 
 def curves_of(result: Result) -> list[Curve]:
-    """Return a curve for each numeric column, sorted by time. Raises `CommandRefused` if there is nothing to draw."""
+    """Return a curve, sorted by time, for each numeric or boolean column that has a finite value.
+
+    Raises `CommandRefused` if there is nothing to draw.
+    """
     if not result.has_time:
         result.close()
         raise CommandRefused("only a result with times can be drawn: raw values, FILL or GROUP BY a time window")

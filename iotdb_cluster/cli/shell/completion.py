@@ -29,7 +29,8 @@ _WORD = re.compile(r"(?:[\w.\\]|`[^`]*`?)*\Z")
 class SqlCompleter(Completer):
     """The tab completer of the SQL prompt.
 
-    It asks the server for paths at most every 30 seconds, and completes no paths if that request fails.
+    It asks the server for paths at most every 30 seconds, unless `forget` is called. It completes no paths if that
+    request fails.
     """
 
     def __init__(self, paths: Callable[[], list[str]], *, now_s: Callable[[], float] = time.monotonic) -> None:

@@ -585,7 +585,10 @@ class Readmission:
 
 
 def is_arriving(report: Report) -> bool:
-    """Tell whether a node's own report shows that it is new, and still lacks its vote, a replica or its first slots."""
+    """Tell whether a node's own report shows that it is new, and still lacks its vote, a replica or its first slots.
+
+    A node that has its vote counts only if a removed member had its address.
+    """
     if report.blind:
         return all(group.header is None for group in report.groups)
     me = report.node.identifier

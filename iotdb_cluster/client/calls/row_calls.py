@@ -41,7 +41,8 @@ class TextRow(NamedTuple):
 class RowCalls:
     """Sends rows and blocks of rows to the nodes, and retries the writes that certainly had no effect.
 
-    With `repeatable`, it also retries a call that may have had an effect.
+    With `repeatable`, it also retries a call that may have had an effect. Without `repeatable`, a call with blocks is
+    retried only if none of its rows had an effect.
     """
 
     def __init__(self, logins: Logins, *, repeatable: bool) -> None:
@@ -52,7 +53,7 @@ class RowCalls:
         """Write rows, and return the refused ones with their errors.
 
         Rows whose write had no effect are sent again, without the others. With `repeatable`, so are rows whose outcome
-        is unknown.
+        is unknown. If the attempts end before any row was written or refused for good, the error is raised instead.
         """
         refused: Refused = {}
         unsent = list(range(len(rows)))

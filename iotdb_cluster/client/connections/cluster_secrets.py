@@ -71,7 +71,8 @@ def remember_configuration(settings: "Settings", *other_meta_ports: Address) -> 
 def tls_for(address: Address, mode: str | None = None, *files: File | None) -> Tls | None:
     """Return the TLS settings for an address, or None without TLS.
 
-    The first source that has settings wins: the arguments, the flags, a remembered configuration, the environment.
+    The first source that has settings wins: the arguments, the flags, a remembered configuration, the environment. If
+    only some flags are given, the environment supplies the others.
 
     `files` are the authority, the certificate and its key. Any of them turns TLS on, unless the mode is `off`.
     """

@@ -71,7 +71,8 @@ def time_of(time: object, zone: tzinfo, precision: Precision = Precision.MS) -> 
 def typed_column(name: str, data_type: DataType, values: ArrayLike | Sequence[str]) -> NDArray[Any]:
     """Convert the values of one series to the numpy type in which a tablet sends them, or to bytes objects for TEXT.
 
-    Raises `ValueRefused` if the type cannot hold a value.
+    Raises `ValueRefused` for values of another kind, and for integers beyond the range of INT32 or INT64. FLOAT and
+    DOUBLE round instead, and a number that is too large for FLOAT becomes infinite.
     """
     if data_type is DataType.TEXT:
         return object_array([_text(name, value) for value in values])  # type: ignore[union-attr]

@@ -58,7 +58,10 @@ class _Count(NamedTuple):
 
 
 def confirmation_for(session: Session, text: str) -> Confirmation | None:
-    """Return what to tell the user before a statement runs. None if it destroys nothing, or does not parse.
+    """Return what to tell the user before a statement that may destroy points, series or tag keys runs.
+
+    Returns None for other statements, and for a text that does not parse. A deletion that matches nothing gets a
+    `Confirmation` with 0 series.
 
     Raises `RequestError` if the series cannot be counted.
     """
@@ -167,7 +170,10 @@ def _of_ttl(session: Session, schema: SchemaLookup, path: str, ttl_ms: int | Non
 
 
 def _of_accepted_clock(session: Session, schema: SchemaLookup, time: int) -> Confirmation:
-    """Count the points that expire if the cluster accepts a new time. The message has a sentence for each TTL."""
+    """Count the points that expire if the cluster accepts a new time.
+
+    The message has a sentence for each TTL that applies to some series.
+    """
     rules = schema.ttl_rules()
     series = 0
     sentences: list[str] = []

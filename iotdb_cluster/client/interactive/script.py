@@ -44,7 +44,10 @@ def statements_in(text: str, dialect: SqlDialect) -> Iterator[str]:
 
 
 def is_complete(text: str, rules: Rules) -> bool:
-    """True if Enter should run the text: a command, a complete statement, or one with an error before its end."""
+    """True if Enter should run the text: a command, a complete statement, or one with an error before its end.
+
+    The result is also True for a text that has no statement, or ends with `;`.
+    """
     text = text.strip()
     if not first_of(text, rules)[0] or text.endswith(";") or text.startswith(COMMAND):
         return True

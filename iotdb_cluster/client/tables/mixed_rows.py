@@ -178,7 +178,10 @@ def _shape_of(columns: Mapping[str, NDArray[Any] | Sequence[str]]) -> Shape:
 
 
 def calls_of(rows: MixedRows, first: int = 0) -> Iterator[list[TableBlock]]:
-    """Yield the rows as lists of blocks, each list small enough for one call. The rows are numbered from `first` on."""
+    """Yield the rows as lists of blocks, each list small enough for one call. The rows are numbered from `first` on.
+
+    A single row is never split, even if it exceeds `BLOCK_BYTES`.
+    """
     if not len(rows):
         return
     blocks = _blocks_of(_with_one_type_of_number(rows), first)

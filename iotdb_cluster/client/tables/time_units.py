@@ -41,8 +41,9 @@ def find_other_unit(numbers: Times, cluster: Precision) -> tuple[str, Times] | N
 
     Returns that unit and these numbers, or None.
 
-    Small numbers may also count from the start of a recording, or belong to a history that begins around 1970. So
-    they only count as a coarser unit if all small numbers of the column fit that unit.
+    Small numbers may also count from the start of a recording, or belong to a history that begins around 1970. So they
+    only count as a coarser unit if both the least and the greatest of them look like times in another unit. The least
+    one decides which unit is returned.
     """
     early_end = SECONDS.start * cluster.per_second
     if not len(numbers) or (early_end <= int(numbers.min()) and int(numbers.max()) <= cluster.latest):

@@ -1,6 +1,6 @@
 """Builds the advice on what to do about a node that is lost for good.
 
-The advice never suggests a command that the cluster would refuse.
+The advice avoids the commands that the cluster would refuse, as far as the survey shows.
 """
 
 from iotdb_cluster.client.admin.health import learner_checks, move_checks, series_checks

@@ -101,7 +101,10 @@ def _all(groups: ZonesByGroup) -> set[str]:
 
 
 def _data_in(survey: HealthSurvey, groups: ZonesByGroup) -> str:
-    """Return a phrase that counts these data groups, and names those of their databases that the user may see."""
+    """Return a phrase that counts these data groups, and names some of their databases.
+
+    It names at most `DATABASES_NAMED`, and only databases that the user may see.
+    """
     paths = sorted(path for path, each in survey.newest.databases.items() if groups.keys() & each.region_bytes.keys())
     more = f" and {len(paths) - DATABASES_NAMED} more" if len(paths) > DATABASES_NAMED else ""
     named = f" (with data of {', '.join(paths[:DATABASES_NAMED])}{more})" if paths else ""
