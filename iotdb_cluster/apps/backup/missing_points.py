@@ -67,7 +67,10 @@ class MissingPoints:
         self._has_ranges = supports(self._state.format, Feature.INCOMPLETE_RANGES)
 
     def record_before_merge(self) -> None:
-        """Record the time ranges that the backup lacks. The cluster must know them before it gets any point."""
+        """Record the time ranges that the backup lacks. The cluster must know them before it gets any point.
+
+        The backup's records of incomplete ranges are passed on only if the cluster's format supports them.
+        """
         if self._records and self._has_ranges:
             self._live.change_ranges(RangesChanged(self._live.path, added=self._records))
         if max(self._expired.values()) != LEAST_TIME:
@@ -77,8 +80,8 @@ class MissingPoints:
         """Record in the cluster that the merge has restored the points in the time range `span`.
 
         Call it once all chosen points are written. Only the time range that the backup covers counts. That range ends
-        at `saved_at`, when the backup was made, because a later point comes from a wrong clock and proves nothing about
-        other points.
+        no later than `saved_at`, when the backup was made, because a later point comes from a wrong clock and proves
+        nothing about other points. Nothing is recorded if the cluster's format lacks incomplete ranges.
         """
         files = [file for part in self._parts for file in files_within(part, span)]
         if not (files and self._has_ranges):
@@ -94,9 +97,9 @@ class MissingPoints:
     def _record_expiry(self) -> None:
         """Record in the cluster up to which time the backup's points had expired.
 
-        If the live database has no older points at all, it takes over the expiry of the backup, as in a restore.
-        Otherwise, the merged series are recorded as incomplete up to that time, if the cluster's format supports such
-        records.
+        This is decided for each TTL rule. If the rule's devices have older points in the live database, and the
+        cluster's format supports incomplete ranges, the merged series are recorded as incomplete up to that time.
+        Otherwise, the live database takes over the expiry of the backup, as in a restore.
         """
         live_types = self._live.types_below(self._live.path)
         recorded = dict(self._state.continuous_queries.expired)

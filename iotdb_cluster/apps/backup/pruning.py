@@ -42,7 +42,8 @@ class Hold:
 def held(archive: Archive, name: str, task: Sequence[str], say: Callable[[str], None]) -> Iterator[Hold]:
     """Keep a generation from being pruned while the block runs, by means of a marker file.
 
-    Runs with the same `task` share a marker, so a repeated restore removes the marker of an interrupted one.
+    Runs with the same `task` share a marker, so a repeated restore removes the marker of an interrupted one. If the
+    marker cannot be written, the user is warned through `say`, and the block runs without this protection.
     """
     token = hashlib.sha256(repr(list(task)).encode()).hexdigest()[:16]
     try:

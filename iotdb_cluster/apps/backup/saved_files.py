@@ -49,7 +49,8 @@ class SavedFiles:
     def damage_of(self, file: DataFile) -> Corruption | None:
         """Return the damage of a file, or None if it is usable.
 
-        The whole file is tested, unless that was done before.
+        The file is tested, unless that was done before. If its rows would exceed the memory limit, they are not
+        decoded, and only its checksums and its footer are tested.
         """
         path = path_of(file)
         if path not in self._results:

@@ -72,7 +72,10 @@ def series_calls(
 
 
 def block_calls(database: str, rows: DeviceRows) -> Iterator[tuple[DeviceRows, bytes]]:
-    """Divide rows into pieces that each fit into a request, and yield each piece with its encoded plan."""
+    """Divide rows into pieces that each fit into a request, and yield each piece with its encoded plan.
+
+    A single row is never divided, so its plan may exceed `CALL_BYTES`.
+    """
     plan = encode_plan(BlockPlan(database, block_of(rows)))
     if len(plan) <= CALL_BYTES or len(rows) == 1:
         yield rows, plan

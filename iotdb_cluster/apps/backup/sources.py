@@ -151,7 +151,7 @@ class RunningCluster:
         """The node of each offer so far, and the request that ends it."""
 
     def close(self) -> None:
-        """Withdraw all offers of files.
+        """Try to withdraw the offers of files. An offer that cannot be withdrawn is left to expire.
 
         While a node has an offer open, it keeps the files that compactions have replaced, and does not rewrite old data
         sorted by series.
@@ -282,7 +282,7 @@ class RunningCluster:
     async def _ask(self, node: Node, request: bytes) -> bytes:
         """Request the periods (time ranges with checksums) of an offer.
 
-        Wait for a slow checksum as long as the node responds.
+        A slow request for all checksums is repeated up to `CHECKSUM_RETRIES` times, as long as the node responds.
         """
         asked = decode_message(PeriodsRequest, request)
         call: Callable[..., bytes] = partial(self._calls.call, "backupPeriods", node.identifier)

@@ -2,8 +2,8 @@
 
 Such a page can attack the gateway in two ways. It can make the browser send a request, for example for an image or a
 form. Or it can point its own host name at this machine, so that the browser treats the gateway as a part of that site
-(DNS rebinding). Requests from programs are never affected, so collectors and Grafana may use any host name and any way
-to log in.
+(DNS rebinding). A request is affected only if its headers look like a browser's, so collectors and Grafana may use any
+host name and any way to log in.
 """
 
 import ipaddress
@@ -18,7 +18,7 @@ RESPONSE_HEADERS = {
     "X-Frame-Options": "DENY",
     "X-Content-Type-Options": "nosniff",
 }
-"""The security headers of every response to a browser.
+"""The security headers that `Gateway.serve` adds for a browser. The console's static files have their own.
 
 Without them, a page could embed a response, and learn its status from the events of the HTML element.
 """

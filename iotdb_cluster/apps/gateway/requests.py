@@ -42,7 +42,7 @@ DIGITS_MAX_COUNT = 18
 
 
 class HttpRefused(Exception):
-    """The error for a request that the gateway itself refuses, without asking the cluster."""
+    """The error for a request that the gateway itself refuses, with the HTTP status of the response."""
 
     def __init__(self, status: HTTPStatus, message: str) -> None:
         super().__init__(message)
@@ -104,7 +104,10 @@ class Call:
 
     @cached_property
     def account(self) -> Account:
-        """The login that the request contains; raises `HttpRefused` 401 if there is none."""
+        """The login that the request contains; raises `HttpRefused` 401 if there is none.
+
+        It raises 403 for a browser's login that a page of another site could have sent.
+        """
         headers = self.request.headers
         account = account_of(headers.get("authorization", ""), self.parameter("u"), self.parameter("p"))
         if not headers.get("authorization", "").strip():
@@ -151,7 +154,8 @@ class Call:
     def session_for_rows(self) -> Iterator[PooledSession]:
         """Provide a session for a request that only writes rows.
 
-        A failed login or an error is reported to the node, which lists it in SHOW REFUSED WRITES.
+        A failed login or an error is reported to the node, which lists it in SHOW REFUSED WRITES. The errors of an
+        election or a restart are not reported, and neither is a browser's missing login.
         """
         sessions = self.gateway.sessions
         timeout_ms = self.gateway.settings.write_timeout_ms

@@ -189,7 +189,7 @@ class Sessions:
     def report_missing_login(self, client: str, timeout_ms: int) -> None:
         """Report a write without a login to a node, which lists it in SHOW REFUSED WRITES.
 
-        Anybody can send such writes, so only one report runs at a time.
+        Anybody can send such writes, so the report is skipped while another one is running.
         """
         if self._report_turn.acquire(blocking=False):
             try:

@@ -4,7 +4,7 @@ A line is `measurement,tag=value field=1.5,other=2i 1600000000000000000`. Its th
 and tags), the fields and the timestamp. This module finds these parts, and `values` parses the fields of all lines
 together. Only unusual lines need regular expressions. If all lines of a batch are *regular*, which means that they have
 a timestamp and no strings or escapes, `regular_lines` finds their parts instead, which is faster and gives the same
-batch.
+batch. Small bodies do not take this path, and neither does the rest of a body after a batch that could not take it.
 """
 
 import re

@@ -117,7 +117,8 @@ class LineWriter:
         """Parse and write line protocol, and return which lines were refused. `data` must consist of whole lines.
 
         For each series and timestamp, the last value counts. Raises `RequestError` if the user may write nowhere in the
-        database, or if the lines should be sent again. Sending them again is harmless even if some were written.
+        database, or if the lines should be sent again. Sending them again is harmless even if some were written, except
+        that a line without a timestamp then gets a new one, and may be stored twice.
         """
         path = self.paths.database_path(session, database, policy)
         outcome = Outcome()

@@ -140,8 +140,9 @@ class Broker:
     def receive(self, wait_s: float) -> None:
         """Wait up to `wait_s` for a message, then add the arrived messages to `held`, until `held` is full.
 
-        Raises `CommandRefused` if the broker refuses the first login or subscription. A later refusal may be temporary,
-        so it is only logged, and the connection is tried again.
+        Until the first subscription has succeeded, it raises `CommandRefused` if the broker's certificate is not
+        trusted, or if the broker refuses a topic, or the login for a reason in `_ADVICE`. Any other refusal may be
+        temporary, so it is only logged, and the connection is tried again.
         """
         if self._is_full:
             # If this lasts, the broker closes the silent connection. It then keeps the messages in the session.
@@ -159,7 +160,10 @@ class Broker:
             raise CommandRefused(self._refusal)
 
     def acknowledge(self, count: int) -> None:
-        """Acknowledge the oldest `count` messages of `held`, so that the broker can forget them."""
+        """Acknowledge the oldest `count` messages of `held`, so that the broker can forget them.
+
+        A message whose connection has ended is only removed from `held`, so the broker may send it again.
+        """
         for receipt in self._receipts[:count]:
             # A broker that has lost the session gives the packet ids of an earlier connection to other messages.
             # One that has kept it sends those messages again.

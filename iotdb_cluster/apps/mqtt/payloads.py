@@ -149,7 +149,7 @@ def _decoded(text: str) -> tuple[Any, str]:
 
 
 def objects_in(text: str, time_key: str) -> Objects | None:
-    """Parse a string of JSON, of pairs such as `temp=21.5 hum=40`, or of collectd's `TIME:VALUE:VALUE`.
+    """Parse a string of JSON objects, of pairs such as `temp=21.5 hum=40`, or of collectd's `TIME:VALUE:VALUE`.
 
     Returns None if the string has none of these forms.
     """

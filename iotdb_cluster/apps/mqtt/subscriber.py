@@ -22,7 +22,10 @@ from iotdb_cluster.errors import CommandRefused, RequestError
 log = structlog.get_logger()
 
 POLL_S = 0.2
-"""The longest time in seconds until a request to stop is noticed, unless a write is under way."""
+"""The longest wait for a message, in seconds, before the subscriber checks for a request to stop.
+
+A write, a report to the cluster or an attempt to connect to the broker can delay that check.
+"""
 FIRST_RETRY_S, LONGEST_RETRY_S = 0.2, 10.0
 REPORT_S = 60.0
 BAD_MESSAGES_LOGGED = 10
@@ -160,7 +163,11 @@ class Subscriber:
             self._job.progress = self._sink.precision.from_ns(messages[-1].arrived_ns)
 
     def _tell_notices(self, messages: Sequence[Message], stored: Stored) -> None:
-        """Log the hints about a batch of messages. Each is logged once a day, because a device keeps causing it."""
+        """Log the hints about a batch of messages.
+
+        A device keeps causing the same hint, so a logged hint is usually not repeated for up to a day. At most
+        `NOTICES_LOGGED` are logged between two progress reports.
+        """
         if time.monotonic() >= self._forgets_at_s or len(self._told) >= _NOTICES_REMEMBERED:
             self._forgets_at_s = time.monotonic() + NOTICES_REPEAT_S
             self._told.clear()

@@ -161,7 +161,8 @@ class TimeCheck:
     def doubts(self, times: Times, arrivals: Times, is_stated: Mask) -> Iterator[tuple[int, About, str]]:
         """Yield each row with a doubtful timestamp, with the kind and text of a notice.
 
-        A timestamp with the kind `WRONG_TIME` must not be stored. One that is only a little in the future may be.
+        A timestamp with the kind `WRONG_TIME` must not be stored. One that is only a little in the future may be. With
+        `takes_any_time`, nothing is yielded.
         """
         if self._takes_any_time:
             return
@@ -207,7 +208,8 @@ class OwnClockCheck:
 class ArrivalTimes:
     """Gives timestamps to values whose message has none, based on the time of their arrival.
 
-    The timestamps of each series rise strictly, so that no point overwrites the one before it.
+    The timestamps of each series rise strictly, so that no point overwrites the one before it. They go back only if
+    this machine's clock is set back by more than `_BRIDGED_STEP_S`.
     """
 
     def __init__(self, precision: Precision) -> None:

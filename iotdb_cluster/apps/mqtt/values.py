@@ -182,7 +182,7 @@ class RowCollector(RowBuilder):
     def row_of(self, record: Mapping[str, Any]) -> PackedRow:
         """Pack a non-empty mapping of measurement names to values as a binary row, without adding it to the batch.
 
-        Raises `BadMessage` or `PathIllegal`.
+        Raises `BadMessage` or `PathIllegal`, or `UnicodeEncodeError` for a string that is not valid Unicode.
         """
         values = record.values()
         is_numeric = NUMBER_TYPES.issuperset(map(type, values))

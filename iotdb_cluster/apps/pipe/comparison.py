@@ -24,7 +24,10 @@ from iotdb_cluster.types.schema import DataType
 from iotdb_cluster.types.spans import MarkedSpan, subtracted
 
 READ_MAX_POINTS = 1_000
-"""The most points, on both sides together, for which differing series are read and compared point by point."""
+"""The most points, on both sides together, for which differing series are read and compared point by point.
+
+The limit does not apply to points that all have the same timestamp, because their time range cannot be halved.
+"""
 
 
 class DifferenceKind(Enum):

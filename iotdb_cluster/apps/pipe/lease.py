@@ -15,7 +15,10 @@ from iotdb_cluster.errors import ChangeRunning, RequestError
 from iotdb_cluster.types.spans import MarkedSpan, joined, subtracted
 
 STEP_S = LEASE_MS / 3_000
-"""The longest time in seconds between two steps in which the sender renews its lease and records its progress."""
+"""The seconds after which the next step is due, in which the sender renews its lease and records its progress.
+
+A slow request can delay that step.
+"""
 _FINISHED_MAX = 256
 
 

@@ -20,7 +20,7 @@ from iotdb_cluster.types.schema import DataType
 from iotdb_cluster.types.spans import MarkedSpan
 
 _ROWS_MAX_BYTES = 16 * MIB
-"""The most bytes that the rows of a request may have before compression.
+"""The most bytes that the rows of a request may have before compression, unless it has only one row.
 
 A limit on the compressed size is not enough, because long, repetitive strings compress to almost nothing.
 """
@@ -63,7 +63,10 @@ class Outbox:
         self._size_bytes = 0
         self._removals: list[Removal] = []
         self.too_old: dict[str, MarkedSpan] = {}
-        """For each device, the time range of the points that the centre has refused because of its TTL."""
+        """For each device, a time range that covers the points which were too old for the centre's TTL.
+
+        The centre does not say which rows of a request it has refused, so all devices of that request are listed.
+        """
 
     def add_rows(self, rows: DeviceRows) -> None:
         rows = self._unexpired(rows)

@@ -30,7 +30,8 @@ class DeviceDifference:
     unfit: tuple[tuple[Measurement, Measurement], ...]
     """`unfit` has the series whose types differ, and `other_labels` those whose tags, attributes or alias differ.
 
-    Each pair is (series at the edge, series at the centre).
+    Each pair is (series at the edge, series at the centre). All string types count as one type, and a pair in `unfit`
+    is never in `other_labels`.
     """
 
 

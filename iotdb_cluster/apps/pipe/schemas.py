@@ -21,7 +21,7 @@ from iotdb_cluster.types.schema import DataType, Measurement
 from iotdb_cluster.types.widening import as_copy, former_types, widened_to
 
 POLL_S = 60.0
-"""The shortest interval in seconds between comparisons of the whole schema.
+"""The shortest interval in seconds between polls of the whole schema while its version number stays the same.
 
 Polling is needed because the schema's version number does not change with tags, attributes and aliases.
 """

@@ -42,7 +42,8 @@ log = structlog.get_logger()
 CHECKPOINT_S = 60.0
 """The interval in seconds between checkpoints, at which both sides store a rising number to reveal rollbacks.
 
-Each is an entry in the meta log of the centre, which may serve hundreds of pipes.
+Each is an entry in the meta log of the centre, which may serve hundreds of pipes. One comes sooner if the left-out
+series or the number of losses have changed.
 """
 FIRST_PAUSE_S = 0.5
 LONGEST_PAUSE_S = 10.0
@@ -144,7 +145,10 @@ class PipeSender:
             pause_s = min(LONGEST_PAUSE_S, 2 * pause_s)
 
     def end(self, reason: str | None) -> bool:
-        """Release the lease, and tell both sides why the sender ends. A `reason` of None means that its work is done.
+        """Try to release the lease, and to tell both sides why the sender ends.
+
+        A `reason` of None means that its work is done. The centre is told only if it is connected, and has stored a
+        checkpoint of this sender.
 
         Returns True if the edge has taken the lease back, which shows that it still has the pipe.
         """

@@ -1,7 +1,7 @@
 """Handles the requests of InfluxDB's clients, and of collectors that send its line protocol.
 
 A collector drops a batch after a 4xx response, and sends it again after a 5xx response. So the gateway returns 400 only
-for lines that can never be written, and 503 for temporary errors.
+for requests and lines that can never be written, and 503 for temporary errors.
 """
 
 import re
@@ -142,7 +142,7 @@ def _first_refusals(outcome: Outcome) -> dict[int, str]:
 
 
 def _report(session: PooledSession, outcome: Outcome) -> None:
-    """Report a request's refused lines, if it has any, to the node, which lists them in SHOW REFUSED WRITES."""
+    """Report up to `SHOWN_LINES` refused lines of a request to the node, which lists them in SHOW REFUSED WRITES."""
     if outcome.refused:
         causes = [f"line {number}: {reason}" for number, reason in _first_refusals(outcome).items()]
         session.report_refusal(causes, outcome.code)

@@ -2,7 +2,7 @@
 
 An error from the cluster has the status 200 and a `code` in the body, as in Apache IoTDB. There are two exceptions: a
 refused login has the status 401, and a temporary error has 503. Clients such as EMQX keep their data after a 503, and
-send it again.
+send it again. That could run a statement twice, so `nonQuery` keeps the status 200 if the outcome is unknown.
 """
 
 import json
@@ -147,6 +147,8 @@ class Rest:
 
     def insert_records(self, call: Call) -> Response:
         """Handle POST `insertRecords`, which writes rows of many devices. A refused row does not stop the others.
+
+        But if the lists of a row differ in length, or its names or types are not strings, nothing is written.
 
         Rows without a value are left out. EMQX sends them for messages that lack all fields of its template.
         """
