@@ -1,4 +1,7 @@
-"""The weather data of two stations, and the sites that store it."""
+"""Loads the demo's weather data of two stations, and assigns it to sites.
+
+A *site* is a path such as `root.site00`, with one device that gets the data of one of the stations.
+"""
 
 from dataclasses import dataclass
 from pathlib import Path

@@ -18,7 +18,7 @@ SLOWDOWN = 4
 
 @dataclass(slots=True, eq=False)
 class StatementCost:
-    """The measured cost of a statement.
+    """The measured CPU time of a statement.
 
     All its runs share this object, so the waiting runs get the measurement of the one that is running.
     """

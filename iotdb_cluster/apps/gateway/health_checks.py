@@ -68,7 +68,7 @@ def _predecessor_votes(report: Report) -> str | None:
     """Return a fault if a node that this node replaces still votes in some group, or else None.
 
     The replaced node is dead, but still counts when a majority is needed. So stopping one more node could block all
-    writes.
+    writes. A data group that is about to be dissolved does not count (see `_needs_vote`).
     """
     own = report.node
     for member in report.members:

@@ -44,8 +44,10 @@ class SubscriberSession(TransferSession):
 
 
 def _block_of_words(name: str, points: Sequence[Point]) -> Block:
-    """Build a write that every series refuses: an unquoted word for each point, in a column without a type.
+    """Build the deliberately invalid write by which `SubscriberSession.probe` finds out which series are TEXT.
 
+    In place of each point's value, it has a fixed dummy word without quotes, in a column `name` without a type. A TEXT
+    series refuses the word for its missing quotes, and other series refuse it for another reason, so nothing is stored.
     The write has the form of a `Block`, because only the refusals of blocks have an `ErrorKind`.
     """
     row_ends = np.arange(1, len(points) + 1, dtype="<i4")

@@ -55,7 +55,8 @@ class Conflicts:
         """Update where the centre's (target's) own values are protected from being overwritten.
 
         Call it after all series in the time ranges `compared` were compared point by point. `kept` has the ranges in
-        which the centre's values differ and were left as they were. These stay protected.
+        which the centre's values differ and were left as they were. These stay protected. The rest of `compared` loses
+        its protection, except for the conflicts that earlier comparisons have found. Those lose it only with `renews`.
         """
         protection = self._lease.protection
         values = protection.values.without_times(compared) if self._renews else protection.values

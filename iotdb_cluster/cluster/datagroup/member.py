@@ -79,7 +79,8 @@ class NodeHooks:
 class CreationOutdated(NotLeader):
     """The refusal of plans that would create a database which was dropped or spread while they were prepared.
 
-    They had no effect. The sender repeats them as after a change of the leader, so they are prepared again.
+    To *spread* a database is to divide it among several data groups. The plans had no effect. The sender repeats them
+    as after a change of the leader, so they are prepared again.
     """
 
 

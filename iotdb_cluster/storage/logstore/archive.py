@@ -102,7 +102,7 @@ class LogArchive:
         return self._files[self._position_of(index)]
 
     def add(self, run: EntryRun) -> None:
-        """Add entries as one file. If they do not follow the last file, the archive begins again with them."""
+        """Add entries as one file. If they do not directly follow the last file, all older files are dropped first."""
         if self._files and self.last_index != run.prev.index:
             self.clear()
         first, last = run.entries[0].index, run.entries[-1].index

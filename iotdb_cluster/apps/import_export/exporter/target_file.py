@@ -1,6 +1,7 @@
-"""Puts an exported file in place, and keeps an earlier file of that name if the new export has no values.
+"""Writes an export to a temporary file, and renames that file to the target's name when it is complete.
 
-The earlier file may be the only copy of its points.
+If the new export has no values and would replace a different file that may have rows, that earlier file is first
+renamed, for example from `out.csv` to `out.kept-1.csv`. It may be the only copy of its points.
 """
 
 import filecmp

@@ -107,10 +107,12 @@ class DiskJudge:
             self._longest_ms[period] = max(longest_ms, self._longest_ms.get(period, 0))
 
     def speed(self, now_ms: int) -> DiskSpeed:
-        """Return the figures of this disk that are sent to the other nodes.
+        """Return this disk's usual sync duration and that of its stalls (very long syncs), to send to the other nodes.
 
-        They show trouble earlier than the figures by which this node judges itself. So no node blames its own disk for
-        trouble that all share. An idle node misses the first stall, for example.
+        Each node compares its own disk with these reports. They show a slowdown earlier than the figures by which a
+        node judges itself: one slow round raises the usual duration, and one stall less than `STALL_COUNT` is enough.
+        So if all disks become slow together, a node learns that the others are slow, too, before it blames its own
+        disk. That holds even if the others were idle during the first stall, and so have counted one stall less.
         """
         means = self._recent_means(now_ms)
         return DiskSpeed(

@@ -136,7 +136,8 @@ class Reachability:
     def is_splitting(self, node: NodeId, now_ms: int) -> bool:
         """Return True if a node is splitting data files for a move, so that the moving buckets get files of their own.
 
-        A node with a slow disk or a bad link does not count, because it must not delay the others.
+        A stalled node does not count, because it must not delay the others. A node is stalled if it has a slow disk, is
+        cut off by bad links, lacks memory for its series, or has a replica that takes no data.
         """
         links = self._links_of(node, now_ms)
         return links.is_splitting and not links.is_stalled and links.reluctance is not Reluctance.SLOW_DISK

@@ -173,7 +173,9 @@ def _newly_endangered(
 ) -> list[MarkedSpan]:
     """Return the time ranges in which this replica may have become the only one with its version of the points.
 
-    A peer that did not respond does not count as agreeing, because it may never return.
+    These are the newly differing ranges in which no majority confirms this replica, and the ranges in which it is newly
+    outvoted or differs from all peers. A peer that did not respond does not count as agreeing, because it may never
+    return.
     """
     new = _new_in(verdict.times, before.times)
     unconfirmed = [span for span in new if not majority_confirms(span, comparisons, peer_count)]

@@ -230,7 +230,7 @@ class Batch:
         raise ExpressionRefused(f"there is no function {call.name!r}")
 
     def _compared(self, name: str, call: Call, place: int = 1) -> Array:
-        """Compare the first argument of a call with the one at `place`."""
+        """Compare the first argument of a call with the one at `place` in each row, by the operator `name`."""
         first, second = call.arguments[0], call.arguments[place]
         one, other = self.computed(first), self.computed(second)
         if NULL in (first, second):

@@ -170,8 +170,10 @@ class SourceParts:
         return [(series,) for own in by_device.values() for series in own]
 
     def _with_items_of(self, catalog: Catalog) -> Query:
-        """Return the query without the SELECT items that match no series in `catalog`, and without their
-        INTO targets.
+        """Return the query without the SELECT items that lack a series in `catalog`, and without their INTO targets.
+
+        An item lacks a series if any of its paths matches none. If that is true of all items, the query is returned
+        unchanged.
         """
         query = self._query
 

@@ -514,7 +514,8 @@ class FileReader:
     def _parquet(self) -> Iterator[Any]:
         """Borrow the opened file. Raise `FileDamaged` if it cannot be read because of damage.
 
-        Parquet's own checksums leave out the footer, and a flipped bit there can change results without an error.
+        The footer is verified against the catalog's checksums before it is parsed. Parquet's own checksums leave out
+        the footer, and a flipped bit there can change results without an error.
         """
         opened = self._access.opened
         verify = partial(verify_footer, opened.disk, self._full_path, self.file)
