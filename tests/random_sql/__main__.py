@@ -10,11 +10,13 @@ If an answer is wrong, the shortest scenario that still fails is shown, with the
 import argparse
 import sys
 import tempfile
+import warnings
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack
 from pathlib import Path
 
+from iotdb_cluster import DataWarning
 from tests.random_sql.cluster import Cluster, Refused
 from tests.random_sql.database import Database, Mistake
 from tests.random_sql.fleet import fleet_scenario
@@ -100,6 +102,8 @@ def main() -> int:
     parser.add_argument("--seed", type=int)
     parser.add_argument("--first", type=int, default=1)
     arguments = parser.parse_args()
+    # Random statements overwrite rows and select missing series on purpose.
+    warnings.simplefilter("ignore", DataWarning)
     seeds = iter(range(arguments.first, arguments.first + arguments.scenarios))
     with tempfile.TemporaryDirectory(prefix="random-sql-") as directory:
         try:
