@@ -42,6 +42,8 @@ class Cluster(System):
     """It holds the package that the nodes run."""
     history_format = NEWEST_FORMAT
     """A built history gets the files of this format."""
+    node_module: str | None = None
+    """A module of `source_directory` that the nodes run instead of the package, for example to get smaller limits."""
     local: LocalCluster
     session: Session
     """In the current dialect."""
@@ -70,7 +72,15 @@ class Cluster(System):
 
     def _start_nodes(self) -> None:
         """Start the nodes, and wait until they are ready."""
-        self.local.start_on_free_ports()
+        if self.node_module is None:
+            self.local.start_on_free_ports()
+            return
+        with chdir(self.source_directory), patch.object(background_node, "command_for", self._command_for):
+            self.local.start_on_free_ports()
+
+    def _command_for(self, module: str, *arguments: str) -> list[str]:
+        """Return a command that takes a node's code from the current directory."""
+        return [sys.executable, "-m", self.node_module or module, *arguments]
 
     def stop(self) -> None:
         self._running.close()
@@ -227,7 +237,7 @@ class EarlierRelease(Cluster):
             chdir(self.source_directory),
             patch.dict(os.environ, PYTHONPATH=str(self.source_directory)),
             # Otherwise the nodes would run this release, like their parent.
-            patch.object(background_node, "command_for", lambda *words: [sys.executable, "-m", *words]),
+            patch.object(background_node, "command_for", self._command_for),
         ):
             # Not `start_on_free_ports`: it requires a `pg_port`, and would write that setting again.
             self.local.start()

@@ -1,10 +1,11 @@
 """The servers of other projects. They listen on the loopback address only, and report nothing to their makers."""
 
+import json
 import os
 import shutil
 import socket
 import subprocess
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import ExitStack
 from pathlib import Path
 from urllib.request import urlopen
@@ -66,7 +67,8 @@ class InfluxDb(_Server):
     name = "InfluxDB"
     protocols = frozenset({Protocol.LINES})
 
-    def start(self) -> None:
+    def start(self, *, compacts_at_once: bool = False) -> None:
+        """With `compacts_at_once`, a shard is flushed and fully compacted seconds after its last write."""
         self._port, rpc = _free_ports(2)
         settings = {
             "INFLUXDB_REPORTING_DISABLED": "true",
@@ -79,11 +81,29 @@ class InfluxDb(_Server):
             "INFLUXDB_HTTP_BIND_ADDRESS": f"{LOOPBACK}:{self._port}",
             "INFLUXDB_HTTP_LOG_ENABLED": "false",
         }
+        if compacts_at_once:
+            settings["INFLUXDB_DATA_CACHE_SNAPSHOT_WRITE_COLD_DURATION"] = "2s"
+            settings["INFLUXDB_DATA_COMPACT_FULL_WRITE_COLD_DURATION"] = "3s"
         self._pid = self._spawn(["influxd"], "influxdb", settings)
         wait_for(lambda: self.create_database("bench"), "InfluxDB responds")
 
     def create_database(self, name: str) -> bytes:
         return _http(self._port, f"/query?q=CREATE+DATABASE+{name}", b"")
+
+    def compacted_bytes(self, database: str, batches: Iterable[bytes], points: int) -> int:
+        """Write lines with timestamps in milliseconds to one new shard, and return the size of its compacted file."""
+        _http(self._port, f"/query?q=CREATE+DATABASE+{database}+WITH+SHARD+DURATION+5200w", b"")
+        for lines in batches:
+            _http(self._port, f"/write?db={database}&precision=ms", lines)
+        counts = json.loads(_http(self._port, f"/query?db={database}&q=SELECT+count(*)+FROM+/./"))["results"][0]
+        assert points == sum(sum(series["values"][0][1:]) for series in counts["series"]), "InfluxDB has all points"
+
+        def compacted_size() -> int | None:
+            is_flushed = not any(log.stat().st_size for log in self.directory.glob(f"wal/{database}/*/*/*.wal"))
+            files = list(self.directory.glob(f"data/{database}/*/*/*.tsm*"))
+            return files[0].stat().st_size if is_flushed and [file.suffix for file in files] == [".tsm"] else None
+
+        return wait_for(compacted_size, f"InfluxDB has compacted {database}")
 
     def cpu_s(self) -> float:
         return process_cpu_s(self._pid)

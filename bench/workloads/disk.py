@@ -1,12 +1,11 @@
-"""The disk space for the same readings, in the shapes that the recipes of the guide give them."""
+"""The disk space and CPU time for the same readings, in the shapes that the recipes of the guide give them."""
 
-import sys
-from collections.abc import Callable
-from contextlib import chdir, closing
+import statistics
+from collections.abc import Callable, Iterator
+from contextlib import closing
 from functools import partial
 from pathlib import Path
 from typing import NamedTuple
-from unittest.mock import patch
 
 import numpy as np
 import pyarrow as pa
@@ -14,9 +13,10 @@ from numpy.typing import NDArray
 
 from bench.run import Run
 from bench.systems import small_node
+from bench.systems.clickhouse import ClickHouse
 from bench.systems.cluster import Cluster
+from bench.systems.servers import InfluxDb
 from bench.systems.system import wait_for
-from iotdb_cluster.cli.local import background_node
 from iotdb_cluster.storage.logstore.disk import RealDisk
 from iotdb_cluster.storage.timeseries.parquet.catalog import load_manifest
 
@@ -33,6 +33,9 @@ BEGIN_MS = 2**14 * DAY_MS
 LATER_MS = BEGIN_MS + 2**12 * DAY_MS
 """A span is ordered only if its database has a later point."""
 TIMEOUT_S = 3_600
+MERGED_FLUSHES = 4
+"""A node merges this many flushes if their time ranges overlap."""
+ROUNDS = 5
 
 Values = NDArray[np.float64]
 """By series and point."""
@@ -88,45 +91,165 @@ RECIPES = {
     "computed values with all digits": Recipe(_all_digits),
 }
 
+CPU_RECIPES = {
+    "two decimals": Recipe(_two_decimals),
+    "registers": _MODBUS,
+    "32-bit floats with two decimals": Recipe(_rounded_single_precision),
+    "all digits": Recipe(_all_digits),
+}
+
+
+class Readings(NamedTuple):
+    """A random walk for each series of a recipe. Both arrays are indexed by series and point."""
+
+    recipe: Recipe
+    times: NDArray[np.int64]
+    values: Values
+
+    @classmethod
+    def of(cls, recipe: Recipe, days: int) -> "Readings":
+        random = np.random.default_rng(1)
+        values = recipe.as_sent(50 + random.normal(0, STEP, (SERIES, days * ROWS_A_DAY)).cumsum(axis=1))
+        delays = random.choice(recipe.delays_ms, values.shape)
+        return cls(recipe, BEGIN_MS + INTERVAL_MS * np.arange(days * ROWS_A_DAY) + delays, values)
+
+    @property
+    def devices(self) -> list[str]:
+        return [f"d{number:03}" for number in range(SERIES // self.recipe.fields)]
+
+    @property
+    def fields(self) -> list[str]:
+        return [f"s{number:03}" for number in range(self.recipe.fields)]
+
+    @property
+    def stored(self) -> Values:
+        """The values as the series keep them."""
+        return _single_precision(self.values) if self.recipe.data_type == "FLOAT" else self.values
+
+    def tables(self, points: slice) -> Iterator[tuple[str, pa.Table]]:
+        """Yield each device and its rows, with the chosen points of each series."""
+        for number, device in enumerate(self.devices):
+            series = slice(number * self.recipe.fields, (number + 1) * self.recipe.fields)
+            yield device, _rows(self.fields, self.times[series, points], self.values[series, points])
+
+    def daily_tables(self) -> Iterator[tuple[str, pa.Table]]:
+        for first in range(0, self.values.shape[1], ROWS_A_DAY):
+            yield from self.tables(slice(first, first + ROWS_A_DAY))
+
 
 def disk(run: Run) -> None:
-    """The bytes a point of each recipe in the guide, after the node has ordered its history."""
+    """The bytes per point of each recipe in the guide, after the node has ordered its history."""
     days = run.scaled(DAYS, least=DAYS)
-    names = {f"root.recipe{number}": name for number, name in enumerate(RECIPES) if run.only in name}
-    for cluster in run.clusters:
-        _restart_as_small_node(cluster)
-        sums = {database: _load(cluster, database, RECIPES[name], days) for database, name in names.items()}
-        for database in names:
-            wait_for(partial(_is_ordered, cluster, database), f"{database} is ordered and summarized", TIMEOUT_S)
-        cluster.wait_until_idle()
-        for database, name in names.items():
-            size_bytes = sum(file.stat().st_size for file in _files_of(cluster, database))
-            run.add(f"{name}, bytes a point", cluster, size_bytes / (SERIES * days * ROWS_A_DAY))
-            cluster.query_ms(f"SELECT sum(*) FROM {database}.* WHERE time < {LATER_MS}", sums[database])
+    cases = {f"{name}, bytes per point": Readings.of(RECIPES[name], days) for name in RECIPES if run.only in name}
+    for system in run.systems:
+        if isinstance(system, Cluster):
+            sizes = _sizes_in_cluster(system, cases)
+        elif isinstance(system, InfluxDb):
+            sizes = _sizes_in_influxdb(system, cases)
+        else:
+            assert isinstance(system, ClickHouse)
+            sizes = _sizes_in_clickhouse(system, cases)
+        for case, size_bytes in sizes:
+            run.add(case, system, size_bytes / cases[case].values.size)
 
 
-def _load(cluster: Cluster, database: str, recipe: Recipe, days: int) -> Values:
-    """Write a random walk to each series, a day at a time. Returns the sums that the series must have."""
-    devices = [f"{database}.d{number:03}" for number in range(SERIES // recipe.fields)]
-    fields = [f"s{number:03}" for number in range(recipe.fields)]
-    for device in devices:
-        definitions = ", ".join(f"{field} {recipe.data_type}" for field in fields)
-        cluster.session.execute(f"CREATE ALIGNED TIMESERIES {device}({definitions})")
+def _sizes_in_cluster(cluster: Cluster, cases: dict[str, Readings]) -> Iterator[tuple[str, int]]:
+    cluster.node_module = small_node.__name__
+    cluster.restart()
+    databases = {case: f"root.recipe{number}" for number, case in enumerate(cases)}
+    for case, database in databases.items():
+        readings = cases[case]
+        _create_series(cluster, database, readings)
+        for device, rows in readings.daily_tables():
+            cluster.session.insert_tablet(f"{database}.{device}", rows)
+        cluster.session.execute("FLUSH")
+        cluster.session.insert_row(f"{database}.{readings.devices[0]}", LATER_MS, readings.fields[:1], [0.0])
+        cluster.session.execute("FLUSH")
+    for database in databases.values():
+        wait_for(partial(_is_ordered, cluster, database), f"{database} is ordered and summarized", TIMEOUT_S)
+    cluster.wait_until_idle()
+    for case, database in databases.items():
+        cluster.query_ms(f"SELECT sum(*) FROM {database}.* WHERE time < {LATER_MS}", cases[case].stored.sum(axis=1))
+        yield case, sum(file.stat().st_size for file in _files_of(cluster, database))
 
-    random = np.random.default_rng(1)
-    values = recipe.as_sent(50 + random.normal(0, STEP, (SERIES, days * ROWS_A_DAY)).cumsum(axis=1))
-    times = BEGIN_MS + INTERVAL_MS * np.arange(days * ROWS_A_DAY) + random.choice(recipe.delays_ms, values.shape)
-    for day in range(days):
-        points = slice(day * ROWS_A_DAY, (day + 1) * ROWS_A_DAY)
-        for number, device in enumerate(devices):
-            series = slice(number * recipe.fields, (number + 1) * recipe.fields)
-            cluster.session.insert_tablet(device, _rows(fields, times[series, points], values[series, points]))
-    cluster.session.execute("FLUSH")
-    cluster.session.insert_row(devices[0], LATER_MS, fields[:1], [0.0])
-    cluster.session.execute("FLUSH")
 
-    stored = _single_precision(values) if recipe.data_type == "FLOAT" else values
-    return stored.sum(axis=1)
+def _sizes_in_influxdb(influxdb: InfluxDb, cases: dict[str, Readings]) -> Iterator[tuple[str, int]]:
+    """InfluxDB has no 32-bit floats, so the recipes with FLOAT series are left out."""
+    influxdb.stop()
+    influxdb.start(compacts_at_once=True)
+    for number, (case, readings) in enumerate(cases.items()):
+        if readings.recipe.data_type == "DOUBLE":
+            batches = (_lines(device, rows) for device, rows in readings.daily_tables())
+            yield case, influxdb.compacted_bytes(f"recipe{number}", batches, readings.values.size)
+
+
+def _sizes_in_clickhouse(clickhouse: ClickHouse, cases: dict[str, Readings]) -> Iterator[tuple[str, int]]:
+    for case, (recipe, times, values) in cases.items():
+        series = np.arange(SERIES).repeat(values.shape[1])
+        typed = values.astype(np.float32 if recipe.data_type == "FLOAT" else np.float64)
+        yield (
+            case,
+            clickhouse.smallest_bytes(pa.table({"series": series, "time": times.ravel(), "value": typed.ravel()})),
+        )
+
+
+def disk_cpu(run: Run) -> None:
+    """The CPU time of flushes with their merge, and of a long scan, for values that are stored in different ways."""
+    days = run.scaled(2 * DAYS)
+    for number, (name, recipe) in enumerate(CPU_RECIPES.items()):
+        if run.only not in name:
+            continue
+        readings = Readings.of(recipe, days)
+        costs: dict[Cluster, list[tuple[float, float]]] = {cluster: [] for cluster in run.clusters}
+        # The clusters alternate, so that a change in the speed of the machine affects them alike.
+        for turn in range(ROUNDS):
+            for cluster, own in costs.items():
+                database = f"root.recipe{number}_{turn}"
+                own.append((_jobs_ms(cluster, database, readings), _scan_ms(cluster, database, readings)))
+                cluster.session.execute(f"DROP DATABASE {database}")
+        for cluster, own in costs.items():
+            for work, times_ms in zip(("flushes and merge", "scan"), zip(*own, strict=True), strict=True):
+                run.add(
+                    f"{name}: {work}, CPU ns per point",
+                    cluster,
+                    1e6 * statistics.median(times_ms) / readings.values.size,
+                )
+
+
+def _jobs_ms(cluster: Cluster, database: str, readings: Readings) -> float:
+    """Write the readings in overlapping flushes, and return the CPU time of these flushes and of their merge."""
+    _create_series(cluster, database, readings)
+    took_ms = 0.0
+    for first in range(MERGED_FLUSHES):
+        for device, rows in readings.tables(slice(first, None, MERGED_FLUSHES)):
+            cluster.session.insert_tablet(f"{database}.{device}", rows)
+        before_s = cluster.cpu_s()
+        cluster.session.execute("FLUSH")
+        if first == MERGED_FLUSHES - 1:
+            wait_for(lambda: len(_files_of(cluster, database)) == 1, f"the flushes of {database} are merged")
+        took_ms += 1000 * (cluster.cpu_s() - before_s)
+    return took_ms
+
+
+def _scan_ms(cluster: Cluster, database: str, readings: Readings) -> float:
+    """Return the CPU time of a first query that must decode every point, because no statistics can answer it."""
+    return cluster.required_query_ms(f"SELECT var_pop(*) FROM {database}.*", readings.stored.var(axis=1))
+
+
+def _create_series(cluster: Cluster, database: str, readings: Readings) -> None:
+    definitions = ", ".join(f"{field} {readings.recipe.data_type}" for field in readings.fields)
+    for device in readings.devices:
+        cluster.session.execute(f"CREATE ALIGNED TIMESERIES {database}.{device}({definitions})")
+
+
+def _lines(device: str, rows: pa.Table) -> bytes:
+    """Convert the rows of a device to line protocol."""
+    fields = rows.column_names[1:]
+    lines = []
+    for time, *values in zip(*(column.to_pylist() for column in rows.columns), strict=True):
+        cells = ",".join(f"{field}={value!r}" for field, value in zip(fields, values, strict=True) if value is not None)
+        lines.append(f"{device} {cells} {time}")
+    return "\n".join(lines).encode()
 
 
 def _rows(fields: list[str], times: NDArray[np.int64], values: Values) -> pa.Table:
@@ -136,14 +259,6 @@ def _rows(fields: list[str], times: NDArray[np.int64], values: Values) -> pa.Tab
     np.put_along_axis(cells, row_times.searchsorted(times), values, axis=1)
     columns = {field: pa.array(column, mask=np.isnan(column)) for field, column in zip(fields, cells, strict=True)}
     return pa.table({"time": row_times, **columns})
-
-
-def _restart_as_small_node(cluster: Cluster) -> None:
-    def command_for(_module: str, *arguments: str) -> list[str]:
-        return [sys.executable, "-m", small_node.__name__, *arguments]
-
-    with chdir(cluster.source_directory), patch.object(background_node, "command_for", command_for):
-        cluster.restart()
 
 
 def _is_ordered(cluster: Cluster, database: str) -> bool:

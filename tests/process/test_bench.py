@@ -145,6 +145,7 @@ def test_a_workload_without_a_table_is_refused_before_it_runs(small_page, capsys
         "newest",
         "wide",
         "disk --only MQTT",
+        "disk_cpu --only registers",
         "screens --only small",
         "kinds",
         "commands",
