@@ -148,6 +148,7 @@ def test_a_workload_without_a_table_is_refused_before_it_runs(small_page, capsys
         "disk_cpu --only registers",
         "screens --only small",
         "kinds",
+        "late_rows",
         "commands",
         "overload",
         "history --beside duckdb",
