@@ -67,6 +67,8 @@ def main() -> None:
     If a node that the command has started exits, the status is that of the node.
     """
     run_under_init()
+    # We do no linear algebra, but importing numpy would start a busy thread for each core.
+    os.environ.setdefault("OPENBLAS_NUM_THREADS", "1")
     _widen_ascii_output()
     if sys.platform == "win32":
         _use_utf_8_on_windows()

@@ -13,7 +13,6 @@ from typing import TYPE_CHECKING, Any, Self
 
 import numpy as np
 import pyarrow as pa
-import pyarrow.compute as pc
 
 from iotdb_cluster.client.connections.logins import Login
 from iotdb_cluster.client.connections.one_thread import UNCHECKED, Turn
@@ -33,6 +32,7 @@ from iotdb_cluster.pending import Pending
 from iotdb_cluster.protocol.wire import structs
 from iotdb_cluster.storage.columns import frames
 from iotdb_cluster.storage.columns.arrow_arrays import ARROW, NotUtf8, column_to_arrow
+from iotdb_cluster.storage.columns.arrow_functions import SetLookupOptions, call_function
 from iotdb_cluster.storage.columns.values import NATIVE
 from iotdb_cluster.types.dates.datetimes import date_text
 from iotdb_cluster.types.dialect import SqlDialect
@@ -484,8 +484,11 @@ def _as_dates(label: str, numbers: pa.ChunkedArray) -> pa.ChunkedArray:
             raise ValueRefused(
                 f"{label} has the number {number}, which is no date: read it without dates=True"
             ) from None
-    return pa.array(days, pa.date32()).take(pc.index_in(numbers, distinct))
+    return pa.array(days, pa.date32()).take(call_function("index_in", [numbers], SetLookupOptions(distinct)))
 
 
 def _has_large_integers(column: pa.ChunkedArray) -> bool:
-    return pa.types.is_int64(column.type) and bool(pc.any(pc.greater(pc.abs(column), 2**53)).as_py())
+    if not pa.types.is_int64(column.type):
+        return False
+    is_large = call_function("greater", [call_function("abs", [column]), 2**53])
+    return bool(call_function("any", [is_large]).as_py())

@@ -74,7 +74,8 @@ def test_the_help_of_no_command_imports_a_client():
 @pytest.mark.slow
 def test_a_session_imports_neither_the_parser_of_sql_nor_that_of_the_idl():
     _, _, modules = run_and_list_modules("from iotdb_cluster import Session")
-    unneeded = {"typer", "rich", "yaml", *own("sql", "settings", "types.status.report", "client.dbapi")}
+    unneeded = {"typer", "rich", "yaml", "pyarrow.compute"}
+    unneeded |= own("sql", "settings", "types.status.report", "client.dbapi")
     assert set() == modules & (unneeded | NEVER_AT_THE_START)
 
 
@@ -92,7 +93,11 @@ def node(tmp_path_factory):
     ("arguments", "shown", "unneeded"),
     [
         (["status"], "leader", ARRAYS | own("sql.parser", "cli.local.background_node")),
-        (["sql", "-e", STATEMENTS], "1970-", {"prompt_toolkit", "plotext", *own("client.admin.status")}),
+        (
+            ["sql", "-e", STATEMENTS],
+            "1970-",
+            {"prompt_toolkit", "plotext", "pyarrow.parquet", *own("client.admin.status")},
+        ),
         (["stop", "--single"], "no node runs", ARRAYS | {"rich"}),
     ],
 )

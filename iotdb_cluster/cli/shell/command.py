@@ -10,6 +10,7 @@ import typer
 
 from iotdb_cluster.cli.options import DialectOption, NodeOption, PasswordOption, UserOption, ZoneOption, zone_named
 from iotdb_cluster.errors import CommandRefused
+from iotdb_cluster.system.lasting_objects import lasting_objects
 from iotdb_cluster.system.option_defaults import RESULT_FORMATS
 
 
@@ -37,10 +38,11 @@ def sql(
 
     A statement that fails ends the command with exit status 1, except at the prompt.
     """
-    from rich.console import Console
+    with lasting_objects():
+        from rich.console import Console
 
-    from iotdb_cluster.cli.shell.statements import TABLE, Quit, Statements
-    from iotdb_cluster.cli.target import logged_in
+        from iotdb_cluster.cli.shell.statements import TABLE, Quit, Statements
+        from iotdb_cluster.cli.target import logged_in
 
     ending = output.suffix.removeprefix(".").lower() if output else ""
     shape = shape or (ending if ending in RESULT_FORMATS else TABLE)

@@ -10,8 +10,6 @@ from pathlib import Path
 import pyarrow as pa
 from rich.console import Console
 
-from iotdb_cluster.apps.import_export.exporter.formats import PARQUET, WRITERS
-from iotdb_cluster.apps.import_export.guard import guarded_tables
 from iotdb_cluster.cli.shell.table import show_table
 from iotdb_cluster.client.interactive.advice import hints_for, notes_for
 from iotdb_cluster.client.interactive.confirmations import confirmation_for
@@ -159,6 +157,14 @@ class Statements:
             if self._go_on is None:
                 return show_table(result, self._console)
             return show_table(result, self._console, max(5, self._console.height - 6), self._pause)
+        return self._write(result)
+
+    def _write(self, result: Result) -> int:
+        """Write a result as CSV, JSON or Parquet, and return the number of its rows."""
+        # Most statements only show a table, and should not wait for these imports.
+        from iotdb_cluster.apps.import_export.exporter.formats import PARQUET, WRITERS
+        from iotdb_cluster.apps.import_export.guard import guarded_tables
+
         write = WRITERS[self._shape]
         rows: tuple[pa.Schema, Iterator[pa.Table]] = result.schema, map(with_blob_texts, result.tables())
         rows = guarded_tables(*rows) if self._guard else rows

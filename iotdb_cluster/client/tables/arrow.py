@@ -8,13 +8,13 @@ from typing import TYPE_CHECKING, Any, Protocol, TypeAlias
 
 import numpy as np
 import pyarrow as pa
-import pyarrow.compute as pc
 from numpy.typing import ArrayLike, NDArray
 
 from iotdb_cluster.client.tables.given_times import GivenTimes, read_single_times
 from iotdb_cluster.client.tables.local_times import NO_ROWS, DeviceNumbers, place_local_times
 from iotdb_cluster.client.tables.missing_values import holds_objects, is_missing, is_of_pandas, nan_as_gaps
 from iotdb_cluster.errors import ValueRefused
+from iotdb_cluster.storage.columns.arrow_functions import call_function
 from iotdb_cluster.storage.columns.mistaken_units import UNITS_NS, mistaken_units
 from iotdb_cluster.storage.columns.values import Times
 from iotdb_cluster.types.messages.wording import counted
@@ -311,7 +311,7 @@ def text_sizes_in(table: pa.Table) -> NDArray[np.int64]:
     sizes = np.zeros(len(table), np.int64)
     for place, kind in enumerate(table.schema.types):
         if pa.types.is_string(kind) or pa.types.is_binary(kind):
-            sizes += pc.binary_length(table.column(place)).fill_null(0).to_numpy()
+            sizes += call_function("binary_length", [table.column(place)]).fill_null(0).to_numpy()
     return sizes
 
 

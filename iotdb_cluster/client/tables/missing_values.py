@@ -9,9 +9,9 @@ from typing import Any
 
 import numpy as np
 import pyarrow as pa
-import pyarrow.compute as pc
 from numpy.typing import NDArray
 
+from iotdb_cluster.storage.columns.arrow_functions import call_function
 from iotdb_cluster.storage.columns.frames import Mask
 
 _PLAIN_TYPES = frozenset({bool, int, float, str, bytes})
@@ -19,8 +19,10 @@ _PLAIN_TYPES = frozenset({bool, int, float, str, bytes})
 
 def nan_as_gaps(values: pa.Array) -> pa.Array:
     """Replace NaN by null, for sources in which NaN marks a missing value, such as CSV files and pandas."""
-    if pa.types.is_floating(values.type) and pc.any(is_nan := pc.is_nan(values)).as_py():
-        return pc.if_else(is_nan, None, values)
+    if pa.types.is_floating(values.type):
+        is_nan = call_function("is_nan", [values])
+        if call_function("any", [is_nan]).as_py():
+            return call_function("if_else", [is_nan, None, values])
     return values
 
 

@@ -4,8 +4,8 @@ That module has the same names. But it builds hundreds of functions when it load
 """
 
 try:
-    from pyarrow._compute import CastOptions, TakeOptions, call_function
+    from pyarrow._compute import CastOptions, SetLookupOptions, TakeOptions, call_function
 except ImportError:
-    from pyarrow.compute import CastOptions, TakeOptions, call_function
+    from pyarrow.compute import CastOptions, SetLookupOptions, TakeOptions, call_function
 
-__all__ = ["CastOptions", "TakeOptions", "call_function"]
+__all__ = ["CastOptions", "SetLookupOptions", "TakeOptions", "call_function"]
