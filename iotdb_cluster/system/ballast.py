@@ -69,8 +69,9 @@ class Ballast:
     ) -> _T:
         """Run an action that writes about `count` bytes, and repeat it while it fails for lack of disk space.
 
-        Before each repetition, some of the reserved space (the ballast) is freed. When none is left, the error is
-        raised. `before_repeat` raises if the action must not be repeated.
+        Before each repetition, some of the reserved space (the ballast) is freed, unless a probe of the free space may
+        have caused the failure. When no ballast is left to free, the error is raised. `before_repeat` raises if the
+        action must not be repeated.
         """
         if self.beside.is_overstated:
             self._take_in_advance(count)
@@ -178,7 +179,7 @@ class Ballast:
     def grow_to(self, wanted: int) -> bool:
         """Grow the ballast to this size, or until only `SLACK_BYTES` are free.
 
-        Return False if the file system cannot reserve space.
+        Return False if the file system does not support reserving space. If it only lacks the space, return True.
         """
         with self._lock:
             before = self.size()

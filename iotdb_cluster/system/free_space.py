@@ -48,7 +48,10 @@ class FreeSpace:
         return self.reported_bytes() if granted_bytes is None else granted_bytes
 
     def note_refusal(self, count: int) -> None:
-        """Record that the file system has refused an action that needs at most `count` bytes."""
+        """Record that the file system has refused an action that needs at most `count` bytes.
+
+        The refusal is ignored if it agrees with the reported free space, unless that is known to be overstated.
+        """
         if self.is_overstated or self.reported_bytes() >= count:
             with self._lock:
                 self._granted_bytes = 0

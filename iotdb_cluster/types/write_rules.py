@@ -125,6 +125,6 @@ RESULT_WRITES = replace(CURRENT_WRITES, passes_waiting_expiry=True)
 
 
 def _need_int64(values: Sequence[object]) -> bool:
-    """Tell whether all values are whole numbers, and a DOUBLE series would round one of them."""
+    """Tell whether all values are whole numbers that fit into INT64, and a DOUBLE series may round one of them."""
     whole = [value for value in values if type(value) is int and -(1 << 63) <= value < 1 << 63]
     return len(whole) == len(values) and max(map(abs, whole)) > EXACT_IN_DOUBLE

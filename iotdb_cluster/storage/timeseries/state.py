@@ -452,7 +452,10 @@ class StoreState:
             self.active_bytes += database.active.add_row((device.path, plan.time, shape, row), self.next_deletion - 1)
 
     def _insert_block(self, plan: BlockPlan) -> None:
-        """Write all rows that can be written. Raise `RowsNotWritten` for the others."""
+        """Write all rows that can be written. Raise `RowsNotWritten` for the others.
+
+        If the block has texts that the leader did not convert, write nothing and raise `ValueRefused`.
+        """
         rows, layout = self._typed_rows(plan.block)
         database = self._database(plan.database)
         refusals = _expired_rows(database, rows, passes_waiting=plan.block.rules.passes_waiting_expiry)
@@ -468,7 +471,10 @@ class StoreState:
             raise RowsNotWritten([(error, positions.tolist()) for error, positions in refusals])
 
     def _insert_whole(self, blocks: Sequence[Block]) -> None:
-        """Write blocks of any databases. If a row cannot be written, write none and raise `BlockMustBeSplit`."""
+        """Write blocks of any databases. If a row cannot be written, write none and raise `BlockMustBeSplit`.
+
+        For texts that the leader did not convert, the error is `ValueRefused` instead.
+        """
         parts: list[tuple[Database, DeviceRows]] = []
         for block in blocks:
             rows, layout = self._typed_rows(block)
@@ -535,7 +541,8 @@ class StoreState:
         The points up to `done_until` were deleted before.
 
         Every query must check every deletion, so a pattern gets only one, which lists as exceptions the devices with a
-        longer TTL. Before format 7, a manifest cannot store exceptions, and each device gets a deletion instead.
+        longer TTL. Before format 7, a manifest cannot store exceptions. If the pattern has any, each device then gets
+        a deletion instead.
         """
         above = rule.removesuffix(BELOW)
         until = expiry.times[rule]
@@ -626,7 +633,10 @@ class StoreState:
     # -- schema --------------------------------------------------------------------------------------------------------
 
     def _create_series(self, plan: CreateSeriesPlan) -> None:
-        """Create the missing series. Skip those whose path is in use. Raise `PathExists` if none can be created."""
+        """Create the missing series. Skip those whose path is in use. Raise `PathExists` if none can be created.
+
+        With `plan.is_copy`, as in a restore, only the series that exist are skipped.
+        """
         self._database(plan.database)
         for measurement in plan.measurements:
             check_measurement(measurement.name)

@@ -301,7 +301,8 @@ class StoreJobs:
     def begin_reclaim(self, reclaim: Reclaim, room_bytes: Callable[[], float]) -> Job | None:
         """Begin a compaction that only frees the space of deleted points, or return None; see `Reclaimer`.
 
-        The job stops without an effect before a write that is larger than `room_bytes`.
+        The job may instead be a survey, which first counts the deleted rows of files. The compaction stops without an
+        effect before a write that is larger than `room_bytes`.
         """
         self.check_idle()
         choice = self._space.choose_reclaim(self._usable_databases(), reclaim)

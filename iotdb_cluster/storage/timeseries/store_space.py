@@ -71,9 +71,9 @@ class StoreSpace:
 
         A file that a reader holds is not chosen: it would stay beside its new copy, and use up the last free space.
 
-        If no file is known to be worth it, the result is a survey that counts the deleted rows of more files. While the
-        disk is low, the node's event loop repeats this choice every few seconds. So whole pages of the catalog are
-        ruled out before their files are looked at.
+        If no file is known to be worth it, the result is a survey that counts the deleted rows of more files, if any
+        are uncounted. While the disk is low, the node's event loop repeats this choice every few seconds. So whole
+        pages of the catalog are ruled out before their files are looked at.
         """
         with self._state.lock:
             pinned = self._state.pins.file_sets

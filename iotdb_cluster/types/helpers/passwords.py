@@ -94,8 +94,8 @@ def cost_of(secret: str) -> Cost:
 def matches_secret(password: str, secret: str, refusal_cost: Cost | None = None) -> bool:
     """Tell whether the stored hash `secret` belongs to this password. No password matches an empty or malformed secret.
 
-    A wrong password takes at least the time of `refusal_cost`. So the time does not tell whether a user exists, or
-    whether the user has an old hash.
+    A wrong password takes about the time of `refusal_cost`, or longer if the hash itself costs more. So the time does
+    not tell whether a user exists, or whether the user has an old hash.
     """
     parts, cost = _STORED_FORM.fullmatch(secret), cost_of(secret)
     work_done = 0

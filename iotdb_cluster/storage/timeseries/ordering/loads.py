@@ -77,7 +77,8 @@ def _measurements_of(device: str, files: Sequence[Indexed]) -> frozenset[str]:
 def _band_width(files: Sequence[Indexed]) -> int | None:
     """Return the most columns in one of a device's files, if its columns are already divided among several files.
 
-    `files` are the files with rows of the device. Return None if its columns are not divided yet.
+    `files` are the files with rows of the device. Only files that are sorted by series and have no other device
+    count. Return None if the device's columns are not divided yet.
     """
     signatures = {index.keys for file, index in files if file.is_tile and len(index.devices) == 1}
     return max(map(len, signatures)) if len(signatures) > 1 else None

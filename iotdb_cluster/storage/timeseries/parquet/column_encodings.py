@@ -41,9 +41,10 @@ def parquet_writer(
     """Open a Parquet writer with page checksums, statistics and a page index.
 
     `signature` has the measurement and type of each column. Strings, and the numbers of the measurements in
-    `repeating`, get a dictionary. The floats of the measurements in `by_bytes` get BYTE_STREAM_SPLIT, and integers are
-    stored as differences. If the file stores its timestamps as ticks (multiples of a unit), zstd compresses all but the
-    strings. In other files, it compresses only the integers that stand for decimals.
+    `repeating`, get a dictionary. Of the other columns, the floats of the measurements in `by_bytes` get
+    BYTE_STREAM_SPLIT, and integers are stored as differences. If the file stores its timestamps as ticks (multiples of
+    a unit), zstd compresses all but the strings. In other files, it compresses only the integers that stand for
+    decimals.
     """
     has_ticks = pa.types.is_struct(schema.field("time").type)
     number_codec = _SMALL_CODEC if has_ticks else _FAST_CODEC

@@ -193,11 +193,11 @@ def _packed(kinds: Sequence[_Family]) -> list[_Family]:
 def joined_by_kind(parts: Sequence[DeviceRows]) -> Sequence[DeviceRows]:
     """Join the blocks of rows that have the same columns, if there are many blocks with few different sets of columns.
 
-    The points stay the same.
+    The points stay the same. So blocks are left as they are if two of these sets have a row of one device and time.
 
     A collector sends a small block for each kind of device. Without joining, the flush would visit all these blocks for
-    each column of each row group. All sparse blocks are joined into one. A device that gets one series after the other
-    has too many different sets of columns, so its blocks are converted to sparse ones.
+    each column of each row group. When blocks are joined, all sparse ones become one. A device that gets one series
+    after the other has too many different sets of columns, so its blocks may be converted to sparse ones.
     """
     kinds: dict[frozenset[ColumnKey], list[DeviceRows]] = {}
     sparse: list[DeviceRows] = []

@@ -80,7 +80,7 @@ class HoursWriter:
         return self._count >= SEGMENT_HOURS or self._count * len(self._signature) >= SEGMENT_CELLS
 
     def add(self, rows: DeviceRows, first_part: int, points_per_series: Positions) -> None:
-        """Collect the hourly statistics of a row group.
+        """Collect the hourly statistics of a row group, for the devices with several hours and enough points per hour.
 
         `first_part` is the position of its first device among the file's parts (rows of one device in one row group).
         `points_per_series` has the average for each device, over the series that have points here.

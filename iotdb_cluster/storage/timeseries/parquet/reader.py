@@ -232,8 +232,8 @@ class FileReader:
     def first_texts(self, part: DevicePart, measurement: str, low: int, high: int, max_bytes: int) -> Column:
         """Return a measurement's strings in the rows from `low` up to `high` of `part`, or only the first of them.
 
-        If the row group's strings do not fit the cache, the result ends soon after it exceeds `max_bytes`, because
-        further strings would be kept for nothing.
+        If the row group's strings exceed both the cache and `LONG_TEXT_BYTES`, and the file is not sparse, the result
+        ends soon after it exceeds `max_bytes`, because further strings would be kept for nothing.
         """
         fits_cache = self.index.text_bytes(part.row_group) <= self._access.cache.limit_bytes
         if fits_cache or self.index.is_sparse or not self._has_long_texts(part.row_group):
@@ -389,7 +389,8 @@ class FileReader:
     def _sliced(self, part: DevicePart, position: int, *, keep: bool) -> Column:
         """Return one device's rows in a row group (`part`) from the column at `position`.
 
-        In a short row group, the next columns are decoded and cached, too, because a query often reads several.
+        In a short row group, the next numeric columns may be decoded and cached, too, because a query often reads
+        several.
         """
         column: Column | None = self._access.cache.get((self._path, part.row_group, position))
         if column is None:

@@ -116,7 +116,7 @@ class PageReader:
         """For each device of the reader, its position in the request."""
 
     def pages(self, parts: Positions, limits: PageLimits) -> Iterator[DevicePage]:
-        """Yield all rows of these row ranges (`parts`) in pages.
+        """Yield in pages all rows of these row ranges (`parts`) that pass the scan's condition.
 
         The `counts` of each page begin with the request's first device.
         """
@@ -163,7 +163,7 @@ class PageReader:
 
         The ranges are narrowed to their wanted rows, which decodes their timestamps. In a tile (a file with few series
         over a long time), even a short time range cuts a long row range of each device. So only the first devices are
-        narrowed, and then more until the page is full.
+        narrowed, and then more until the page is full. As in `_first_parts`, the result may exceed `most_cells`.
         """
         devices = self.in_request[parts[:, DEVICE]]
         stored_cells = _NARROWED_PAGES * most_cells
@@ -179,7 +179,8 @@ class PageReader:
     def _first_parts(self, parts: Positions, most_cells: int) -> tuple[Mask, _Position | None]:
         """Return a mask of the first row ranges (parts) in scan order that fit into `most_cells`.
 
-        Also return where the first of the other ranges begins, or None if all are taken.
+        Also return where the first of the other ranges begins, or None if all are taken. Even if they do not fit, the
+        first range is taken, and so are ranges that begin at the same device and time as a taken one.
         """
         is_taken = np.ones(len(parts), np.bool_)
         rows = parts[:, END] - parts[:, BEGIN]
@@ -200,6 +201,7 @@ class PageReader:
         """Return the first row ranges (parts) that fit into `most_cells` after filtering, and where the rest begins.
 
         The ranges are narrowed to the rows that pass, except for ranges whose rows can only be tested after a merge.
+        As in `_first_parts`, the result may exceed `most_cells`.
         """
         reader = self.reader
         bands = UntestedBands(reader, parts, row_filter)

@@ -71,7 +71,8 @@ class Branch:
     def keep_leaves(self, children: Sequence[str], begin: int, leaves: SimilarLeaves) -> None:
         """Cache that the children from position `begin` on are these similar devices.
 
-        Any thread may call this method under the store's lock.
+        Nothing is cached if `children` is no longer the current result of `oldest_first`. Any thread may call this
+        method under the store's lock.
         """
         if children is self._oldest_first:
             last = children[begin + len(leaves.created) - 1]

@@ -35,7 +35,7 @@ class Crowd(NamedTuple):
 
 
 def crowds(tree: SchemaTree) -> list[Crowd]:
-    """Return the paths whose series take most of the schema's memory. The caller must hold the store's lock."""
+    """Return paths whose series take a large share of the schema's memory. The caller must hold the store's lock."""
     paths = _largest(tree, ROOT, tree.size_bytes // _LEAST_SHARE) if tree.devices else ()
     return [_crowd_at(tree, path) for path in paths]
 

@@ -40,8 +40,8 @@ class _Match(NamedTuple):
 def stored_patterns(tree: SchemaTree, database: str, named: NamedSeries, buckets: Buckets | None) -> StoredPatterns:
     """Translate the series that a deleting statement names into patterns that the store can keep.
 
-    The matches are listed only if no single pattern covers exactly them, because deleting must work when memory is
-    full.
+    The matches are listed only if the statement's pattern, widened to one whose only wildcard is `*`, would match
+    other series, or if a series matches by its alias. The reason is that deleting must work when memory is full.
     """
     pattern = Pattern.of_statement(named.pattern, matches_below=named.matches_below)
     wide = ".".join((database, *nodes_of(pattern.wide)[len(nodes_of(database)) :]))

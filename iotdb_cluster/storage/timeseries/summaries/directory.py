@@ -76,7 +76,10 @@ class SummaryDirectory:
             return coverage
 
     def add(self, database: str, data: bytes) -> None:
-        """Write a summary, and remove the summaries whose time ranges it overlaps."""
+        """Write a summary, and remove the summaries whose time ranges it overlaps.
+
+        Nothing is written once the directory is closed. If the new summary cannot be opened, the overlapped ones stay.
+        """
         path = f"{self._directory}/{database}/{digest_of(data).hex()}"
         self.remove_unusable(database)
         with self._disk_lock:
