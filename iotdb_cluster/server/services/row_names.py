@@ -115,8 +115,8 @@ class RowNamesReader:
     def layout(self, head: RequestHead, types: object, arrange: Callable[[], RowLayout]) -> RowLayout:
         """Return the layout of a request, which says where each of its values belongs in the blocks of rows.
 
-        The layout of an earlier request with the same devices, measurements and `types` is reused. Otherwise `arrange`
-        computes it.
+        The layout of an earlier request with the same devices, measurements and `types` is reused if it is cached.
+        Otherwise `arrange` computes it.
         """
         earlier = self._earlier.get(head.key)
         if earlier is not None and earlier.names is head.names and earlier.types == types:

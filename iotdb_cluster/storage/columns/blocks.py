@@ -198,7 +198,9 @@ def rows_by_device(ends: Ends, rows: Positions) -> Iterator[tuple[int, Positions
 
 
 def rows_of(block: Block, devices: tuple[str, ...] = ()) -> DeviceRows:
-    """Convert a block whose columns all have a type. The arrays share its memory, except for TEXT and BOOLEAN.
+    """Convert a block whose columns all have a type.
+
+    The arrays share its memory, except for TEXT and BOOLEAN. The values of a sparse block may be copied, too.
 
     If `devices` is given, it must equal the block's devices. The result then uses these string objects in place of the
     block's own.
@@ -271,7 +273,7 @@ def text_buffers(values: Packed, rows: int) -> tuple[Ends, memoryview]:
 
 
 def present_of(column: BlockColumn, rows: int) -> Mask | None:
-    """True for each row with a value; None if all rows have one."""
+    """True for each row with a value; None if the column has no bitmap, which means that all rows have one."""
     if column.present is None:
         return None
     bits = np.frombuffer(column.present, np.uint8)
@@ -529,7 +531,7 @@ def _column(
 def joined_column(pieces: Sequence[_ColumnSlice], key: ColumnKey) -> tuple[Values, Mask | None]:
     """Concatenate one column of some row ranges (`pieces`). Return its values and a mask of the rows that have one.
 
-    The mask is None if all rows have a value.
+    The mask is None if every piece has the column, without a mask of its own. All rows then have a value.
     """
     found = [(columns.get(key), low, high) for columns, low, high in pieces]
     values = [blank(high - low, key[1]) if column is None else column.values[low:high] for column, low, high in found]

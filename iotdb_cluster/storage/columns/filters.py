@@ -114,7 +114,7 @@ def time_bounds(condition: Filter | None) -> tuple[int, int]:
 
 
 def is_time_range(condition: Filter) -> bool:
-    """True if the filter matches every point within its `time_bounds`."""
+    """True only if the filter matches every point within its `time_bounds`. Any OR or NOT gives False."""
     match condition:
         case And(left, right):
             return is_time_range(left) and is_time_range(right)

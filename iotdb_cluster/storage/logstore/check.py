@@ -60,7 +60,7 @@ def check_directory(disk: Disk, directory: str = "raft") -> list[Finding]:
 
 
 def _attempt(findings: list[Finding], read: Callable[[], _T]) -> _T | None:
-    """Return the result of `read`, or add a finding and return None."""
+    """Return the result of `read`. If it raises `Corruption`, add a finding and return None."""
     try:
         return read()
     except Corruption as error:
@@ -96,7 +96,10 @@ def _tail(journal: Recovered, directory: str) -> list[Finding]:
 
 
 def _meta_log_behind(journal: Recovered, snapshot: StoredSnapshot | None, disk: Disk) -> list[Finding]:
-    """Return a finding if the meta log has dropped entries that the meta snapshot does not contain."""
+    """Return a finding if the meta log has dropped entries that the meta snapshot does not contain.
+
+    A snapshot file that exists but could not be read gives no finding here, because the caller has reported its damage.
+    """
     log = journal.groups.get(META_GROUP)
     if log is None or not log.base.present or log.base.snapshot.index == 0:
         return []

@@ -438,7 +438,7 @@ class RealDisk:
         _sync_path(directory, os.O_RDONLY | os.O_DIRECTORY)
 
     def _locked(self) -> int:
-        """Open and lock the lock file, and write our process id into it."""
+        """Open and lock the lock file, and write our process id into it if the disk has space for that."""
         descriptor = os.open(self.root / LOCK_FILE, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o644)
         try:
             fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)

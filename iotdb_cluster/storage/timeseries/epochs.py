@@ -40,7 +40,7 @@ class Epoch(NamedTuple):
 
 
 def is_unchanged(epochs: Sequence[Epoch], after: LogIndex, first: int, last: int) -> bool:
-    """Return True if no entry after the index `after` has changed a point from `first` to `last`.
+    """Return True if the epochs prove that no entry after the index `after` has changed a point from `first` to `last`.
 
     Without epochs nothing is known, and the result is False.
     """

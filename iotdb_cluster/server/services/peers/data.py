@@ -153,7 +153,8 @@ class DataService(RaftService):
         """Make the data files of slots that move to another data group available for download, and return their list.
 
         If this member's log has an *install* of that move, which is the entry that adds the files to the receiving
-        group, the files of that entry are served, whatever the meta log says.
+        group, the files of that entry are served, whatever the meta log says. With a `digest`, the call is refused
+        unless the log has an install with that digest.
         """
         member = self._member_here(header)
         install = member.installs.find(move, digest, None if caller.peer is None else caller.peer.identifier)

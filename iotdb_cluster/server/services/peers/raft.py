@@ -299,7 +299,10 @@ class RaftService:
         )
 
     def probe(self, links: structs.Links, caller: Caller) -> structs.Links:
-        """Exchange with the calling node which peers each of the two can reach (an extension call)."""
+        """Exchange with the calling node which peers each of the two can reach (an extension call).
+
+        A caller that is not a known node of the cluster gets an empty response, and its report is ignored.
+        """
         if caller.peer is None or self._node.cluster.state.node(caller.peer.identifier) is None:
             return convert.links_struct(Links())
         return convert.links_struct(self._parts.reachability.exchange(caller.peer.identifier, convert.links_of(links)))

@@ -114,7 +114,8 @@ class ClientService(ClientCalls[structs.TSStatus]):
     async def health(self, confirm: bool, connection: Caller) -> structs.NodeReport:
         """Return the node's report without its databases. This call needs no login.
 
-        With `confirm`, the report also says how long a majority of the meta group took to respond.
+        With `confirm`, the report also says how long a majority of the meta group took to respond, provided that this
+        node is a member of that group and the majority responds in time.
         """
         quorum_ms = None
         if confirm and self._node.cluster.member is not None:

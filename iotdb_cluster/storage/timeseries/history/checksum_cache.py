@@ -69,7 +69,10 @@ class ChecksumCache:
             self._can_append = False
 
     def save(self, spare_bytes: float) -> None:
-        """Write the new checksums, unless that needs more than `spare_bytes`. Then they wait for the next call."""
+        """Write the new checksums, unless that needs more than `spare_bytes`. Then they wait for the next call.
+
+        They also wait if the write fails, which is only logged. Nothing is written once the cache is closed.
+        """
         with self._lock:
             if self._is_closed or not self._unsaved:
                 return

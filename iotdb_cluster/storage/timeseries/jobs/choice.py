@@ -109,7 +109,8 @@ class Chooser:
         """Return the next compaction, or the files whose indexes must be loaded first, or None if there is no work.
 
         The merge of the most flushes alternates with a split for a move. Next comes the rewrite whose deleted rows have
-        waited longest, and then any fold for a few late or deleted points.
+        waited longest, and then, with `may_fold`, any fold for a few late or deleted points. Rewrites and folds are
+        not chosen for some flushes after full memory has stopped a rewrite.
         """
         size = int(min(settings.compacted_max_bytes, most_bytes))
         settings = replace(settings, compacted_max_cells=self._merge_cells, compacted_max_bytes=size)
@@ -317,8 +318,8 @@ def next_split(
 ) -> Choice | IndexSurvey | None:
     """Choose the latest file that must be split because its devices will move to different groups.
 
-    Paused files, and files larger than `most_bytes`, are not chosen. If the buckets of such a candidate are not known
-    yet, return a survey that reads its index instead.
+    Paused files, and files larger than `most_bytes`, are not chosen. If the search first reaches a file that is not
+    paused and whose buckets are not known yet, return a survey that reads its index instead.
     """
     for usable in databases:
         path = usable.database.path

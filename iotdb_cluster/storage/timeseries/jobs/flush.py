@@ -249,6 +249,8 @@ def save_changes(
     """Append changes to the schema file, and rewrite the file if it has grown much and the disk has space for that.
 
     Return the `SchemaMark` that the manifest records for the file, and the next unused file number.
+
+    If the file turns out to be damaged, the damage is only noted, and the next flush writes the whole schema again.
     """
     if not changes:
         return mark, next_file

@@ -70,7 +70,7 @@ class EmptyDirectories:
             self._is_closed = True
 
     def remove_file(self, disk: Disk, directory: str, path: str) -> None:
-        """Remove a file, and remember that the directory of its database may now be empty."""
+        """Remove a file, and remember that the directory of its database may now be empty. Do nothing once closed."""
         with self.lock:
             if self._is_closed:
                 return
