@@ -64,7 +64,7 @@ class Metrics:
             self._refusals[key] = self._refusals.get(key, 0) + 1
 
     def samples(self) -> Iterator[Sample]:
-        """Yield all metrics of the node, for its status report."""
+        """Yield the metrics of the node, for its status report. Histograms of calls are left out while empty."""
         yield Sample("process_start_time_seconds", {}, self._started_at_s)
         yield self.log_syncs.sample("log_sync_seconds")
         yield Sample("points_applied_total", {}, self.points_applied)

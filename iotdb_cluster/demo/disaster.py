@@ -76,7 +76,7 @@ def _load(cluster: LocalCluster, sites: list[Site]) -> None:
 
 
 def _destroy(cluster: LocalCluster, node: LocalNode) -> None:
-    """Kill a node and delete its data. Only the configuration stays, for the machine that replaces this one."""
+    """Kill a node and delete its data. The configuration stays, for the machine that replaces this one."""
     cluster.kill(node)
     (node.directory / "identity").unlink()
     for name in ("raft", "data"):

@@ -146,7 +146,11 @@ class RaftView:
 
     @property
     def leads_alone(self) -> bool:
-        """True for a leader whose group has no other member. No other leader can exist before its next step."""
+        """True for a leader whose group has no other member, once that membership and an entry of its term are
+        committed.
+
+        No other leader can exist before its next step.
+        """
         leadership, state = self._leadership, self._state
         if leadership is None or leadership.progress:
             return False

@@ -46,7 +46,10 @@ class ExpectedCallers:
     """How many of the next batches do not wait."""
 
     def expect(self, count: int, took_ms: int, now_ms: int, wait_max_ms: int) -> None:
-        """After a batch was answered, expect `count` callers for at most twice the time that the batch took."""
+        """After a batch was answered, expect `count` callers for at most twice the time that the batch took.
+
+        Nobody is expected while waits are skipped, because most callers did not come in an earlier wait.
+        """
         if self.skipped_waits:
             self.skipped_waits -= 1
             return
@@ -54,7 +57,10 @@ class ExpectedCallers:
         self.until_ms = now_ms + min(max(1, 2 * took_ms), wait_max_ms)
 
     def missing(self, arrived: int, now_ms: int) -> int:
-        """Return how many expected callers have not arrived yet. The wait ends when this returns 0."""
+        """Return how many expected callers have not arrived yet, or 0 if their time is over.
+
+        The wait ends when this returns 0.
+        """
         if not self.count:
             return 0
         missing = self.count - arrived

@@ -129,7 +129,10 @@ class RaftMember(ABC):
         return len(self._waiting) > 0
 
     def step_all(self, events: Sequence[Event], now_ms: int) -> None:
-        """Pass events to the Raft core, and carry out its effects. While the member is suspended, queue the events."""
+        """Pass events to the Raft core, and carry out its effects. While the member is suspended, queue the events.
+
+        A closed member refuses the events.
+        """
         if self.is_closed:
             refuse(events, self.group)
             return
@@ -415,7 +418,8 @@ class RaftMember(ABC):
     async def index_to_read(self, deadline: Deadline, consistency: str | None) -> LogIndex:
         """Return the log index that must be applied before a read with this consistency, or 0 if it need not wait.
 
-        `strong` is linearizable, `mid` may lag a little, and `weak` may lag by any amount.
+        `strong` is linearizable, `mid` may lag a little, and `weak` may lag by any amount. Every read counts as
+        `strong` until this member has heard from a leader.
         """
         level = consistency or self.context.settings.read_consistency
         if not self.raft.has_heard_leader:

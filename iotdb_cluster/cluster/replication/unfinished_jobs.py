@@ -48,7 +48,10 @@ def load_unfinished_jobs(disk: Disk, path: str) -> list[UnfinishedJob]:
 
 
 def save_unfinished_jobs(disk: Disk, path: str, jobs: Sequence[UnfinishedJob]) -> None:
-    """Replace the stored records of unfinished jobs, or remove the file if there are none."""
+    """Replace the stored records of unfinished jobs, or remove the file if there are none.
+
+    A `StorageFailure` is only logged.
+    """
     try:
         if jobs:
             disk.write_durably(path, _encoded(jobs))

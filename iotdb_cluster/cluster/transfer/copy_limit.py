@@ -26,8 +26,9 @@ class CopyLimit:
     async def check_time(self) -> None:
         """Raise `CopyDeclined` if comparing the follower's files with the leader's has taken too long.
 
-        The leader then sends the missed log entries instead. Without saved checksums, both nodes could read years of
-        files, although applying the entries would take only a few seconds.
+        It is raised only if the missed log entries are an alternative, which the leader then sends instead. Without
+        saved checksums, both nodes could read years of files, although applying the entries would take only a few
+        seconds.
         """
         if self._log_bytes and self._deadline.has_passed(self._clock.now_ms()):
             raise CopyDeclined(f"comparing the files takes longer than the {self._log_bytes:,} bytes of missed entries")
@@ -41,7 +42,8 @@ class CopyLimit:
     def check_replaced(self, *, has_only_copies: bool) -> None:
         """Raise `CopyDeclined` if the copy concerns files whose points the source may lack.
 
-        The log entries would leave these files in use, which matters more than any saved bytes.
+        It is raised only if the missed log entries are an alternative. They would leave these files in use, which
+        matters more than any saved bytes.
         """
         if self._log_bytes and has_only_copies:
             raise CopyDeclined("the copy would replace files of disputed, damaged or lost times")

@@ -231,8 +231,8 @@ class _DatabasePlanner:
             self._choose(Period(first, last, known, deletions), later, None)
 
     async def _keep_equal(self, holding: Holding, ranges: Sequence[_PlannedRange]) -> list[_PlannedRange]:
-        """Keep the local files of `holding` wherever they have the source's points. Return `ranges` with these parts
-        marked as kept.
+        """Keep the local files of `holding` where `_keeps` finds that they have the source's points. Return `ranges`
+        with these parts marked as kept.
         """
         own = list(periods_of(holding.files, deletions_of(self.database, holding.deletions)))
         guesses = self._guess_missed_deletions(holding)
@@ -250,7 +250,9 @@ class _DatabasePlanner:
     ) -> bool:
         """Keep the local files of one time range if they have the source's points, and return True if so.
 
-        Each of `guesses` is a list of deletions that the local files may have missed. They are tried in turn.
+        Each of `guesses` is a list of deletions that the local files may have missed. They are tried in turn. The
+        result is False without a comparison if a local file is damaged, or if the files are those of a copy and a
+        comparison is unlikely to pay off.
         """
         if any(file.directory_path in holding.damaged for period in pair.own for file in period.files):
             return False

@@ -81,7 +81,8 @@ class EarlierFiles:
     def holdings(self, database: str, widened: WidenedSeries) -> Iterator[Holding]:
         """Yield the files of a database in each store of an earlier node, as candidates that the copy may keep.
 
-        The files get the names of fetched ones, because the present store may use the original names.
+        Files that are known to be unusable are left out. The others get the names of fetched files, because the present
+        store may use the original names.
         """
         for directory, manifest in self._manifests.items():
             listed = [file for each in manifest.databases if each.path == database for file in each.files]

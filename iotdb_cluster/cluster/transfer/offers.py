@@ -167,7 +167,7 @@ class OfferedFiles:
             return history.page(request)
 
     def _verify(self, path: str, offset: int, chunk: bytes) -> None:
-        """Compare the whole blocks in a chunk with their checksums.
+        """Compare the whole blocks in a chunk with their checksums, if `path` is a known data file.
 
         The caller checks its copy, too, but only this node can repair the file. If it did not notice the damage, it
         would serve the same bytes until its next check of all files, which may be weeks away.

@@ -238,6 +238,8 @@ class RangeSources:
     ) -> bool:
         """Tell whether the replica `helper` has points in a time range that match the checksums which the source saved
         before its damage.
+
+        The result is always False if the source is outvoted in that range.
         """
         if any(unknown.cause is UnknownCause.OUTVOTED for unknown in _unknown_in(pair.own)):
             return False

@@ -57,7 +57,7 @@ class StagingArea:
     def from_other_sources(self, source: NodeId | None) -> Iterator[Manifest]:
         """Yield a manifest of the complete files from each source other than `source`.
 
-        The files from `source` itself are found again by their names.
+        A source whose record is unreadable is left out. The files from `source` itself are found again by their names.
         """
         for name in self._disk.list_directory(self.directory):
             if not name.startswith(_SOURCE_PREFIX) or name == f"{_SOURCE_PREFIX}{source}":

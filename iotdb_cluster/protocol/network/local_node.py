@@ -28,7 +28,7 @@ def members_text(members: Iterable[Node]) -> str:
 def known_members(settings: Settings) -> tuple[SeedNode, ...]:
     """Return the members that this machine's node has seen last.
 
-    Until it has been in a cluster, the seed nodes stand in.
+    Until it has been in a cluster, or if its file of members is unreadable, the seed nodes stand in.
     """
     try:
         return parse_seed_nodes(Path(settings.data_dir, MEMBERS_FILE).read_text(encoding="utf-8").strip())
@@ -55,7 +55,8 @@ def has_run_here(settings: Settings, *, on_same_port: bool = False) -> bool:
 def own_redirects(settings: Settings) -> dict[str, str]:
     """Return the host at which each port of this machine's node listens, for `dialer.redirect`.
 
-    `local_ip` is for other machines. Behind NAT, or without a name server, it does not lead a machine to itself.
+    `local_ip` is for other machines. Behind NAT, or without a name server, it does not lead a machine to itself. The
+    result is empty if the node is reached at `local_ip` anyway.
     """
     host = host_to_reach(settings.bind_address)
     if host == settings.local_ip:

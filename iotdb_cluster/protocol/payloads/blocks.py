@@ -166,7 +166,10 @@ def _encode_layout(block: Block) -> bytes:
 
 
 def _encoded_heads(block: Block) -> bytes:
-    """Encode the names, types and properties of a block's columns and its write rules, or find them in the cache."""
+    """Encode the names, types and properties of a block's columns and its write rules, or find them in the cache.
+
+    For a sparse block, only the special kinds of its cells and the write rules are encoded here.
+    """
     if isinstance(block.columns, CellList):
         return _encode_sparse_heads(block.columns.special_kinds, block.rules)
     if type(block.columns) is NumberColumns:

@@ -29,7 +29,7 @@ def of_generations(generations: Named, plan: bytes) -> bytes:
 def named_generations(data: bytes) -> tuple[Named, int]:
     """Read the header that `of_generations` has added, and return its generations and the offset of the plan.
 
-    Raises `MalformedInput`.
+    A plan without that header has no generations, and the offset 0. Raises `MalformedInput`.
     """
     if data[:1] != _KIND:
         return (), 0

@@ -174,7 +174,7 @@ class Connection:
             self._refuse_late_call(messages)
 
     def _tell_progress(self, messages: Messages) -> bool:
-        """Tell the caller that its request advances. False if it has left."""
+        """Tell the caller that its request advances, if it reads progress notes. False if it has left."""
         if self.has_hung_up():
             return False
         if self.reads_progress_notes and isinstance(messages, FramedMessages):

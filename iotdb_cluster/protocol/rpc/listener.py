@@ -142,7 +142,10 @@ class ThriftServer:
             log.error("cannot_accept", service=self._service, error=str(error), connections=len(self._connections))
 
     def _serve(self, stream: Stream, peer: str) -> None:
-        """Start a thread for the connection. Above the limit, that thread only refuses the first call."""
+        """Start a thread for the connection. Above the limit, that thread only refuses the first call.
+
+        If `refusal_max_count` connections are being refused already, the connection is closed at once instead.
+        """
         self._accepted += 1
         connection = Connection(
             self._accepted, stream, peer, self._dispatcher, self._limits, self._wire_limits, self._tls, self._admission

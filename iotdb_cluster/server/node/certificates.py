@@ -31,7 +31,8 @@ def node_certificates(settings: Settings) -> CheckedCertificates:
 def expiry_meter(own: CheckedCertificates | None, settings: Settings) -> Callable[[], list[Sample]]:
     """Return a function that measures the days until a certificate expires, and until one needs renewal.
 
-    Each figure is the minimum over the node's own certificate and that of the HTTP gateway.
+    Each figure is the minimum over the node's own certificate and that of the HTTP gateway. If the gateway's cannot be
+    loaded, only the node's counts. If the node's cannot be loaded, there are no figures.
     """
     # It is its own authority here: we do not know that of the HTTP clients.
     files = (settings.http_tls_cert, settings.http_tls_cert, settings.http_tls_key)

@@ -40,7 +40,8 @@ class NodeDirectory:
     def open_identity(self, options: StartOptions) -> bool:
         """Load or create the node's identity file.
 
-        Return False if the node was removed from its cluster, and must keep running without groups.
+        Return False if the node was removed from its cluster, and must keep running without groups. That happens only
+        with the start option `is_auto`.
         """
         disk = self._context.disk
         identity = self._identity.load()

@@ -129,7 +129,10 @@ class MetaStart:
         return True
 
     def _empty_meta_log(self) -> RecoveredGroup | None:
-        """Return an empty log for a new member of the meta group, with the term and the vote of the present one."""
+        """Return an empty log for a new member of the meta group, with the term and the vote of the present one.
+
+        If there is no present member, return the log that was recovered at the start, or None.
+        """
         if self._cluster.member is None:
             return self._recovered
         return RecoveredGroup(True, self._cluster.member.raft.hard_state, BEFORE_FIRST, None, (), None)

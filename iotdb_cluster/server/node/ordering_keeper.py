@@ -159,7 +159,10 @@ class OrderingKeeper:
         }
 
     def _pending_files(self, member: DataGroupMember, database: str) -> int:
-        """Count a database's files that are due to be sorted by series, including those that wait for disk space."""
+        """Count a database's files that are due to be sorted by series, including those that wait for disk space.
+
+        Time ranges of an earlier release count only if the cluster sorts its earlier history.
+        """
         with self._context.background.step(Work.ORDERING):
             spans = member.store.ordering.due_spans(database, self._limits(member, database, minds_room=False))
         return sum(len(due.unordered) for due in spans if self._takes_earlier_releases or not due.is_of_earlier_release)

@@ -29,7 +29,10 @@ class SeenMembers:
         """The members that were seen, oldest first. The tuple is replaced, never changed."""
 
     def note(self, members: Iterable[Node]) -> None:
-        """Add the members that are new, and write the file. After an `OSError`, the next call tries again."""
+        """Add the members that are new, and write the file. After an `OSError`, the next call tries again.
+
+        Only the newest `SEEN_MAX_COUNT` members are kept. Without a new member, nothing is written.
+        """
         new = [node for node in members if node not in self.nodes]
         if new:
             nodes = (*self.nodes, *new)[-SEEN_MAX_COUNT:]

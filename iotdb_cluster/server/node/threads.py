@@ -217,7 +217,8 @@ class Shutdown:
     def fault(self, error: BaseException) -> None:
         """End the node because of an error.
 
-        The exit status is 2 for `StartRefused`, where another start would not help, and otherwise 1.
+        The exit status is 2 for `StartRefused`, where another start would not help, and otherwise 1. If the node is
+        ending already, the status of the earlier reason applies.
         """
         if not self.is_set:
             self._has_other_reason = True

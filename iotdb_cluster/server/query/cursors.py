@@ -174,13 +174,13 @@ class OpenQueries:
         )
 
     def end_query(self, session_id: int, query_id: int, why: str) -> None:
-        """End a query by its id. Does nothing if it is not open."""
+        """End a query by its id. Does nothing if it is not open, or belongs to another session."""
         query = self._queries.get(query_id)
         if query is not None and query.session_id == session_id:
             self.end(query, why)
 
     def end_finished(self, session_id: int, query_id: int) -> bool:
-        """End a query if all its rows have been read, and return whether it was ended."""
+        """End a query of this session if all its rows have been read, and return whether it was ended."""
         query = self._queries.get(query_id)
         if query is None or query.session_id != session_id or not query.is_at_end:
             return False

@@ -42,7 +42,8 @@ def is_default_in(file: Path, zone: str) -> bool:
 def notices_about_default(settings: Settings) -> list[str]:
     """Return a notice if REST ignores a `time_zone` that `init` may have written, and the machine's zone differs.
 
-    There is no notice without an HTTP port, or if `time_zone` has its default value.
+    There is no notice without an HTTP port, if both zones have the same offset now, or if `time_zone` has its default
+    value.
     """
     now = datetime.now(UTC)
     has_same_clock = now.astimezone().utcoffset() == now.astimezone(zone_of(normalised(settings.time_zone))).utcoffset()

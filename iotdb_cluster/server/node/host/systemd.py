@@ -29,6 +29,8 @@ def send_watchdog_messages(call_soon: Callable[[Callable[[], None]], None], end:
     """Tell systemd regularly that the node lives, until `end` is set. Needs a thread of its own.
 
     `call_soon` sends each message from the node's event loop. So if that loop hangs, systemd restarts the node.
+
+    It returns at once if systemd expects no such messages.
     """
     interval_s = watchdog_interval_s()
     while interval_s is not None and not end.wait(interval_s):

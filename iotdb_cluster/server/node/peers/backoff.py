@@ -34,7 +34,10 @@ class Backoff:
             raise Unreachable(self._why)
 
     def failed(self, why: str) -> bool:
-        """Record a failed attempt to connect, and return True if its reason differs from that of the last attempt."""
+        """Record a failed attempt to connect, and return True if its reason differs from that of the last attempt.
+
+        The first of a series of failures always counts as different. Times in the reasons are ignored.
+        """
         with self._guard:
             news = self._pause_ms == 0 or _TIME.sub("", why) != _TIME.sub("", self._why)
             self._why = why

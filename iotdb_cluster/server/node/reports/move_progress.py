@@ -106,8 +106,8 @@ class MoveTargets:
     def _caught_up(self) -> set[GroupId]:
         """Return the groups whose replica has applied all that was committed at the last check.
 
-        The earlier commit index is used because, while clients write, hardly any replica has applied everything that is
-        committed at this moment.
+        A group counts only if its leader was known at that check. The earlier commit index is used because, while
+        clients write, hardly any replica has applied everything that is committed at this moment.
         """
         earlier = self._known_commits
         self._known_commits = {

@@ -55,7 +55,8 @@ _NEEDS_ORDER = (
 def arguments_of(call: Call) -> Sequence[Expression]:
     """Return the arguments of an aggregate call that are evaluated for each row.
 
-    The second argument of `count_if` is left out, because it is a rule such as `keep >= 3`.
+    The second argument of `count_if` is left out, because it is a rule such as `keep >= 3`. `count_time` gets the time
+    instead of its argument.
     """
     if call.name == "count_time":
         return (Time(),)

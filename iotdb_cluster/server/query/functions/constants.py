@@ -58,7 +58,10 @@ def _number(text: str) -> Constant:
 
 
 def _folded(expression: Expression) -> Expression:
-    """Replace an expression of constants, such as `10 - 1`, with its value. Return other expressions unchanged."""
+    """Replace an expression of constants, such as `10 - 1`, with its value, unless that is null.
+
+    Return other expressions unchanged.
+    """
     if isinstance(expression, Call) and all(isinstance(part, Call | Constant) for part in parts_of(expression)):
         value = constant_value(expression)
         if value is not None:

@@ -16,8 +16,8 @@ _GATHERED_VALUES = 1 << 20
 def gathered(begins: Positions, ends: Positions) -> Iterator[tuple[Positions, Positions, Runs, Positions]]:
     """Yield index ranges (runs), given by `begins` and `ends`, in batches with a limited total length.
 
-    Each batch has the numbers of its runs, the positions of their values, the runs within these positions, and their
-    lengths.
+    A run is never divided, so a long one may exceed the limit. Each batch has the numbers of its runs, the positions of
+    their values, the runs within these positions, and their lengths.
     """
     counts = ends - begins
     if len(counts) == 1:

@@ -78,7 +78,10 @@ def change_points(call: Call, points: Series) -> Results:
 
 
 def top_or_bottom(call: Call, points: Series) -> Results:
-    """Select the `k` greatest or smallest values, in order of time. Among equal values, the earlier ones win."""
+    """Select the `k` greatest or smallest values, in order of time. Among equal values, the earlier ones win.
+
+    Without `nan_is_greatest`, NaN is left out unless all values are NaN.
+    """
     count, values = integer(call, "k", 1, 1000), points.values
     is_number = ~is_nan(values)
     skips_nan = not points.nan_is_greatest and not is_number.all() and is_number.any()

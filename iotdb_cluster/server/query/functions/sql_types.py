@@ -117,7 +117,7 @@ def _check(call: Call, kinds: Sequence[SqlType | None], expected: frozenset[SqlT
 
 
 def _check_castable(call: Call, kinds: Sequence[SqlType | None]) -> None:
-    """Refuse an IN or BETWEEN that compares a number or a boolean with a string."""
+    """Refuse an IN or BETWEEN that tests a number (other than the time) or a boolean against a string."""
     if kinds[0] in NUMBERS | BOOLEANS and DataType.TEXT in kinds[1:] and call.arguments[0] != Time():
         text = text_of(call.arguments[kinds.index(DataType.TEXT)])
         raise ExpressionRefused(f"{text} cannot be cast to [{kinds[0].name}]", code=StatusCode.EXECUTE_STATEMENT_ERROR)

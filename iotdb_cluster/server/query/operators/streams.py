@@ -82,7 +82,10 @@ def in_memory(rows: Rows, data_types: DataTypes) -> RowStream:
 
 
 def project(stream: RowStream, condition: Predicate | None, positions: Sequence[int]) -> RowStream:
-    """Filter rows by a condition, then select columns. Rows without a value in these columns are left out."""
+    """Filter rows by a condition, then select columns.
+
+    Unless all columns are selected, rows without a value in the selected ones are left out.
+    """
     is_all = len(set(positions)) == len(stream.data_types)
 
     def projected(rows: Rows) -> Rows:

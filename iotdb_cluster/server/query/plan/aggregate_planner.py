@@ -274,7 +274,7 @@ def _feeds(scope: Scope) -> list[_Feed]:
     """Return the index and the arguments of each aggregate call of a scope.
 
     A call on series that GROUP BY LEVEL or TAGS merges appears once for each of these series, or for each combination
-    of them if the call has several merged arguments.
+    of them if the call has several merged arguments. Only `count_time` always appears once.
     """
     feeds: list[_Feed] = []
     for number, call in enumerate(scope.aggregates):

@@ -195,7 +195,7 @@ def _shape_of(query: Query) -> _Shape:
 
 
 def _check_functions(query: Query) -> None:
-    """Refuse unknown functions.
+    """Refuse unknown functions in the selected items, HAVING and ORDER BY.
 
     This check comes first, because the later ones would take an unknown aggregate for raw data, and blame GROUP BY.
     """
@@ -439,7 +439,7 @@ class _QueryBinder(ScopeBinder):
     def _with_devices(self, group: Scope, tested: ConditionSeries) -> Scope:
         """Return the scope of a group of GROUP BY TAGS, extended by a nested scope for each of its devices.
 
-        Only the nested scopes have the condition.
+        A device is left out unless it has all series of at least one call. Only the nested scopes have the condition.
         """
         kinds = dict(group.kinds)
         known = {series.path: series for series in group.series}
@@ -529,7 +529,8 @@ class _QueryBinder(ScopeBinder):
         """Describe the result column for the output at `place`.
 
         Its type must be the same in all scopes (devices or tag groups), unless all types are numeric. With INTO, or
-        under strict rules, even numeric types must be the same.
+        under strict rules, even numeric types must be the same. Under the rule `orders_all_types`, types that are
+        stored alike count as the same.
         """
         found: dict[SqlType, Scope] = {}
         for scope in scopes:
