@@ -154,8 +154,10 @@ class PurgeController:
         self._reports.send()
 
     def _enter(self, member: DataGroupMember, purges: Sequence[Purge], now_ms: int) -> None:
-        """Propose the deletion of dropped databases to a data group, unless its earlier proposal of this kind still
-        waits.
+        """Propose the deletion of dropped databases to a data group.
+
+        Nothing is proposed while an earlier such proposal of this term still waits, or if the same deletion was
+        proposed recently.
         """
         group, term = member.group, member.raft.term
         dropped = tuple(purge.dropped for purge in purges)

@@ -251,7 +251,8 @@ class CopyAttempt:
         is intact there.
 
         Such a file may have the last copy of the lost rows. As in any dispute, the replica then keeps its side if it
-        can, and otherwise writes a note that `status` shows.
+        can, and otherwise writes a note that `status` shows. Nothing is marked in a format without
+        `Feature.DISPUTE_VERDICTS`.
         """
         if not supports(after.format, Feature.DISPUTE_VERDICTS):
             return
@@ -358,7 +359,8 @@ class CopyAttempt:
         """Write a note for `status` about each disputed time range whose files the copy replaces without a person's
         choice.
 
-        A person has chosen if the offer is made from this replica's own store, and marks a range as outvoted.
+        A person has chosen if the offer is made from this replica's own store, and marks a range as outvoted. No note
+        is written in a format without `Feature.DISPUTE_VERDICTS`.
         """
         offer, history = self._offer, self._store.history
         is_chosen = offer.is_own and any(each.cause is UnknownCause.OUTVOTED for each in offer.unknown)

@@ -346,7 +346,11 @@ class DataGroupMember(RaftMember):
         return raft.role is Role.FOLLOWER and offered.index > raft.commit_index and not raft.log.contains(offered)
 
     def begin_install(self, manifest: Manifest, staged: Mapping[str, str], installed: Pending[None]) -> None:
-        """Replace the store's content by a snapshot, or by one of its steps. The member is suspended meanwhile."""
+        """Replace the store's content by a snapshot, or by one of its steps. The member is suspended meanwhile.
+
+        If the snapshot ends at or before the commit index, `installed` succeeds without any change. It fails at once if
+        the install cannot begin, such as during a flush.
+        """
         if self.is_closed:
             installed.fail(UnknownGroup("this node left the group"))
             return

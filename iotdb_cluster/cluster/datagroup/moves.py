@@ -150,7 +150,7 @@ class GroupMoveState:
         """Remember the log index of a move's fence, which stops writes to the moving slots. Any other step forgets the
         index.
 
-        The leader flushes at once, because writers wait until the target has copied the files.
+        With `has_content`, the leader flushes at once, because writers wait until the target has copied the files.
         """
         if step.kind is not MoveStep.FENCE:
             self._fences.pop(step.move, None)
@@ -163,7 +163,8 @@ class GroupMoveState:
     def _note_undecided(self, fence: GroupStep) -> None:
         """Write a note for `status` about each database that a move takes away while its replicas disagree.
 
-        The target may get the points of only one replica, and then knows nothing of the disagreement.
+        The target may get the points of only one replica, and then knows nothing of the disagreement. No note is
+        written in a format without `Feature.DISPUTE_VERDICTS`.
         """
         member, history = self._member, self._member.store.history
         for database, verdict in history.disputes.verdicts.items():

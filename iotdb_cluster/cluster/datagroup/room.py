@@ -162,7 +162,8 @@ class DiskRoom:
 
         A deletion cannot overtake the inserts before it. So a follower takes them if a deletion comes with them. It
         also takes them if the group stands still, because then no deletion may be committed without this follower. In
-        both cases, the entries must fit into `bytes_to_catch_up`.
+        both cases, the entries must fit into `bytes_to_catch_up`. A follower whose flushes are stuck may refuse them
+        all the same, as `_refuses_for_memory` decides.
         """
         if self._is_flush_stuck() and self._refuses_for_memory(request):
             return self._not_flushed()

@@ -282,7 +282,10 @@ class SnapshotSender:
         return offer, history.head(offer.number, self._context.me, store.history.directory)
 
     def offer(self, member: Member, snapshot: StoreSnapshot, history: OfferedHistory | None = None) -> Offer:
-        """Allow `readFile` for the files of a snapshot, until they have not been read for a while."""
+        """Allow `readFile` for the files of a snapshot, until they have not been read for a while.
+
+        Raise `FileDamaged`, and release the snapshot, if this replica is incomplete.
+        """
         if snapshot.manifest.awaited is not None:
             member.store.snapshots.release(snapshot)
             raise FileDamaged("this replica is incomplete until its own copy has ended: ask another member")
@@ -326,7 +329,10 @@ class SnapshotReceiver:
         return {NodeId(group): copy for group, copy in self._copies.copy().items()}
 
     def note_copy(self, group: GroupId, report: SnapshotReport) -> None:
-        """Record the progress of a snapshot or a repair. For any thread."""
+        """Record the progress of a snapshot or a repair. For any thread.
+
+        A report that the copy lacks room is replaced only by one that has bytes to copy, or that tells of a failure.
+        """
         if report.lacks_room and group not in self._waiting_for_room:
             needed_mb = -(-report.needed_bytes // MIB)
             log.warning("snapshot_waits_for_room", group=group, reason=f"a copy needs {needed_mb} MB more: make room")

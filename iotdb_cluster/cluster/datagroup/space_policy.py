@@ -59,7 +59,11 @@ class SpacePolicy:
         return min(WORTH_FLUSH_BYTES, store.jobs.memtable_limit_bytes)
 
     def begin_reclaim(self) -> Job | None:
-        """If the disk is low, begin to write a file again without its deleted points."""
+        """If the disk is low, begin to write a file again without its deleted points.
+
+        Return None if no job has begun. After a search that found no file to rewrite, the next one waits for
+        `RECLAIM_CHECK_MS`.
+        """
         room = self._member.room
         now_ms = self._clock.now_ms()
         if now_ms < self._reclaim_at_ms or (reclaim := room.reclaim()) is None:

@@ -637,7 +637,7 @@ class MetaState:
     def _with_generation(self, database: str, index: LogIndex) -> "MetaState":
         """Return the state with a generation number for the database that the entry at `index` creates.
 
-        A database that already exists keeps its generation.
+        A database that already exists keeps its generation. Nothing changes in a format without generations.
         """
         if not supports(self.format, Feature.DATABASE_GENERATIONS) or self.generation_of(database) is not None:
             return self

@@ -231,7 +231,11 @@ class Raft(RaftView):
                     assert_never(message)
 
     def _answered(self, peer: NodeId, message: Message, answer: Answer) -> None:
-        """Handle a peer's response to `message`. The response counts only in the term in which the request was sent."""
+        """Handle a peer's response to `message`.
+
+        A member's refusal with a newer term makes this member adopt that term. Apart from that, the response counts
+        only in the term in which the request was sent.
+        """
         if answer.verdict is Verdict.STALE_TERM and answer.term > self.term:
             membership = self._state.membership
             if membership is not None and peer in membership.members:
@@ -414,7 +418,7 @@ class Raft(RaftView):
         """Accept or decline the leader's offer to take over, unless the decision must wait.
 
         If this member accepts, it campaigns at once, and marks its vote requests so that the voters grant them although
-        the leader is alive.
+        the leader is alive. An offer that is only a question (`pre`) gets its response, but starts no campaign.
         """
         verdict = offer.verdict(is_stopping=self._is_stopping)
         if verdict is None:

@@ -248,7 +248,9 @@ class Progress:
     def _continue_after(self, last: EntryId, log: RaftLog, sendable: LogIndex) -> None:
         """Make the next append begin after `last`, which is the peer's last entry.
 
-        If the leader's log lacks that entry, the append begins after the last entry that both logs may share.
+        If the leader's log lacks that entry, the append begins after the last entry that both logs may share. The
+        append may also begin earlier, so that it has an entry to send, but it never repeats entries that are known to
+        match.
         """
         if log.contains(last):
             # Keep at least one entry to send: only the answer to an append proves a match.

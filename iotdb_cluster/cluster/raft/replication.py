@@ -159,7 +159,10 @@ class Leadership:
         )
 
     def read_index(self, token: Token) -> None:
-        """Answer a strong read after a round of heartbeats that begins now."""
+        """Answer a strong read after a round of heartbeats that begins now.
+
+        The read is refused if this leader has not yet appended the first entry of its term.
+        """
         if self.first_own_index == 0:
             self._refuse(token, Refusal.NOT_READY)
             return
@@ -187,7 +190,9 @@ class Leadership:
         return tuple([EntryId(term, entry.index) for entry in entries])
 
     def _append_empty(self) -> None:
-        """Begin the term with an empty entry, because a leader counts replicas only for entries of its own term."""
+        """Begin the term with an entry that changes no data, because a leader counts replicas only for entries of its
+        own term.
+        """
         if self._state.checks_logs:
             nonce = self._state.draw(1, 256**NONCE_BYTES - 1)
             self._append((Payload(EntryKind.TERM_START, nonce.to_bytes(NONCE_BYTES)),))
@@ -270,11 +275,14 @@ class Leadership:
         return self._state.now_ms + self._state.settings.heartbeat_interval_ms
 
     def _is_spare(self, peer: NodeId, progress: Progress, index: LogIndex) -> bool:
-        """Return True if a voter has acknowledged an append that a quorum had already committed without it."""
+        """Return True if a voter to which entries are streaming has acknowledged an append that a quorum had already
+        committed without it.
+        """
         return progress.flow is Flow.STREAMING and self._is_voter(peer) and index <= self._state.commit_index
 
     def heartbeat_answered(self, peer: NodeId, message: Heartbeat, answer: HeartbeatAnswer) -> None:
-        """Handle the response to a heartbeat. AGREE confirms this leader for the reads up to `message.round`.
+        """Handle the response to a heartbeat. AGREE confirms this leader for the reads up to `message.round`, unless
+        the peer is already known to have lost acknowledged entries.
 
         The response names the peer's last entry. That does not advance `match_index`, because the entry may not be
         durable yet. It only shows where to continue, or that the peer lost acknowledged entries.
@@ -547,7 +555,10 @@ class Leadership:
         return peer in self._voters
 
     def end(self) -> None:
-        """End the leadership: refuse all pending reads, and remember the state of the peers for a later term."""
+        """End the leadership: refuse all pending reads, and remember the state of the peers for a later term.
+
+        The state of the peers is remembered only if the cluster's format has log checks.
+        """
         state = self._state
         if state.checks_logs:
             # Another leader may replace acknowledged entries, but not committed ones.

@@ -144,7 +144,9 @@ class LeadershipTransfer:
     # ---- steps ----
 
     def advance(self) -> None:
-        """Tell the target to campaign once it has the whole log. Called at the end of each step."""
+        """Tell the target to campaign once it has the whole log, and all of that log is committed. Called at the end of
+        each step.
+        """
         handover, state = self._handover, self._state
         if handover is None or handover.sent is not None:
             return

@@ -122,7 +122,10 @@ class SeriesFit:
         return sum(filter(None, sizes)) + self._cluster.state.tag_keys.size_bytes
 
     def _bytes_of(self, roster: Roster, header: NodeId) -> int | None:
-        """Return the memory that a group's series take, or None until its leader has reported it."""
+        """Return the memory that a group's series take, or None until its leader has reported it.
+
+        A group without slots counts as 0 bytes, unless this node leads it.
+        """
         member = self._groups.get(GroupId(header))
         if member is not None and member.raft.has_committed_own_term:
             return member.store.schema.series_bytes

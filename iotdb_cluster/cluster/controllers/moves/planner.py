@@ -117,7 +117,10 @@ class MovePlanner:
         return self._plan
 
     def check_meta_group(self, meta: MetaGroupMember, roster: Roster, now_ms: int) -> None:
-        """As leader of the meta group, plan, start the next moves and abort those that are stuck or useless."""
+        """As leader of the meta group, plan, start the next moves and abort those that are stuck or useless.
+
+        Nothing is planned or started while the members of any group are still changing.
+        """
         book, placement = meta.state.moves, meta.state.placement
         self._abort_stuck_and_useless(meta.state, roster, now_ms)
         if self._ended_fences and not self.moving_headers(meta, roster):

@@ -98,7 +98,8 @@ class ComparisonRounds:
     ) -> dict[NodeId, Comparison]:
         """Compare one database with each peer, and return the comparisons that succeed.
 
-        A peer whose comparison fails with another error than `Busy` is added to `unreachable`.
+        A peer whose comparison fails with another error than `Busy` is added to `unreachable`. Peers in `unreachable`
+        or without a known address are skipped, and so are all peers once `is_stopping` returns True.
         """
         member = self._member
         earlier = self._disputes.verdict_on(database).differences

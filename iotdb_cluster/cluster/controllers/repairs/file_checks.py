@@ -166,7 +166,7 @@ def _load_position(context: Context) -> _Position | None:
 
 
 def _save_position(context: Context, position: _Position) -> None:
-    """Save how far the check of all data files has got.
+    """Save how far the check of all data files has got, if the cluster's format allows that.
 
     A nearly full disk keeps the old position, because a failed write would stop the node.
     """

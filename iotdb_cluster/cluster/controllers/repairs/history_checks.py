@@ -90,7 +90,10 @@ class HistoryChecks:
         return tuple(report for member in self._groups for report in difference_reports(member))
 
     def comparison_reports(self) -> dict[NodeId, ComparisonReport]:
-        """Return how far each replica has been compared, by the header of its group. For any thread."""
+        """Return how far each replica has been compared, by the header of its group. For any thread.
+
+        A replica is left out before its first complete comparison, and if it has neither peers nor open disputes.
+        """
         compared = [(member, replica) for member, replica in self._replicas.items() if self._compares(member)]
         reports = {NodeId(member.group): replica.rounds.report() for member, replica in compared}
         return {header: report for header, report in reports.items() if report is not None}

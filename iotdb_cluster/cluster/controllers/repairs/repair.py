@@ -272,7 +272,7 @@ class RepairController:
         """Log a damaged file, and verify its checksums, so that the store knows the kind of damage.
 
         A *decayed* file no longer matches its checksums. An *invalid* one matches them, but was written wrongly. A
-        missing file is replaced by an empty one.
+        missing file is replaced by an empty one, if the disk has room.
         """
         damage = str(member.store.health.damage_of(path))
         if others:

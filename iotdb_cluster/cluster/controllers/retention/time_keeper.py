@@ -51,8 +51,8 @@ class TimeKeeper:
 
     @property
     def is_ready(self) -> bool:
-        """True once expiry may run: an earlier reading (the time base) exists against which to check the clock, or
-        there is no TTL.
+        """True once expiry may run: an earlier reading (the time base) exists against which to check the clock, or this
+        node has caught up with the meta log and there is no TTL.
         """
         meta = self._cluster.member
         return self._cluster.time_base is not None or (meta is not None and meta.is_up_to_date and not meta.state.ttls)

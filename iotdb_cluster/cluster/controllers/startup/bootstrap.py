@@ -71,7 +71,8 @@ class Bootstrapper:
     async def _may_bootstrap(self, listening: Deadline) -> bool:
         """Return True once this node has listened long enough for members of an earlier cluster without hearing one.
 
-        Raises `StartRefused` if it hears such a member, or if its secrets do not suit a new cluster.
+        The result is True at once if the bootstrap has already begun. Otherwise, raises `StartRefused` if it hears such
+        a member, or if its secrets do not suit a new cluster.
         """
         if self._cluster.member is not None:
             return True  # the bootstrap has begun, and the other seed nodes may have completed it

@@ -126,7 +126,9 @@ class TimeBase:
 
     @property
     def has_new_jump_of_days(self) -> bool:
-        """True if there is a jump of more than a day that is less than a day of running time old."""
+        """True if the clock is ahead of the trusted time, and there is a jump of more than a day that is less than a
+        day of running time old.
+        """
         return self.ahead_ms > 0 and any(jump.length_ms > DAY_MS and jump.ignored_for_ms for jump in self.jumps)
 
     def after(self, running_ms: int, clock_ms: int) -> "TimeBase":

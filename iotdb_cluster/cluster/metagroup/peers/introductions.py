@@ -173,7 +173,7 @@ class Introductions:
         """Return True if a caller must be verified by calling its registered address.
 
         That is the case if it claims to be a member, and this node does not know the caller's *start* (the id of one
-        run of a node's process) yet.
+        run of a node's process) yet. A caller is not called back if a member at another address has its identifier.
         """
         identifier = caller.node.identifier
         is_newcomer = caller.blind and self._state().node(identifier) is None
