@@ -34,7 +34,7 @@ class CheckPlan:
     def of(cls, archive: Archive, every: int, keep: int | None) -> "CheckPlan":
         """Choose the files that the next backup run checks for damage.
 
-        Each file is checked once in `every` runs. After the run, all but `keep` generations may be removed.
+        Each file is checked at least once in `every` runs. After the run, all but `keep` generations may be removed.
         """
         names = archive.names()
         if every == 1 or not names:

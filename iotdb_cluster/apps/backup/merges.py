@@ -193,7 +193,8 @@ class Merger:
     def _stored_types(self, device: str) -> dict[str, int]:
         """Return the live database's storage type for each chosen measurement of a device.
 
-        The type is `_NO_PLACE` if the live series is missing, or its type cannot take the saved values.
+        The type is `_NO_PLACE` if the live series is missing, or its type cannot take the saved values. In a dry run,
+        a missing series counts as having its saved type.
         """
         live, found = self._live_types.get(device, {}), dict[str, int]()
         for each in self._measurements_of(device):
@@ -269,7 +270,10 @@ class Merger:
             counts.different += differing_count
 
     def _write(self, rows: DeviceRows, wanted: Mapping[ColumnKey, Mask]) -> int:
-        """Write the values that the masks in `wanted` select. Return their number, less those refused as expired."""
+        """Write the values that the masks in `wanted` select. Return their number, less those refused as expired.
+
+        A dry run only counts the values.
+        """
         rows = replace(rows, columns={key: Column(rows.columns[key].values, wanted[key]) for key in wanted})
         rows = rows.with_values()
         expired = self._live.write(rows) if len(rows) and not self._options.is_dry_run else 0

@@ -78,7 +78,7 @@ class OfferedPart(BackupPart):
     def renew(self) -> None:
         """Send a small request to the node, so that it keeps the files that it has offered for copying.
 
-        Raises `RequestError`.
+        Nothing is sent for a part without files, or without a `history`. Raises `RequestError`.
         """
         if self.history is not None and self.content.files:
             drive(self.history.periods(self.content.files[0].database, LEAST_TIME, LEAST_TIME), MonotonicClock())

@@ -62,7 +62,7 @@ def held(archive: Archive, name: str, task: Sequence[str], say: Callable[[str], 
 
 
 def prune(archive: Archive, keep: int, state: MetaState, on_damage: Callable[[Corruption], None]) -> list[str]:
-    """Remove all generations but the newest `keep` readable ones and those that are still needed.
+    """Remove the generations that are older than the newest `keep` readable ones, unless they are still needed.
 
     Return a line for the user about each older generation, which says that it was removed, or why it is kept.
 

@@ -105,7 +105,8 @@ class Publisher:
     def publish(self, path: str) -> tuple[int, int]:
         """Bring the copy of one database up to date.
 
-        Return how many of its days have changed, and how many days it has.
+        Return how many of its days have changed, and how many days it has. Rows outside the years 1 to 9999 are
+        not counted as days.
         """
         copy, directory = self.copy, self.copy.directory_of(path)
         if copy.records.get(path, Record()).cluster not in ("", self._cluster):
@@ -382,8 +383,8 @@ def _input_digest(part: BackupPart, file: DataFile) -> str:
 def _windows(stale: Sequence[Span], days_of: dict[_Input, Span]) -> list[_Window]:
     """Divide the outdated days into windows: groups of days whose data files total about `WINDOW_BYTES`.
 
-    Each window comes with the files that it needs. A gap between outdated days does not end a window, because one data
-    file may span many days.
+    Each window comes with the files that it needs, and a window without files is left out. A gap between outdated days
+    does not end a window, because one data file may span many days.
     """
     files = sorted((file for file, days in days_of.items() if meets(days, stale)), key=days_of.__getitem__)
     starts = [BEFORE_CALENDAR]

@@ -38,8 +38,8 @@ def part_to_save(
 ) -> BackupPart:
     """Choose the files to save for one data group's share (part) of a database, given a replica's offer.
 
-    Files of the last generation are reused where they have the same points. The files in the result have the names that
-    they get in the backup.
+    Files of the last generation may be reused where they have the same points. The files in the result have the names
+    that they get in the backup.
 
     `earlier` are the parts of the last generation. `unusable` has the `directory_path` of files that must not be
     kept.

@@ -142,7 +142,7 @@ class SavedFiles:
     def _fetch(self, file: DataFile, *, tests_rows: bool = True) -> None:
         """Bring a file to the local disk, and test it.
 
-        Raises `Corruption` only if its bytes differ from their checksums.
+        Raises `Corruption` only if the file is missing or unreadable, or if its bytes differ from their checksums.
         """
         path = path_of(file)
         self._place.fetch(path)
@@ -155,7 +155,10 @@ class SavedFiles:
 
     @contextmanager
     def _decoding(self, files: Sequence[DataFile]) -> Iterator[None]:
-        """Convert errors from decoding files with correct checksums to `Miswritten`, with advice for a restore."""
+        """Convert errors from decoding files with correct checksums to `Miswritten`, with advice for a restore.
+
+        A lack of memory becomes `CommandRefused` instead.
+        """
         where = self._where(files[0]) + (" or a file that overlaps it" if len(files) > 1 else "")
         try:
             yield

@@ -58,7 +58,7 @@ def _purges_in(log: RaftLog) -> Iterator[Dropped]:
     """Yield the dropped databases whose purge, the deletion of their data, is in a data group's log.
 
     A leader appends a purge only after the DROP is committed, so even an entry that was never applied proves the
-    DROP.
+    DROP. Entries in a format from before database generations are ignored.
     """
     for entry in log.entries(log.snapshot.index + 1, log.last_index):
         names_generations = supports(PLAN_FORMATS.get(entry.kind, 0), Feature.DATABASE_GENERATIONS)

@@ -183,7 +183,7 @@ class StoppedNodes:
     def _use_replicas(self, path: str, group: GroupId, region: frozenset[int], work: Work) -> list[OfferedPart]:
         """Save each bucket (hash partition) in `region` from the newest replica with undamaged files.
 
-        The files of different replicas are not combined. If no undamaged replica has a bucket, a damaged one is
+        The files of different replicas are not combined. If no undamaged replica has a bucket, a damaged one may be
         rescued.
         """
         parts: list[OfferedPart] = []

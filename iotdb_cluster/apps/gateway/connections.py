@@ -73,7 +73,7 @@ def limited_protocol(settings: GatewaySettings) -> type[HttpToolsProtocol]:
 
 
 def with_tls(protocol: type[asyncio.Protocol], tls: Tls, settings: GatewaySettings) -> type[asyncio.Protocol]:
-    """Return a protocol class that runs `protocol` behind TLS.
+    """Return a protocol class that runs `protocol` behind TLS, and also in plain text unless TLS is required.
 
     The TLS support of uvicorn can neither share a port with plain text nor load new certificates.
     """
@@ -102,7 +102,10 @@ def with_tls(protocol: type[asyncio.Protocol], tls: Tls, settings: GatewaySettin
             self._arguments = arguments
 
         def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
-            """Take over the socket from the transport before the transport reads the first byte."""
+            """Take over the socket from the transport before the transport reads the first byte.
+
+            The connection is closed instead if too many others are still being opened.
+            """
             if len(opening) < settings.connections_max_count:
                 sock, peer = transport.get_extra_info("socket").dup(), transport.get_extra_info("peername")
                 sock.setblocking(False)

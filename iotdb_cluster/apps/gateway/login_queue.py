@@ -66,8 +66,8 @@ class LoginQueue:
     async def turn(self, client: str, account: Account | None) -> AsyncIterator[None]:
         """Wait until a request from the address `client` may run, and count it as running during the block.
 
-        A request passes at once if it has no login, or if its password was accepted before. Raises `Busy` if the wait
-        takes too long, or if the address seems to be guessing passwords.
+        A request passes at once, and is not counted, if it has no login, or if its password was accepted before. Raises
+        `Busy` if the wait takes too long, or, whatever the password, if the address seems to be guessing passwords.
         """
         if account is not None and self._is_guessing(client, account.user):
             raise Busy("this address sends many different passwords for this user: stop that client, and try again")

@@ -400,7 +400,8 @@ async def _report_departure(call: Call) -> None:
 def decompressed(body: bytes, encoding: str, limit: int, hold: Callable[[int], None] = lambda size: None) -> bytes:
     """Return the decompressed body.
 
-    Raises `HttpRefused` if it has more than `limit` bytes, or if its compression is not valid gzip.
+    Raises `HttpRefused` if a compressed body unpacks to more than `limit` bytes, or is not valid gzip. A body without
+    compression is returned as it is, whatever its size.
     """
     if encoding in ("", "identity") or not body:
         return body

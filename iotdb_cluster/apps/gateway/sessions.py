@@ -223,7 +223,7 @@ class Sessions:
         return new
 
     def _drop_expired(self, now_s: float) -> None:
-        """End sessions that were idle for too long or are too old. A session ends with its connection."""
+        """End the idle sessions that have waited too long or are too old. A session ends with its connection."""
         for key, sessions in list(self._idle.items()):
             for each in [session for session in sessions if session.has_expired(now_s)]:
                 sessions.remove(each)

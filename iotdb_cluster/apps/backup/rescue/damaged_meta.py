@@ -45,7 +45,10 @@ class RescuedMeta(NamedTuple):
 
 
 def rescue_meta(directory: NodeDirectory, findings: RescueFindings) -> RescuedMeta:
-    """Rebuild the meta state from the snapshot, or from an empty cluster, and the log entries that are left."""
+    """Rebuild the meta state from the snapshot, or from an empty cluster, and the log entries that are left.
+
+    After a gap in the log, only entries of the kinds in `_RESTORED_KINDS` are applied.
+    """
     log = directory.salvaged[META_GROUP]
     image = None
     try:

@@ -39,7 +39,7 @@ class ReplayedGroup:
 def link_files(disk: RealDisk, header: NodeId, scratch: RealDisk, directory: str) -> None:
     """Copy a replica's directory to the scratch disk, where a store may change it.
 
-    Data files never change, so they are only linked.
+    Data files never change, so they are only linked. Temporary files and unreadable files are left out.
     """
     original = disk.root / store_directory(header)
     for path in (path for path in original.rglob("*") if path.is_file()):

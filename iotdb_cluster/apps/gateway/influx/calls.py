@@ -162,9 +162,10 @@ def _response_to(outcome: Outcome, api: WriteApi) -> Response:
 
 
 def _joined_response(call: Call, result: Outcome | RequestError, api: WriteApi) -> Response:
-    """Return the response to one request that was written together with others, and report any refusal to the node.
+    """Return the response to one request that was written together with others, and try to report a refusal.
 
-    The report uses a session of this request, so that it names the address of the right client.
+    An error is reported to the node only if it `is_listed`. The report uses a session of this request, so that it names
+    the address of the right client.
     """
     if isinstance(result, Outcome):
         if result.refused:

@@ -37,6 +37,7 @@ class InfluxTags:
         """Record the tag keys of a device. Raises `ValueRefused` if its path stands for other tags.
 
         Returns a note for the user if a collector would continue the device at another path, and otherwise "".
+        Without a prefix below `root`, nothing is recorded or checked.
         """
         if columns.prefix in ("", ROOT):
             return ""

@@ -72,7 +72,10 @@ def check_times(survey: ImportProfile, options: ImportOptions) -> None:
 
 
 def check_line_times(survey: LineSurvey, options: ImportOptions) -> None:
-    """Raise `ValueRefused` if the guessed units of lines give implausible times."""
+    """Raise `ValueRefused` if the guessed units of lines give implausible times.
+
+    Small example timestamps such as 1, 2, 3 may pass, and `--time-format auto` accepts any guess.
+    """
     units = survey.source.file.times.guessed_units_ns
     per_second = survey.source.precision.per_second
     is_example = len(units) == 1 and 0 <= survey.first <= survey.last < _EXAMPLE_MAX_MS * per_second

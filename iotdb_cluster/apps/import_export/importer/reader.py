@@ -146,7 +146,8 @@ class Reader:
     def rows(self, on_bad: BadRow | None) -> Iterator[Rows]:
         """Yield the readable rows in batches, in file order.
 
-        A row that cannot be read goes to `on_bad`, or else raises `UnreadableRow`.
+        A row that cannot be read goes to `on_bad`, or else raises `UnreadableRow`. Lines that are recognised as no
+        rows, such as comments and repeated headers, are skipped.
         """
         self.times.rewind()
         header = self.table.header if isinstance(self.table, TextTable) else None

@@ -223,9 +223,10 @@ def _is_narrower(name: str, other: str) -> bool:
 
 
 def _detected_types(survey: ImportProfile, column: ValueColumn) -> list[str]:
-    """Find the narrowest type for each series of a column, in the order of `Reader.keys`.
+    """Find a type that holds the values of each series of a column, in the order of `Reader.keys`.
 
-    A type that the file declares is taken as it is. A series without values gets "".
+    A type that the file declares is taken as it is. A series without values gets "". Small whole numbers may get
+    DOUBLE, because the next file may have decimals.
     """
     layout, of_key = survey.reader.layout, survey.kinds(column)
     if column.declared:
@@ -292,7 +293,10 @@ def _marks_in(survey: ImportProfile) -> set[str]:
 
 
 def _holds(name: str, detected: str, *, is_declared: bool) -> bool:
-    """Tell whether all values of the `detected` type certainly fit the type `name`, so that they need no check."""
+    """Tell whether all values of the `detected` type certainly fit the type `name`, so that they need no check.
+
+    Unless the file declares its type, any number counts as fitting FLOAT and DOUBLE, even if it would be rounded.
+    """
     if name in ("BLOB", "DATE", "TIMESTAMP") or is_declared:
         # A date of Parquet may lie beyond the year 9999, where a DATE ends.
         return is_declared and name == detected and name != "DATE"

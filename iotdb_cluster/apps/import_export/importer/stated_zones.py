@@ -107,7 +107,8 @@ def _verdicts(text: str, moments: Sequence[datetime]) -> Iterator[bool]:
 def _label_agrees(value: str, moments: Sequence[datetime], zone: str) -> bool:
     """True if the value of a label such as `Time Zone` agrees with the zone of these moments.
 
-    The value may be a number of hours, a city, or a name such as `Pacific Time`.
+    The value may be a number of hours, a city, or a name such as `Pacific Time`. A value that states no zone
+    (`_NO_STATEMENT`) always agrees.
     """
     if amount := re.fullmatch(_AMOUNT, value):
         return {each.utcoffset() for each in moments} == {_offset_of(amount)}

@@ -209,7 +209,10 @@ def _has_no_new_words(cells: pa.Array, keys: NDArray[np.intp], found: ColumnSurv
 
 
 def _take_words(cells: pa.Array, keys: NDArray[np.intp], is_text: Mask, found: ColumnSurvey) -> None:
-    """Add the strings of a batch to the lists of words in `found`. `keys` has the number of each cell's series."""
+    """Add the strings of a batch to the lists of words in `found`. `keys` has the number of each cell's series.
+
+    A series with a long string or with too many different words is marked in `found.has_prose`, and gets no more words.
+    """
     rows = np.flatnonzero(is_text & ~found.has_prose[keys])
     if not len(rows):
         return

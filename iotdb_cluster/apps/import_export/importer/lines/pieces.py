@@ -83,7 +83,7 @@ class Pieces:
                         context[statement[1]] = statement[2].decode(errors="replace").strip()
 
     def _chunks(self) -> Iterator[tuple[int, bytes, bytes]]:
-        """Yield the file in chunks of whole lines.
+        """Yield the file in chunks of whole lines. Only a line of more than `RECORD_MAX_BYTES` may be divided.
 
         Each chunk comes as its position, its bytes, and its bytes with blanks for the line breaks in strings.
         """

@@ -295,7 +295,10 @@ def _fullest_column(lines: Sequence[Line], pattern: re.Pattern[str]) -> tuple[in
 
 
 def _usual_width(rows: Sequence[Line]) -> int:
-    """Return the most common number of cells. Of two blocks with equally many lines, the later one is the table."""
+    """Return the most common number of cells.
+
+    Of two blocks with equally many lines, the later one is the table, unless each has only one line.
+    """
     counts = Counter(len(row.cells) for row in rows)
     last_lines = {len(row.cells): row.number for row in rows}
     return max(counts, key=lambda width: (counts[width], last_lines[width] if counts[width] > 1 else 0), default=0)

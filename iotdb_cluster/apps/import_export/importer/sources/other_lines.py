@@ -142,7 +142,8 @@ class OtherLines:
         """Tell whether a line looks like headings.
 
         It does if it has the heading of the time, or if it has only words and resembles the first header. A line with a
-        date or with only one cell never does, and a comment must have the heading of the time.
+        date never does, and neither does a single cell that no other separator divides. A comment must have the heading
+        of the time.
         """
         if len(cells) == 1:
             cells = re.split(f"[{SEPARATORS}]", cells[0])
