@@ -158,8 +158,8 @@ class DevicePaths:
         """Divide rows whose devices may be new into one or two write calls, and return the row positions of each.
 
         A path cannot be both a series and a device. If two lines compete for a path in this way, the earlier line must
-        win. But within one call, a node creates the series with shorter paths first. So a device whose first row comes
-        before that of a device above it is written in a call of its own, before the others.
+        win. But within one call, a node creates the series with shorter paths first. So the devices whose first row
+        comes before that of a device above them are written together in a first call, before the others.
         """
         first_rows = dict(zip(reversed(devices), reversed(range(len(devices))), strict=True))
         early: set[str] = set()
@@ -207,8 +207,8 @@ class DevicePaths:
     ) -> tuple[DatabaseKeys, dict[tuple[str, tuple[str, ...]], RequestError]]:
         """Register the tag keys of these lines in the cluster, unless their measurement has as many keys already.
 
-        The first keys to be registered get the device paths that consist of the tag values alone. Returns the
-        database's updated keys, and the errors by measurement and keys.
+        Measurements with a comma in their name are skipped. The first keys to be registered get the device paths that
+        consist of the tag values alone. Returns the database's updated keys, and the errors by measurement and keys.
         """
         # The plain path of a name with a comma may be the path with keys of another measurement.
         kinds = [kind for kind in dict.fromkeys([head[:2] for head in heads]) if kind[1] and "," not in kind[0]]

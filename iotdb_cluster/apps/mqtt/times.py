@@ -221,8 +221,9 @@ class ArrivalTimes:
     def next_time(self, series: Iterable[Hashable], arrival: int) -> int:
         """Return the timestamp for a row with values of these series, whose message arrived at `arrival`.
 
-        It is the arrival time, raised if needed to lie after the last timestamp given to any of these series. Rows must
-        come in the order of their arrival.
+        It is the arrival time, raised if needed to lie after the last timestamp given to any of these series. After a
+        small backward step of the clock, the latest arrival time so far is used instead. After a large one, the earlier
+        timestamps are forgotten. Rows must come in the order of their arrival.
         """
         if arrival < self._now - self._bridged_step:
             self._now = arrival

@@ -31,7 +31,8 @@ class Template:
     def levels_of(self, topic: str) -> list[str]:
         """Apply the template to a topic, and return the levels of the path.
 
-        Empty levels are left out, because a path has none. Raises `BadMessage` if the topic has too few levels.
+        Empty levels are left out, because a path has none. Raises `BadMessage` if the topic lacks a level that a
+        placeholder such as `{2}` names. `{2...}` may match no level at all.
         """
         levels = [level for level in topic.split("/") if level]
 

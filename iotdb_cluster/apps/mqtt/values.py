@@ -75,7 +75,7 @@ def is_gap(text: str) -> bool:
 def parse_string(text: str) -> Parsed | None:
     """Return the number or boolean in a string such as `236.8`, `21,5` or `21.5 °C`, or None if there is none.
 
-    An ambiguous number such as `1,002` also gives None.
+    An ambiguous number such as `1,002` also gives None, and so does a string longer than `_WORD_MAX_CHARACTERS`.
     """
     if len(text) > _WORD_MAX_CHARACTERS:
         return None

@@ -42,7 +42,8 @@ class Gaps:
     def before_creating(self, keys: Collection[SeriesKey]) -> None:
         """Schedule a new comparison of the history of series that are about to be created at the centre (target).
 
-        The centre may have had them before, and then their older points must be sent again.
+        The centre may have had them before, and then their older points must be sent again. Series that are recorded as
+        left out are skipped, because `follow_left_out` schedules their comparison.
         """
         missing = set(keys) - {series.key for series in self._lease.notes.left_out or ()}
         if not missing:

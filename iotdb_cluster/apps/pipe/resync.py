@@ -83,9 +83,9 @@ def resync_of(pipe: Pipe, source: Database, centre: PipeView, *, may_adopt: bool
 def check_no_takeover(edge: PipeClient, centre: PipeClient, pipe: Pipe, now_ms: int) -> None:
     """Raise `PipeRefused` if clients write to the centre instead of the edge. `now_ms` is the centre's time.
 
-    A restore erases the records of a failover, but the newer points remain as its sign. Points from before the pipe
-    last fetched the edge's changes, or far in the future, are no sign: the pipe may have sent them, and the edge may
-    have deleted them since.
+    A restore erases the records of a failover, but the newer points remain as its sign. Only the last `_RECENT_DAYS`
+    days of devices that the edge has are examined. Points from before the pipe last fetched the edge's changes, or far
+    in the future, are no sign: the pipe may have sent them, and the edge may have deleted them since.
     """
     precision = edge.precision
     now = now_ms * precision.per_ms

@@ -150,7 +150,7 @@ def _find_zone(layout: Layout, description: str, default: str) -> None:
     """Set the time zone of a layout.
 
     The first that names a zone wins: the option, the heading and unit of the time columns (`description`), a label
-    above the table, and `default`.
+    above the table (only if it is a place or an offset), and `default`.
     """
     labelled = _exact_zone(layout.zone_above)
     chosen = layout.time_zone or _zone_in(description, labelled or default, layout.file) or labelled

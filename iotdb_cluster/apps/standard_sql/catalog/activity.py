@@ -112,7 +112,7 @@ class Signals:
         `pg_terminate_backend`.
 
         DuckDB also computes the dropped rows, which would stop too many connections. A limit that covers all
-        connections is accepted, because tools add large limits.
+        connections is accepted, because tools add large limits. A call in a SELECT without FROM is always accepted.
         """
         query = node.parent_select
         if query is None or not query.args.get("from_"):
@@ -171,8 +171,8 @@ def _timeout_ms(node: exp.Expr) -> int:
 
 
 def _refuse_unused_result(node: exp.Expr) -> None:
-    """Raise `PgError` if a call of `pg_cancel_backend` or `pg_terminate_backend` is in a subquery, and the outer query
-    does not select the call's result.
+    """Raise `PgError` if a call of `pg_cancel_backend` or `pg_terminate_backend` is in a subquery of FROM or WITH, and
+    the outer query does not select the call's result.
 
     DuckDB does not compute an unused column of a subquery, so the call would have no effect. A star counts as a use,
     because tools wrap a query in `SELECT * FROM`.

@@ -31,8 +31,8 @@ def name_columns(tree: exp.Expr, text: str) -> None:
     tree.
 
     `text` is the query from which the tree was parsed. Subqueries get aliases too, because outer queries may use these
-    names, and the columns of VALUES become `column1`, `column2` and so on. With its alias, a column keeps its name
-    through later rewrites."""
+    names, and the unnamed columns of a VALUES that is the whole query or has an alias become `column1`, `column2` and
+    so on. With its alias, a column keeps its name through later rewrites."""
     for select in list(tree.find_all(exp.Select)):
         select.set("expressions", [_named(item, text) for item in select.expressions])
     for values in tree.find_all(exp.Values):

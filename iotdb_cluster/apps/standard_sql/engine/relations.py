@@ -90,7 +90,8 @@ def table_function_name(function: exp.Expr) -> str | None:
 
 
 def named_tables(tree: exp.Expr) -> list[exp.Table]:
-    """Return the table nodes that do not refer to one of the query's own WITH queries."""
+    """Return the table nodes that have a name rather than a function, except those that refer to one of the query's own
+    WITH queries."""
     names = [node for node in find_all(tree, exp.Table) if isinstance(node.this, exp.Identifier)]
     return [node for node in names if cte_of(node) is None]
 

@@ -241,7 +241,7 @@ class QueryGuard:
 
     def stop(self, reason: PgError) -> None:
         """Make the running statement fail with `reason`, at the watchdog's next check or when the statement next calls
-        the engine."""
+        the engine. If it was already stopped, the first reason stays."""
         self._reason = self._reason or reason
 
     def stop_if_spilled(self, reason: PgError) -> None:

@@ -86,7 +86,8 @@ def open_engine(
 
 
 def apply_options(options: Mapping[str, str], variables: Variables, warn: Callable[[str], None]) -> None:
-    """Make the options of the startup message the defaults of the session. Raises `PgError` for an invalid value."""
+    """Make the options of the startup message the defaults of the session. An unknown option only gives a warning.
+    Raises `PgError` for an invalid value."""
     for name, value in options.items():
         if name in _NO_VARIABLES:
             continue

@@ -123,7 +123,8 @@ def _hex(node: exp.Anonymous, types: Types) -> exp.Expr:
 def _tile(node: exp.Ntile) -> exp.Expr:
     """Refuse an `ntile` whose number of groups depends on the row.
 
-    PostgreSQL computes the number only for the first row, and DuckDB for each row.
+    PostgreSQL computes the number only for the first row, and DuckDB for each row. A number that contains a subquery is
+    not checked.
     """
     if node.this is not None and node.this.find(exp.Column) and not node.this.find(exp.Query):
         raise unsupported("the number of groups of ntile must not depend on the row: use a constant or a subquery")

@@ -72,8 +72,8 @@ class RepetitionLimit:
     def applied(self, rule: Callable[[exp.Expr], exp.Expr], node: exp.Expr) -> exp.Expr:
         """Apply a rewrite rule to a node, and return the result.
 
-        If the result repeats operands too often, they are computed once, as the arguments of a lambda. Raises `PgError`
-        if too many copies remain even so."""
+        If the result repeats operands too often, they are computed once where possible, as the arguments of a lambda.
+        Raises `PgError` if too many copies remain even so."""
         new = rule(node)
         if not isinstance(new, _VALUES) or isinstance(new, _NO_VALUES) or _MARK in new.meta:
             return new

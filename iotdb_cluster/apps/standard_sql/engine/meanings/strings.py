@@ -38,7 +38,8 @@ def _similar_to(node: exp.SimilarTo) -> exp.Expr:
 
 
 def _with_all_letters(pattern: exp.Expr) -> exp.Expr:
-    """Extend the character classes of a constant regular expression to Unicode. DuckDB's have only ASCII letters."""
+    """Extend the letter classes of a constant regular expression, such as `[:alpha:]`, to Unicode. DuckDB's have only
+    ASCII letters."""
     text = string_in(pattern)
     if text is None:
         return pattern

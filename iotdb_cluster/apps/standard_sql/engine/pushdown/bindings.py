@@ -69,13 +69,15 @@ class Bindings:
         return relation if isinstance(clause, exp.From | exp.Join) and isinstance(clause.parent, exp.Select) else None
 
     def type_of(self, column: exp.Column) -> pa.DataType | None:
-        """Return the type of a column of one of the user's tables, or None for any other column."""
+        """Return the type of a column of one of the user's tables. Returns None for any other column, and wherever
+        `relation_of` or `table_of` does, such as for a table with renamed columns."""
         relation = self.relation_of(column)
         table = None if relation is None else self.table_of(relation)
         return None if table is None else table.schema.field(column.name).type
 
     def only_relation_of(self, expression: exp.Expr) -> exp.Expr | None:
-        """Return the one relation to which all columns of an expression belong, or None if there is none."""
+        """Return the one relation to which all columns of an expression belong. Returns None if there is none, or if it
+        is part of a join in parentheses."""
         columns = list(expression.find_all(exp.Column))
         is_one = columns and all(column.table == columns[0].table for column in columns)
         return self.relation_of(columns[0]) if is_one else None

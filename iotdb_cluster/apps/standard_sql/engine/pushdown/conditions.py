@@ -186,7 +186,7 @@ def _of_filtered_aggregates(relation: exp.Expr, select: exp.Select, bindings: Bi
 
 def _inherited(relation: exp.Expr, select: exp.Select, bindings: Bindings) -> Requirements:
     """Return the conditions that the enclosing query puts on the rows of a SELECT, rewritten in terms of the columns of
-    one relation in that SELECT."""
+    one relation in that SELECT. Conditions that cannot safely be applied to that relation are left out."""
     inherited = Requirements()
     query = _whole_query(select)
     use = use_of(query)

@@ -139,8 +139,8 @@ def _head_of(select: exp.Select) -> _Head | None:
 
 
 def row_count_of(select: exp.Select) -> int | None:
-    """Return the sum of a SELECT's LIMIT and OFFSET. Returns None if there is no LIMIT, or if one of the two is not a
-    plain number."""
+    """Return the sum of a SELECT's LIMIT and OFFSET. Returns None if there is no LIMIT, if it has an option such as
+    WITH TIES, or if one of the two is not a plain number."""
     limit = select.args.get("limit")
     if limit is None or not has_only(limit, "expression", "count", "direction", "limit_options"):
         return None

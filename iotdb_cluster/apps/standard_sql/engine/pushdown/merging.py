@@ -209,7 +209,8 @@ def _has_asof_join(select: exp.Select) -> bool:
 def _aggregate_around(column: exp.Column) -> exp.Expr | None:
     """Return the nearest aggregate around a column, even in an outer query.
 
-    A function that sqlglot does not know may be an aggregate, and so counts as one.
+    A function that sqlglot does not know may be an aggregate, and so counts as one unless the call is known to be
+    repeatable.
     """
     node = column.parent
     while node is not None:

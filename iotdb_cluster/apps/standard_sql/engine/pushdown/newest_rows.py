@@ -54,7 +54,7 @@ def limit_of_each_device(use: TableUse) -> RowLimit | None:
 
 def _of_clauses(select: exp.Select) -> _Choice | None:
     """Return how many first rows of which groups a SELECT needs, if it has ORDER BY with DISTINCT ON or with LIMIT, and
-    computes each value from a single row. Otherwise return None."""
+    computes each value from a single row. Otherwise return None, as also for a plain DISTINCT and for LIMIT 0."""
     order = select.args.get("order")
     distinct = select.args.get("distinct")
     if order is None or not all(map(is_scalar, [*select.expressions, order, *filter(None, [distinct])])):
@@ -68,8 +68,8 @@ def _of_clauses(select: exp.Select) -> _Choice | None:
 
 
 def _of_row_number(use: TableUse) -> _Choice | None:
-    """Return how many first rows of which groups a SELECT needs, if its outer query filters on a row number. Otherwise
-    return None.
+    """Return how many first rows of which groups a SELECT needs, if its outer query has an upper bound on a row number.
+    Otherwise return None, as also for a SELECT with clauses such as GROUP BY or LIMIT.
 
     For example, the SELECT computes `row_number() OVER (PARTITION BY tag ORDER BY time DESC) AS
     n`, and the outer query has `WHERE n <= 3`."""

@@ -56,7 +56,8 @@ def _drop_columns_of_exists(select: exp.Select) -> None:
 
 
 def _drop_needless_outer_joins(select: exp.Select, bindings: Bindings) -> None:
-    """Turn a LEFT JOIN into an inner join if WHERE drops the rows that the join fills with nulls."""
+    """Turn a LEFT JOIN into an inner join if WHERE is known to drop the rows that the join fills with nulls. ASOF joins
+    stay as they are, and so does a SELECT with a RIGHT or FULL join."""
     joins = [join for join in joins_of(select) if join.side == "LEFT" and not join.method]
     if not joins or keeps_right_rows(select):
         return

@@ -74,7 +74,8 @@ class TableUse:
 
 
 def needed_columns(node: exp.Table, table: Table) -> list[str]:
-    """Return the table's columns that the statement reads. A scan needs at least one column, to count its rows."""
+    """Return the table's columns that the statement reads, or all of them if the table has renamed columns or a clause
+    such as TABLESAMPLE. A scan needs at least one column, to count its rows."""
     select = node.parent_select
     assert select is not None
     columns = [each for each in find_all(select, exp.Column) if each.table == node.alias]

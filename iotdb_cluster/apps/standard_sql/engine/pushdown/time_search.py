@@ -75,8 +75,8 @@ class _Search:
     def first_quarter(self, earliest: int, start: int) -> int:
         """Return the start of the first quarter of an hour since `earliest` in which the condition holds.
 
-        If none comes before `start`, return `start`. A condition that holds within a quarter holds at one of the
-        quarter's ends, so only those are tested.
+        If none comes before `start`, return `start`. If DuckDB refuses the condition, return `earliest`. A condition
+        that holds within a quarter holds at one of the quarter's ends, so only those are tested.
         """
         starts = np.arange(earliest // QUARTER_US, start // QUARTER_US + 1) * QUARTER_US
         ends = np.minimum(starts + QUARTER_US, start) - 1

@@ -160,7 +160,8 @@ def resolve_order_of_union(order: exp.Expr, parts: Sequence[NamedColumns | None]
 def number_repeated_items(order: exp.Expr, queries: Sequence[exp.Expr]) -> None:
     """Replace each sort key of a UNION that repeats a selected expression, as DuckDB allows, with its position.
 
-    Call this before the names in `queries`, the operands of the UNION, are resolved."""
+    Constants and the plain names of result columns stay, and operands with a star are not searched. Call this before
+    the names in `queries`, the operands of the UNION, are resolved."""
     selects = [query.unnest() for query in queries]
     lists = [select.expressions for select in selects if isinstance(select, exp.Select) and not select.is_star]
     names = {item.alias_or_name.lower() for items in lists for item in items}

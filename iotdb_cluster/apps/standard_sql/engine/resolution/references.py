@@ -192,7 +192,8 @@ def _reader_of(table: Table, relations: Iterator[Relation], column: exp.Column) 
 
 
 def _mark_column_before_call(node: exp.Expr) -> None:
-    """Turn `flow` in DuckDB's method syntax `flow.round(1)` into a column. sqlglot takes it for a schema."""
+    """Turn `flow` in DuckDB's method syntax `flow.round(1)` into a column, except inside a lambda. sqlglot takes it for
+    a schema."""
     if not isinstance(node, exp.Dot) or not isinstance(node.expression, exp.Func):
         return
     names = list(node.this.flatten()) if isinstance(node.this, exp.Dot) else [node.this]

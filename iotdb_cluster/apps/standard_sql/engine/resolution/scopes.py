@@ -52,7 +52,7 @@ class Scope(NamedTuple):
             scope = scope.outer if scope.names.is_known else None
 
     def aliased(self, written: Written) -> Selected | None:
-        """Return the last selected item with this alias, if any."""
+        """Return the last selected item with this alias, if any. An exact spelling wins over another case."""
         items: list[Selected] = [item for item in self.selected[::-1] if item.has_alias]
         for spelling in Spelling:
             for item in items:

@@ -40,7 +40,7 @@ class SelectList:
         """Resolve the items and return the columns, or None if they are unknown.
 
         Columns with equal names are given unique ones, unless they are the columns of the statement's result
-        (`is_result`)."""
+        (`is_result`). If the result is a star that `_keeps_star` leaves unexpanded, no columns are listed."""
         if is_result and self._keeps_star():
             return NamedColumns([])
         for item in list(self._select.expressions):

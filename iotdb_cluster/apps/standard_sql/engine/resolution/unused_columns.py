@@ -82,7 +82,7 @@ def _keeps_its_rows(select: exp.Expr) -> bool:
 
 
 def _narrow(selects: Sequence[exp.Expr], used_names: set[str]) -> bool:
-    """Remove the unused columns of the SELECTs, and tell whether any was removed. A SELECT keeps at least one."""
+    """Remove the unused plain columns of the SELECTs, and tell whether any was removed. A SELECT keeps at least one."""
     columns = list(zip(*[select.expressions for select in selects], strict=True))
     keys = [key for select in selects for key in sort_keys(select) if key.is_int]
     positions = {int(key.to_py()) for key in keys}

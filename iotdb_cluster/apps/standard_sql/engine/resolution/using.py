@@ -28,7 +28,8 @@ _WIDEST_TYPES = (TIMESTAMPTZ, pa.string(), pa.float64(), pa.bool_())
 
 
 def join_by_names(join: exp.Join, left: Namespace, right: Namespace, resolution: Resolution) -> Namespace:
-    """Rewrite a join with USING or NATURAL as one with ON, and return the names that it offers."""
+    """Rewrite a join with USING or NATURAL as one with ON, and return the names that it offers. If the columns of a
+    side are unknown, the join is left as it is for DuckDB."""
     if not (left.is_known and right.is_known):
         resolution.is_complete = False
         return UnknownJoin([*left.relations, *right.relations])
