@@ -60,7 +60,8 @@ def audited(
 
     `details` must not show a password. `user` is None for calls on the meta and data ports, which have no login.
     `objects` names what the request affects, if the details do not. That list is read at the end, so the `with` block
-    can add the paths that a pattern has matched.
+    can add the paths that a pattern has matched. For a refused request, `details` and `statement` are cut to
+    `PART_MAX_CHARACTERS`.
     """
     outcome, reason = "unknown", {}
     try:

@@ -140,7 +140,8 @@ class Databases:
         """Drop databases, each by one entry of the meta log. Returns when their data groups have deleted them.
 
         If a database was dropped already but is still being deleted, the call only waits for that. Raises
-        `MetadataRefused` for a path that is not a database.
+        `MetadataRefused` for a path that is not a database. While the cluster's format has no database generations,
+        a drop takes several steps instead of one entry.
         """
         await self._cluster.catch_up(deadline)
         state = self._cluster.ready_state()
@@ -180,7 +181,7 @@ class Databases:
 
         Continuous queries need the record, so that they do not compute windows again from the remaining points.
         Databases whose expiry waits for continuous queries or pipes are left out, because their expiry is recorded
-        separately.
+        separately. Nothing is recorded while the cluster's format does not support continuous queries.
         """
         state = self._cluster.ready_state()
         if state.ttls and supports(state.format, Feature.CONTINUOUS_QUERIES):

@@ -118,7 +118,10 @@ class NodeChanges:
         return best_range(ring, zone_of(new.zone, new.node.ip), roster.table.replica_num, arrival.predecessor(roster))
 
     async def remove(self, ip: str, meta_port: int, identifier: NodeId, address: str) -> int:
-        """Begin to remove the node at an address, and return the response code. Raises if it cannot be removed now.
+        """Begin to remove the node at an address, and return the response code.
+
+        The code may be a refusal, such as `CLUSTER_TOO_SMALL`, or `ASK_AGAIN`. Other obstacles, such as a lack of disk
+        space, raise an error.
 
         This only logs the intent. The control loops of the leaders then carry it out
         (docs/internals/architecture.md, "The life of a removal").

@@ -70,7 +70,7 @@ async def to_regions(
     left, done = list(region_plans), list[RequestError | None]()
 
     async def attempt() -> None:
-        """Send the remaining plans. Raises `SlotMoving` if a group has accepted none of its plans."""
+        """Send the remaining plans. Raises `SlotMoving` if that is a group's response to all plans of one call."""
         nonlocal left
         while left:
             state = cluster.ready_state()

@@ -51,7 +51,8 @@ def _missing_mb(
 ) -> dict[Node, int]:
     """Return how many megabytes each node lacks for the data that it would get through a removal.
 
-    A node that has not reported its free space lately is left out. All are assumed to have this node's disk reserve.
+    A node that has not reported its free space lately is left out, and so is one that would get less than 1 MB or has
+    room for `CERTAIN_SHARE` of the estimated size. All are assumed to have this node's disk reserve.
     """
     has_links = supports(state.format, Feature.OWN_INSTALLS)
     needed = bytes_needed(roster, state.placement, state.moves, removed.identifier, has_links=has_links)

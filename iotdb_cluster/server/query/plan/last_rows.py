@@ -98,8 +98,8 @@ class LastRows:
     async def _last_of_each(self, series: Sequence[KnownSeries], first: int, last: int) -> list[_LastPoint | None]:
         """Return the last point of each series from `first` to `last`, or None where there is none.
 
-        Many numeric series are searched like those of SELECT LAST. Strings are not, because that search would read
-        their values.
+        Many numeric series are searched like those of SELECT LAST, if their data group allows that search. Strings are
+        not, because that search would read their values.
         """
         distinct = {each.path: each for each in series}
         searched: dict[GroupId, list[KnownSeries]] = {}

@@ -337,6 +337,7 @@ class _Plan:
         """Apply ORDER BY and FILL to the rows of a scope.
 
         Linear FILL needs the order of time, so it runs before the sort. Previous FILL runs after the sort.
+        Except with previous FILL, the rows are not sorted here if the rows of all scopes are sorted together later.
         """
         fill = self._query.fill
         if fill is not None and fill.method is FillMethod.PREVIOUS:

@@ -43,7 +43,10 @@ class RowOrder:
 
 
 def _sort_columns(query: Query, shown: int) -> list[SortColumn]:
-    """Return the keys of ORDER BY as columns to sort by."""
+    """Return the keys of ORDER BY as columns to sort by.
+
+    A query without ORDER BY that groups by both tags and time is sorted by time.
+    """
     if not query.order:
         return [_OLDEST_FIRST] if query.tags and query.grouping else []
     keys: list[SortColumn] = []

@@ -351,7 +351,10 @@ def _without_nulls(expression: Expression) -> Expression:
 
 
 def patterns_below(path: str, prefixes: Sequence[str]) -> list[str]:
-    """Return the patterns that a selected path stands for: the path below each path of FROM."""
+    """Return the patterns that a selected path stands for: the path below each path of FROM.
+
+    A full path stands only for itself.
+    """
     return [path] if is_full(path) else [series_path(prefix, path) for prefix in prefixes]
 
 

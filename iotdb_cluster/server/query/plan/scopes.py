@@ -186,7 +186,10 @@ class Scope:
 
     @cached_property
     def stored(self) -> AggregatePlan | None:
-        """Return the plan of the aggregates if they can be computed series by series where the points are stored."""
+        """Return the plan of the aggregates if they can be computed series by series where the points are stored.
+
+        Returns None otherwise, and also for several series with a condition on values.
+        """
         plan = self.pushed_calls
         # A condition on values needs rows. One pass over them serves all series.
         return None if plan is None or (len(plan.wanted) > 1 and tested_positions(self.pushed[0])) else plan

@@ -54,7 +54,10 @@ class MatchCache:
         return self._wide.get(pattern) or self._wide.put(pattern, Pattern.of_statement(pattern).wide)
 
     def in_group(self, pattern: str, group: GroupId, schemas: Sequence[TimeseriesSchema]) -> Sequence[KnownSeries]:
-        """Return a pattern's matches in a data group as `KnownSeries`, from the cache if `schemas` are unchanged."""
+        """Return a pattern's matches in a data group as `KnownSeries`.
+
+        Up to `BOUND_MATCHES` matches are cached, and reused while `schemas` are unchanged.
+        """
         known = self._of_groups.get((pattern, group))
         if known is None or known.schemas != schemas:
             known = _GroupMatches(schemas, tuple([KnownSeries(schema, group) for schema in schemas]))

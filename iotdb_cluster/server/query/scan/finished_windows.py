@@ -222,7 +222,10 @@ class FinishedWindows:
         self._keep([_KnownPage(page, span, dependencies, memory, size_bytes), *filterfalse(is_superseded, older)])
 
     def _keep(self, known_pages: Sequence[_KnownPage]) -> None:
-        """Replace the cached pages of this query with as many of `known_pages` as fit, preferring the first ones."""
+        """Replace the cached pages of this query with as many of `known_pages` as fit, preferring the first ones.
+
+        Only the first `_MOST_PAGES` pages are considered.
+        """
         cache = self._reader.results
         kept = []
         size_bytes = self._key_bytes

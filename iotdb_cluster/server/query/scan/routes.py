@@ -111,7 +111,10 @@ class RouteFinder:
         return routes
 
     async def fresh_routes(self, lookup: Lookup) -> Routes:
-        """Return the data groups and slots that can have matches, after this node's replicas of them have caught up."""
+        """Return the data groups and slots that can have matches, after this node's replicas of them have caught up.
+
+        A replica that would take too long is not waited for, and its group is read on another node.
+        """
         routes = self.routes(lookup)
         if routes.need_meta:
             await self._catch_up(routes.patterns, with_meta=True)

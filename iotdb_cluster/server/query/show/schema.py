@@ -256,7 +256,10 @@ class SchemaListing:
         return await self._listed(self._listing(Kind.DEVICE, 0), lambda rows: take(filter(fits, rows)))
 
     async def _devices_between(self, first: int, last: int) -> list[Listed]:
-        """Return the matching devices that have a point from `first` to `last`, in the order of their listing."""
+        """Return the matching devices that have a point from `first` to `last`, in the order of their listing.
+
+        Devices that the user may not see are left out.
+        """
         finder, pattern = self._catalog.finder, f"{self._pattern}.*"
         criteria = ClassCriteria((pattern,), _SEARCH_RULES[self._rules.matches_below], ignores_series=True)
         classes = await find_classes(finder, criteria)

@@ -89,6 +89,8 @@ class GuardedExpiries:
 
         Until `patience`, the round waits for the data groups to report their changed time ranges, and for continuous
         queries to compute them. So work that takes only a second or two does not postpone the deletion.
+
+        If the database is not guarded and no continuous query or pipe reads it, this call deletes nothing.
         """
         await self.guard(database, deadline)
         refusal = _Refusal(database)

@@ -98,7 +98,7 @@ class SourceParts:
         """Yield the query's source series in batches (parts) that can be computed independently.
 
         With ALIGN BY DEVICE, a measurement name is one column, which has one data type. So devices that give a
-        measurement different types go into different parts.
+        measurement different types go into different parts, if the query can be divided at all.
         """
         variants: dict[str, dict[SqlType, int]] = {}
 
@@ -138,8 +138,8 @@ class SourceParts:
     def _fitting_series(self) -> Catalog:
         """Return, for each pattern in SELECT, the matching series whose data type the selected function accepts.
 
-        Other series are skipped silently if a wildcard matched them, and are recorded in `unfit` if they were named.
-        Only SELECT items with exactly one path are checked.
+        Other series are skipped silently if a wildcard matched their measurement, and are recorded in `unfit` if the
+        measurement was named. Only SELECT items with exactly one path are checked.
         """
         found = {pattern: self._catalog[pattern] for pattern in _selected_patterns(self._query)}
         for item in self._query.items:

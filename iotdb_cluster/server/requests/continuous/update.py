@@ -147,7 +147,7 @@ class WindowUpdate:
 
         The notes have the losses (results that may be outdated or missing), the reopened time ranges (expired windows
         that got a first result, which may still change), and the gaps (time ranges outside the run that need computing,
-        too).
+        too). At most `REOPENED_MAX` ranges are reopened, and none for a device that has frozen results.
 
         The run has skipped the empty windows from `skipped_from` up to its first window.
         """

@@ -239,7 +239,8 @@ class RequestJoiner:
 def joined_requests(requests: Sequence[RowBlocks]) -> RowBlocks:
     """Combine several write requests into one, whose rows are numbered through all of them.
 
-    Blocks with the same columns are merged, and so are sparse blocks, which list only the values that exist.
+    Blocks with the same columns are merged, and so are sparse blocks, which list only the values that exist. Blocks
+    stay apart if they differ in `kind_of`, for example in their write rules.
     """
     if len(requests) == 1:
         return requests[0]

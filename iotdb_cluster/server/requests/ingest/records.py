@@ -135,7 +135,8 @@ def _alike(data: bytes, begins: Positions, sizes: Positions, names: RowNames) ->
 
     Only one record per list of measurements is decoded. The type bytes of the others are compared with it.
 
-    Return None if the types differ, if there are texts, which vary in length, or if there are too many lists.
+    Return None if the types differ, if a record is malformed, if there are texts, which vary in length, or if there are
+    no records or too many lists.
     """
     if len(names.lists) > _VALUES_PER_STEP:
         return None

@@ -80,7 +80,10 @@ def has_one_template(query: Query) -> bool:
 
 
 def is_one_to_one(query: Query) -> bool:
-    """Return True if different source devices always get different targets, in a query with one INTO item."""
+    """Return True only if different source devices always get different targets, in a query with one INTO item.
+
+    The check is cautious: for example, it returns False for every target with a `${N}` placeholder.
+    """
     (into,) = query.into
     if into.nodes[-1] != REST or any(map(_LEVEL.search, (*into.nodes, *into.measurements))):
         return False
@@ -114,7 +117,8 @@ def _of(
 ) -> list[Copy]:
     """Return each result column of one scope with its target series.
 
-    A scope is one device with ALIGN BY DEVICE, and otherwise the whole query.
+    A scope is one device with ALIGN BY DEVICE, and otherwise the whole query. A column for which the device has no
+    series is left out.
 
     `columns` has the name and position of each column. The positions also count the scope's label columns, such as the
     device name, which come first. `aliases` has the expression of each alias.

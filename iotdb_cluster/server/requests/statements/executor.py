@@ -334,6 +334,8 @@ class Statements:
     async def _insert(self, inserts: dict[int, sql.InsertRows], result: BatchResult, session: Session) -> None:
         """Execute the collected INSERTs, which are keyed by their position in the batch, and record the outcome of
         each.
+
+        An error of the whole write is raised instead if these INSERTs are the entire batch.
         """
         if not inserts:
             return

@@ -10,7 +10,8 @@ from iotdb_cluster.types.identity import META_GROUP
 async def order_history(update: UpdateContext) -> None:
     """Execute ORDER HISTORY, which asks all nodes to sort their older data files by series.
 
-    The request goes into the meta log, so that it outlasts restarts and reaches the nodes that are off.
+    The request goes into the meta log, so that it outlasts restarts and reaches the nodes that are off. If it is
+    there already, the statement only warns.
     """
     state = await update.finder.sync_meta()
     state.require(Feature.TILES)

@@ -80,8 +80,10 @@ class Revocation:
         return AccountChange(kind, statement.name, f"{self._place}.**", privileges=tuple(sorted(self._ended)))
 
     def warning(self, after: Accounts) -> str:
-        """Return a warning that names the grants through which the grantee keeps the access, or "" if the access is
-        gone.
+        """Return a warning that names the grants through which the grantee keeps the access.
+
+        The warning may also say that revoking READ_SCHEMA hides nothing while `require_read_schema` is off. It is "" if
+        there is nothing to warn of.
         """
         is_user = self._statement.grantee is Grantee.USER
         grantee = (after.user if is_user else after.role)(self._grantee.name)
@@ -109,7 +111,8 @@ class Revocation:
     def _grants_with(self, rights: frozenset[str], holders: Sequence[Account]) -> str:
         """List, for a message, the grants that give any of these rights anywhere on the revoked path.
 
-        The first of the `holders` is the grantee, and the others are its roles.
+        The first of the `holders` is the grantee, and the others are its roles. Grants beyond the first
+        `_GRANTS_SHOWN_MAX_COUNT` are only counted. READ_SCHEMA is ignored while `require_read_schema` is off.
         """
         if not self._hides_names:
             rights -= {READ_SCHEMA}

@@ -84,7 +84,10 @@ class RunningQueries:
         return table_answer(_COLUMNS, rows, times=[query.started for _, query in found])
 
     async def kill(self, session: Session, query_id: str) -> None:
-        """Stop a query, or all if the id is empty. Raises `NoSuchQuery` for an unknown id."""
+        """Stop a query, or all that the user may see if the id is empty.
+
+        Raises `NoSuchQuery` if the id is unknown, or belongs to a query that the user may not see.
+        """
         if not await self._find(session, query_id, kill=True) and query_id:
             whose = "" if sees_all_queries(self._node, session) else f" of the user {session.user}"
             raise NoSuchQuery(f"No such query{whose}: it has ended, or its node does not answer")

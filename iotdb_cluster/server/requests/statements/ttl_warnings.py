@@ -29,7 +29,10 @@ def unit_warning(statement: SetTtl, rules: Rules) -> str | None:
 
 
 async def coverage_warning(statement: SetTtl, state: MetaState, probe: SchemaProbe, rules: Rules) -> str | None:
-    """Return a warning if a TTL rule applies to no device, or not to the device that it names, and otherwise None."""
+    """Return a warning if a TTL rule applies to no device, or not to the device that it names, and otherwise None.
+
+    The result may also be None because a lookup of the schema has failed.
+    """
     above = statement.database.removesuffix(BELOW)
     is_database, is_pattern = above in state.databases, statement.database != above
     shown = rules.path_text(statement.database)
