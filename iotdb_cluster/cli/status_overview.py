@@ -24,6 +24,8 @@ from iotdb_cluster.types.zones import zone_of
 def show_overview(status: ClusterStatus, console: Console, *, has_notices: bool = True) -> None:
     """Print the verdict, the problems, the nodes and the age of the last backup.
 
+    If the partition table is unknown, the output ends before the nodes.
+
     Pass `has_notices=False` to leave out the notices and the format if `show_details` follows, because it prints them,
     too.
     """

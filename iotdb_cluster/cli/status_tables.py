@@ -42,7 +42,10 @@ def show_status(status: ClusterStatus, console: Console, asked: Address) -> None
 
 
 def show_details(status: ClusterStatus, console: Console, asked: Address) -> None:
-    """Print a summary, and tables of nodes, groups, databases, moves and copies."""
+    """Print a summary, and tables of nodes, groups, databases, moves and copies.
+
+    If the partition table is unknown, print only that the cluster is unavailable.
+    """
     if status.table_version is None:
         console.print(f"cluster [bold]{escape(status.cluster_name)}[/] is unavailable, as {address_text(asked)} says")
         return

@@ -167,7 +167,8 @@ def meta_node(meta: Sequence[str] | None) -> Address:
 def _this_machine() -> tuple[Settings, list["LocalNode"]]:
     """Return the settings of the configured node, and the nodes of the running local cluster.
 
-    As a side effect, later connections use their secrets and certificates.
+    Without a readable configuration, the settings are the defaults. As a side effect, later connections use the
+    secrets and certificates of these nodes.
     """
     if sys.platform != "linux":
         return Settings(), []

@@ -139,7 +139,8 @@ class Cursor:
     def executemany(self, operation: str, seq_of_parameters: Sequence[Sequence[object]]) -> Self:
         """Run a statement once for each set of parameters, in large batches. It must not be a query.
 
-        If some fail, the others run all the same. The error names those that failed.
+        If the node refuses some statements, the others run all the same, and the error names those that failed. An
+        error of a whole batch, such as a lost connection, ends the call.
         """
         self._reset()
         with translated():

@@ -288,7 +288,7 @@ class Result:
     def schema(self) -> pa.Schema:
         """The Arrow schema of the result. Times are timestamps in the session's zone.
 
-        That also goes for the columns of `min_time` and `max_time`.
+        That also goes for the columns of `min_time` and `max_time`. If Arrow cannot name the zone, UTC is used.
         """
         fields = [
             pa.field(label, self._arrow_type(label, kind), metadata={TYPE_NAME: name})

@@ -254,7 +254,8 @@ class Session:
     ) -> structs.ClaimedTagKeys:
         """Propose and fetch the tag keys of many paths of a database in one call, as `tag_keys` does for one path.
 
-        Writers of line protocol use this. See `claimTagKeys` in the IDL.
+        Writers of line protocol use this. See `claimTagKeys` in the IDL. With an older node that lacks this call,
+        nothing is proposed, and the result has what `tag_keys` finds for the database, with version 0.
         """
         wanted = [structs.PathKeys(path=path, keys=keys) for path, keys in claims]
         answer: structs.ClaimedTagKeys
@@ -461,7 +462,7 @@ class Session:
         """Warn of the rows that a write would lose or misplace, and return the rows that must not be sent.
 
         In the current dialect, rows after the year 2286 must not be sent. Raises `ValueRefused` if that applies to all
-        rows, or if it applies to any and the write `is_atomic`.
+        rows, or if it applies to any and the write `is_atomic`. An `InternalSession` checks nothing.
         """
         if not self._is_for_users:
             return {}

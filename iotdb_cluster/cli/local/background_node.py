@@ -345,6 +345,8 @@ class BackgroundNode:
     def _put_other_cluster_aside(self, report: Report) -> None:
         """Move the data directory's content into a subdirectory if this machine has bootstrapped a second cluster at a
         member's address.
+
+        Raises `CommandRefused` if the other cluster's node still runs, or if no member has this node's address.
         """
         identity = self._identity()
         if identity is None or identity.cluster_id is None or identity.cluster_id.hex() == report.cluster_id:

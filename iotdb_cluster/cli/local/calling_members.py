@@ -32,7 +32,8 @@ The limit is needed because anybody may send `hello`. Members that find the queu
 def calling_members(settings: Settings) -> Iterator[Address]:
     """Listen on the meta port of a stopped node, and yield the meta address of each caller that knows the secret.
 
-    It ends when every running member has had time to call. Close it to free the port. Raises `StartRefused`.
+    A caller that names an invalid address is skipped. The listening ends when every running member has had time to
+    call. Close the generator to free the port. Raises `StartRefused`.
     """
     callers: queue.Queue[Node] = queue.Queue(CALLERS_MAX_COUNT)
     asked: set[Node] = set()

@@ -104,7 +104,7 @@ class LocalNode:
         return identity is not None and identity.cluster_id is not None
 
     def why_no_gateway(self, report: Report) -> str:
-        """Explain why the node's gateway is not serving yet, or return an empty string once it is.
+        """Explain why the node's gateway is not serving yet, or return an empty string if it serves or is not wanted.
 
         This relies on the node's report, because another program might respond at the port, and a full disk loses log
         lines. Raises `StartRefused` if the gateway has refused to start.
@@ -171,8 +171,8 @@ class LocalCluster:
     ) -> "LocalCluster":
         """Open the cluster in `directory`, or make a new one; does not start it. Raises `StartRefused`.
 
-        The client ports are `client_port`, `client_port + 1`, ..., or free ones. Gateways get the free ports from 18080
-        on, and their nodes serve standard SQL on the free ports from 15432 on.
+        A new cluster's client ports are `client_port`, `client_port + 1`, ..., or free ones. Gateways get the free
+        ports from 18080 on, and their nodes serve standard SQL on the free ports from 15432 on.
         """
         if node_count < 1:
             raise StartRefused(f"nodes = {node_count}: must be 1 or more")
@@ -434,7 +434,8 @@ def _tls_settings(directory: Path) -> dict[str, object]:
 def why_not_ready(reports: Sequence[Report | None]) -> str:
     """Explain why the cluster of these nodes is not ready, or return an empty string if it is.
 
-    Ready means: all nodes know the same partition table, and the members of each group agree on a leader that leads.
+    Ready means: all nodes know the same partition table, no change is under way, and the members of each group agree on
+    a leader that leads.
     """
     known = [report for report in reports if report is not None]
     if len(known) < len(reports):

@@ -29,7 +29,7 @@ def note_cluster(directory: Path) -> None:
 def running_nodes() -> list[LocalNode]:
     """Return the running nodes of the most recently started local cluster, or an empty list if none is running.
 
-    Also loads the secrets and certificates of all local clusters.
+    Also loads the secrets and certificates of all running local clusters.
     """
     found: list[LocalNode] = []
     for directory in _noted_clusters():

@@ -51,7 +51,10 @@ def running_pid(directory: Path) -> int | None:
 
 
 def holds_directory(pid: int, directory: Path) -> bool:
-    """Tell whether a process has the lock file of a data directory open."""
+    """Tell whether a process has the lock file of a data directory open.
+
+    The result is also False if the open files of the process cannot be listed, as for another user's process.
+    """
     lock = os.path.realpath(directory / LOCK_FILE)
     with suppress(OSError):
         for link in Path(f"/proc/{pid}/fd").iterdir():

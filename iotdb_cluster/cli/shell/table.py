@@ -38,8 +38,8 @@ def show_table(
 ) -> int:
     """Print tables of at most `rows_max` rows while `go_on` agrees; returns how many rows were shown.
 
-    The path that all columns have in common is printed once, above the first table. In a pipe or a file, a row is
-    never split or wrapped, so that `grep` finds a name with its values.
+    If `short_names` shortens the headings, their common path is printed once, above the first table. In a pipe or a
+    file, a row is never split or wrapped, so that `grep` finds a name with its values.
     """
     if not console.is_terminal:
         console = Console(file=console.file, width=_UNLIMITED_WIDTH, height=console.height)

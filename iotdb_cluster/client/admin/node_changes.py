@@ -141,7 +141,7 @@ class Removal(_Watch):
     def run(self, timeout_s: float, *, wait: bool) -> RemovalResult:
         """Request the removal until the cluster accepts or refuses it, and with `wait`, wait until the node is gone.
 
-        Running it again resumes watching.
+        It gives up after `timeout_s`. Running it again resumes watching.
         """
         ends_at_s = time.monotonic() + timeout_s
         try:
@@ -175,6 +175,8 @@ class Removal(_Watch):
 
         The new node requests the removal itself, unless it was started without being told to replace a node. With
         `must_ask`, this method requests the removal once the new node has its place on the ring of nodes.
+
+        The wait also ends if the cluster refuses the removal, or after `timeout_s`.
         """
         assert self.identifier is not None, "a successor replaces one known node"
         ends_at_s = time.monotonic() + timeout_s

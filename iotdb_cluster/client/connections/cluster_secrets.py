@@ -39,7 +39,10 @@ def secret_for(address: Address) -> str:
 
 
 def remember_members(known: Address, members: Iterable[Address]) -> None:
-    """Use the secret and the TLS settings of a known node for the other members of its cluster, too."""
+    """Use the secret and the TLS settings of a known node for the other members of its cluster, too.
+
+    A member whose TLS settings are already remembered keeps them.
+    """
     for address in members:
         _known[address] = secret_for(known)
         if known in _known_tls:

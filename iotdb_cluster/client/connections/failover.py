@@ -143,8 +143,9 @@ class Failover(Generic[C]):
         a node has ended for its time limit is never repeated. `timeout_ms` replaces the timeout of the constructor.
         With `is_given_up`, another thread can end the repetitions.
 
-        A silent node is left early for the next one. If no node does better, the link may be slow. So after each round
-        in which a node was silent, the nodes get twice the time.
+        A node that is silent while connecting, or during a `repeatable` call that is not `patient`, is left early for
+        the next one. If no node does better, the link may be slow. So after each round in which a node was silent, the
+        nodes get twice the time.
         """
         begun_s = self._now_s()
         timeout_s = (self._timeout_ms if timeout_ms is None else timeout_ms) / 1000

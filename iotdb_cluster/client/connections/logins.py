@@ -150,7 +150,7 @@ class Logins:
             failover.close()
 
     def cancel(self) -> None:
-        """End the sessions and their queries on the nodes. Any thread may call this.
+        """Try to end the sessions and their queries on the nodes. Any thread may call this.
 
         This takes new connections, because one that waits for an answer cannot carry another call.
         """

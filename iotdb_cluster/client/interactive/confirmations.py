@@ -60,8 +60,9 @@ class _Count(NamedTuple):
 def confirmation_for(session: Session, text: str) -> Confirmation | None:
     """Return what to tell the user before a statement that may destroy points, series or tag keys runs.
 
-    Returns None for other statements, and for a text that does not parse. A deletion that matches nothing gets a
-    `Confirmation` with 0 series.
+    A change of a data type also gets a `Confirmation` if it may affect continuous queries or pipes. Returns None for
+    other statements, and for a text that does not parse. A deletion that matches nothing gets a `Confirmation` with 0
+    series.
 
     Raises `RequestError` if the series cannot be counted.
     """
@@ -113,7 +114,7 @@ def _effects_of(session: Session, text: str) -> list[str]:
 def _of_into(session: Session, text: str) -> Confirmation | None:
     """Count the points that a SELECT INTO would replace by other values.
 
-    Returns None for an INTO that only adds points, or writes the same values again.
+    Returns None if the count shows that the INTO only adds points, or writes the same values again.
     """
     try:
         with session.query(f"EXPLAIN CHANGES {text}") as result:

@@ -55,7 +55,7 @@ def rows_that_share_a_time(times: Times, devices: NDArray[Any] | None) -> NDArra
 
 
 def fingerprints(values: NDArray[Any]) -> NDArray[np.int64]:
-    """Return an integer for each value, such that equal values get equal integers.
+    """Return an integer for each value, such that identical values get equal integers.
 
     It is the hash of bytes, the bits of a float as a DOUBLE, or the integer itself.
     """

@@ -279,7 +279,7 @@ def mostly_go_back(steps: NDArray[np.int64]) -> bool:
 def offset_before_gap(time_s: int, zone: tzinfo) -> str:
     """Return the offset of winter time, such as `+01:00`, if the clocks were set forward in the hour before `time_s`.
 
-    Otherwise return an empty string.
+    Otherwise, and for a time outside the 200 years from 1970 on, return an empty string.
     """
     if not 0 < time_s < _ADVISED_END_S:
         return ""
@@ -289,14 +289,15 @@ def offset_before_gap(time_s: int, zone: tzinfo) -> str:
 
 
 def ends_repeated_hour(time_s: int, zone: tzinfo) -> bool:
-    """Return True for the first second after the local times that exist twice."""
+    """Return True for the first second after the local times that exist twice, in the 200 years from 1970 on."""
     return 0 < time_s < _ADVISED_END_S and datetime_at(time_s - 1, zone).fold > datetime_at(time_s, zone).fold
 
 
 def zone_that_repeats(time_s: int, zone: tzinfo) -> str:
     """Return the name of a common zone in which the local time that `zone` shows at `time_s` occurs twice.
 
-    Returns an empty string if there is none, or if `zone` itself repeats that local time.
+    Returns an empty string if there is none, if `zone` itself repeats that local time, or if the time is outside the
+    200 years from 1970 on.
     """
     if not 0 < time_s < _ADVISED_END_S:
         return ""

@@ -35,7 +35,8 @@ def leftovers_in(store: GroupStore, state: MetaState) -> list[Leftover]:
     """Return the dropped databases that a store still has, and for which the meta log records no purge.
 
     Only databases from before format 5 count, which have the old generation. A later cluster creates no such database,
-    so one that its meta log lacks is gone for good. Any thread may call this function.
+    so one that its meta log lacks is gone for good. While the cluster has an earlier format, the list is empty. Any
+    thread may call this function.
     """
     if not supports(state.format, Feature.DATABASE_GENERATIONS):
         return []

@@ -40,7 +40,7 @@ class FirstPassword:
         self._secret = ""
 
     def enter(self, meta: MetaGroupMember) -> None:
-        """Start hashing the password, or propose the hash if it is ready.
+        """Start hashing the password, or propose the hash once it is ready and the whole meta log is applied.
 
         Call this method in every turn for as long as `needs_first_password` is true.
         """

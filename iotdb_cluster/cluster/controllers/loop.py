@@ -116,7 +116,10 @@ class ControlLoop:
                 self._reports.report((member.group, "sizes"), placement_payload(SizeReport(sizes)), now_ms)
 
     def _check_groups(self, now_ms: int) -> None:
-        """Reconcile this node's replicas, then advance membership, leadership and moves of the groups that it leads."""
+        """Reconcile this node's replicas, then advance membership, leadership and moves of the groups that it leads.
+
+        Membership and moves advance only while this node's meta state is up to date.
+        """
         self._replicas.reconcile()
         self.notices.send(now_ms)
         self._leadership.check_node(now_ms)
@@ -145,7 +148,7 @@ class ControlLoop:
     # -- members -----------------------------------------------------------------------------------------------------
 
     def _advance_meta_membership(self, meta: MetaGroupMember, roster: Roster, now_ms: int) -> bool:
-        """Propose the meta group's next membership. Return True if this node leads it and no change is due.
+        """Propose the meta group's next membership. Return True only if this node leads it and no change is due.
 
         The first password is entered before any membership change, so that a node that is added later has it before it
         serves clients. The format is raised before the password is entered, because the cost of a hash depends on the
@@ -168,8 +171,8 @@ class ControlLoop:
         return due is None
 
     def _advance_group_membership(self, member: DataGroupMember, roster: Roster, now_ms: int) -> bool:
-        """Take the next step towards a data group's wanted members. Return True if this node leads it and no step is
-        due.
+        """Take the next step towards a data group's wanted members. Return True only if this node leads it and no
+        step is due.
 
         A step proposes the next membership to the group, or reports the committed membership to the meta log.
         """

@@ -116,7 +116,7 @@ def _is_behind_by_move(survey: HealthSurvey, group: GroupSurvey, node: NodeId) -
     """Tell whether a node lags in this group only because it is still copying the files of a move.
 
     A move waits only for a majority of its target group, so the other members stay behind until they have the files,
-    too.
+    too. A node before release 0.4 does not report this, so any unfinished move then counts as the cause.
     """
     view = group.views.get(node)
     if group.header is None or view is None or view.leader is None or view.is_incomplete:

@@ -40,7 +40,7 @@ def waiting(survey: HealthSurvey) -> Iterator[Finding]:
 
 
 def _groups_that_await(survey: HealthSurvey, node: NodeId) -> list[GroupSurvey]:
-    """Return the data groups in which this node is a learner.
+    """Return the data groups in which this node is a learner, except those that are about to be dissolved.
 
     A learner of the meta group is reported by `node_joining_or_leaving` instead.
     """

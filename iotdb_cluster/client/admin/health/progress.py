@@ -46,7 +46,8 @@ class ProgressWatch:
     def note(self, survey: HealthSurvey, now_s: float) -> HealthSurvey:
         """Record a survey, and return a copy that lists the groups and voters that have missed their goals.
 
-        A goal is a log index that a group must commit, or that a voter must apply, within a time limit.
+        A goal is a log index that a group must commit, or that a voter must apply, within a time limit. Groups
+        that have lost their majority are left out, and so are the voters of a group without a leader.
         """
         longest_election_ms = max((each.election_timeout_ms for each in survey.reports.values()), default=0)
         patience_s = max(PATIENCE_S, ELECTIONS * longest_election_ms / 1000)
@@ -90,7 +91,7 @@ class ProgressWatch:
     def _next_goal(self, key: _Key, reached: LogIndex, wanted: LogIndex, now_s: float) -> _Goal:
         """Return the log index that a group or voter must reach next.
 
-        Its previous goal stays until `reached` gets there, and then `wanted` becomes the goal.
+        Its previous goal stays until `reached` gets to that goal or to `wanted`, and then `wanted` becomes the goal.
         """
         last = self._goals.get(key)
         if reached >= wanted or (last is not None and reached >= last.index):

@@ -84,7 +84,10 @@ class HealthSurvey:
 
     @cached_property
     def newest(self) -> Report:
-        """Return the report with the newest meta log. That report decides which nodes count as members."""
+        """Return the report with the newest meta log. That report decides which nodes count as members.
+
+        If nodes of several clusters have responded, only the cluster that was named first counts.
+        """
         first = next((each for each in self.answers if each.cluster_id is not None), None)
         if first is None:
             return self.answers[0]
@@ -174,7 +177,7 @@ class HealthSurvey:
         """Return the groups that must work for the cluster to be healthy.
 
         A data group is left out if its header node has left, or is leaving and owns no more slots, because such a group
-        is about to be dissolved.
+        is about to be dissolved. Before the bootstrap, the list is empty.
         """
         if self.awaits_bootstrap:
             return []

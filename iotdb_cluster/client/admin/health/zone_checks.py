@@ -78,7 +78,7 @@ def _has_several_zones(survey: HealthSurvey) -> bool:
 
 
 def _member_zones(survey: HealthSurvey) -> ZonesByGroup:
-    """Return the zones of each group's voters, by the group's header.
+    """Return the zones of the voters of each group in `needed_groups`, by the group's header.
 
     A voter that has been removed meanwhile is left out.
     """
@@ -91,7 +91,10 @@ def _vital(groups: ZonesByGroup) -> ZonesByGroup:
 
 
 def _sole(survey: HealthSurvey) -> ZonesByGroup:
-    """Return the data groups whose members are all in one zone, each with that zone."""
+    """Return the data groups whose members are all in one zone, each with that zone.
+
+    The result is empty unless the cluster has several zones.
+    """
     groups = _member_zones(survey) if _has_several_zones(survey) else {}
     return {header: members[:1] for header, members in groups.items() if header is not None and len(set(members)) == 1}
 

@@ -146,7 +146,8 @@ class LeadershipController:
 
         A node that is cut off from some of the others offers each group to a suitable member. A node with a slow disk
         or the setting `avoid_leading` offers each group to a member that is more willing to lead. This must also work
-        while the node knows no leader of the meta group.
+        while the node knows no leader of the meta group. In a format without `Feature.PROBES`, nothing is probed or
+        handed over.
         """
         state, members = self._cluster.state, self._members()
         self._note_failures(members, now_ms)
@@ -163,7 +164,7 @@ class LeadershipController:
                 self._leave_to_willing(member, now_ms)
 
     def check_group(self, member: DataGroupMember, now_ms: int) -> None:
-        """Hand a data group over if another member should lead it.
+        """Try to hand a data group over if another member should lead it.
 
         The caller makes sure that this node leads the group, and that no change of its members is due.
         """
@@ -202,7 +203,7 @@ class LeadershipController:
                 self._tenures[member.group] = known[member.group] if is_same else _Tenure(member.raft.term, now_ms)
 
     def _leave_to_willing(self, member: RaftMember, now_ms: int) -> None:
-        """Hand a group of this reluctant node over to a member that is more willing to lead.
+        """Try to hand a group of this reluctant node over to a member that is more willing to lead.
 
         A new leader first waits until the members have reported their full disks. It waits as long after each attempt.
         """
@@ -215,7 +216,10 @@ class LeadershipController:
     def _hand_over(
         self, member: RaftMember, reason: Reason, now_ms: int, peers: Iterable[NodeId] | None = None
     ) -> bool:
-        """Begin a hand-over to the best of `peers`, or of all members. Return False if none of them is suitable."""
+        """Begin a hand-over to the best of `peers`, or of the members that have responded recently.
+
+        Return False if none of them is suitable.
+        """
         raft = member.raft
         heard = raft.progress.keys() - silent_members(raft, now_ms - self._contact_ms)
         candidates = [

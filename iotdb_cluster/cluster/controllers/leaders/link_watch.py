@@ -78,7 +78,9 @@ class LinkWatch:
         return min(measured) if len(measured) == MEASURED_ROUNDS else 0
 
     def begin_round(self, node: Node, own: Links, timeout_ms: int, *, may_be_large: bool, is_suspect: bool) -> None:
-        """Send a small probe to the node, unless one is still under way. A large one follows its answer if that is due.
+        """Send a small probe to the node, unless one is still under way.
+
+        With `may_be_large`, a large probe follows the answer if one is due.
 
         A link `is_suspect` if the peer does not reach this node, or if a third node does not reach the peer.
         """

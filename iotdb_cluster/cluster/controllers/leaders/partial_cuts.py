@@ -24,5 +24,5 @@ def broken_links(node: NodeId, known: Mapping[NodeId, Links]) -> list[NodeId]:
 
 
 def is_connected(node: NodeId, known: Mapping[NodeId, Links]) -> bool:
-    """True if all links of a node work now. It may have been cut off a moment ago."""
+    """True if a node is in `known` and has no `broken_links` now. It may have been cut off a moment ago."""
     return node in known and not broken_links(node, known)

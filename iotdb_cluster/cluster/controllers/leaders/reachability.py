@@ -169,7 +169,7 @@ class Reachability:
 
     def spare_bytes(self, nodes: Iterable[NodeId], now_ms: int) -> dict[NodeId, int]:
         """Return the spare disk space that each of `nodes`, and this node, has recently reported. Silent nodes are left
-        out.
+        out, and so are those that report no such figure.
         """
         known = {**self._recent_links(nodes, now_ms), self._context.me.identifier: self._own}
         return {node: links.spare_mb * MIB for node, links in known.items() if links.spare_mb is not None}
