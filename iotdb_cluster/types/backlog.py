@@ -24,7 +24,8 @@ class Backlog(NamedTuple):
     def with_taken(self, spans: Iterable[MarkedSpan]) -> "Backlog":
         """Return the backlog with more time ranges in `taken`, the part that is being processed.
 
-        The worker itself has found these ranges.
+        Unlike new changes, these ranges do not go through `waiting`. A pipe uses this for ranges that it must send or
+        compare again.
         """
         return self._replace(taken=joined([*self.taken, *spans]))
 

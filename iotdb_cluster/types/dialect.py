@@ -30,7 +30,10 @@ class SqlDialect(StrEnum):
 
     @property
     def on_wire(self) -> str:
-        """The value for `SQL`. Nodes of release 0.1 know only `today`, and ignore other values."""
+        """The name of this dialect as a client sends it at login, in the option "sql".
+
+        The current dialect is sent as "today", because nodes of release 0.1 know only that name and ignore others.
+        """
         return "today" if self is SqlDialect.CURRENT else self.value
 
 

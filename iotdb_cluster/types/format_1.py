@@ -27,7 +27,10 @@ def old_pattern(path: str) -> Pattern:
 
 
 def respelled(path: str) -> str:
-    """Return the stored form of a path or pattern of any format."""
+    """Return a path or pattern with the quotes that are stored now, whichever version of the storage format wrote it.
+
+    In that form, a name is in backticks only if it has a dot, an asterisk or a quote.
+    """
     try:
         return stored_path(path)
     except PathIllegal:

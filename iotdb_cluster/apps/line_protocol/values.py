@@ -108,7 +108,10 @@ class Values(NamedTuple):
 
 
 class FieldOffsets(NamedTuple):
-    """The positions of the fields of some lines in a text. `befores`, `starts` and `ends` have one item per field."""
+    """The byte offsets in `text` of the `name=value` fields of some lines.
+
+    For each field, `befores` has the offset of the separator before its name, and `text[start:end]` is its value.
+    """
 
     text: bytes
     befores: Offsets

@@ -273,7 +273,11 @@ class Planner:
         return prepared
 
     def _close_file(self, body: bytes, prepared: Prepared) -> int:
-        """Add a CLOSE_FILE entry and return its position. Raise `StorageGroupUnknown` if there is nothing to close."""
+        """Append the payload of a CLOSE_FILE log entry to `prepared.payloads`, and return its position in that list.
+
+        The entry asks for a flush. Raise `StorageGroupUnknown` if this data group does not hold the database that it
+        names.
+        """
         database = decode_close_file(body).database
         if not self.holds_database(database):
             raise StorageGroupUnknown(f"{database} is not a database of this data group")

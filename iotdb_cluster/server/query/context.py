@@ -225,7 +225,11 @@ class QueryContext:
             )
 
     def track_memory(self, owner: object, size_bytes: int) -> None:
-        """Record how much memory an operator holds now. Raises `QueryTooLarge` if all together exceed the limit."""
+        """Record how much memory an operator holds now.
+
+        If the amount has grown, raises `QueryTooLarge` when the query's operators together exceed its limit, and may do
+        so when the machine is short of memory. Freeing memory never raises.
+        """
         growth = size_bytes - self._held.pop(id(owner), 0)
         self._held_bytes += growth
         if size_bytes:

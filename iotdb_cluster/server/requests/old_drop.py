@@ -70,8 +70,9 @@ async def has_leftover(cluster: ClusterView, group_client: GroupClient, path: st
 class CreationIndexes:
     """Remembers which meta log entry created each database, so that a backup notices one that was created again.
 
-    It is kept in memory only, and lacks the databases that came in a snapshot. Use it only in a turn of the node's
-    runtime, which is one iteration of its event loop.
+    It records only databases that are created while the cluster's format has no generation numbers, which otherwise
+    serve this purpose. It is kept in memory only, and lacks the databases that came in a snapshot. Use it only in a
+    turn of the node's runtime, which is one iteration of its event loop.
     """
 
     def __init__(self) -> None:

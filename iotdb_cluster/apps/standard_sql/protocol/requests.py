@@ -120,8 +120,10 @@ class RequestLoop:
         return self._channel.receive(MESSAGE_MAX_BYTES, time.monotonic() + self._settings.frame_timeout_ms / 1000)
 
     def _handle(self, message: Message) -> bool:
-        """Handle one message, and send an error to the client. Returns False if there was an error. An `OSError`, or
-        the termination of the connection, is raised instead."""
+        """Handle one message, and return True. If that fails, send the error to the client and return False.
+
+        An `OSError`, or the termination of the connection, is raised instead.
+        """
         self._begin_statement()
         try:
             self._handlers[message.kind](message.body)

@@ -58,8 +58,10 @@ class CopyActivity(Enum):
 
 @dataclass(frozen=True, slots=True)
 class PlannedOffer:
-    """The list of files that a move's source has offered, and the local set of files that holds exactly the same
-    points.
+    """The files that the source of a move has offered (`offer`), and the files that the target has staged for them
+    (`content`).
+
+    Both hold exactly the same points. The files may differ, because the target reuses those that it already has.
     """
 
     offer: RemoteHistory

@@ -79,12 +79,15 @@ class RangeOfferMaker:
 
     @asynccontextmanager
     async def offers(self) -> AsyncIterator[RangeOffers]:
-        """Yield the views of this replica's files and the helper's, with the time ranges that the helper can serve.
+        """Yield views of the files of this replica and of a peer (the helper), with the time ranges that the helper can
+        repair.
 
-        If it serves any, the local files and the log after them stay until the body of the `async with` ends.
+        If it can repair any, this replica keeps its files, and the log entries that they do not cover yet, until the
+        body of the `async with` ends.
 
-        A range that no replica has is asked for again and again. So the first look at the helper causes no flush and
-        stops no merge.
+        The views are compared up to twice, because a repair is retried again and again if no replica has the range. The
+        first comparison flushes nothing and stops no compaction. Only if it shows that the helper may have a wanted
+        range does this replica pause its compactions, flush together with the helper if necessary, and compare again.
         """
         helper = await self._ask(0, self._context.settings.snapshot_timeout_ms)
         with own_offer(self._member, self._wanted) as own:

@@ -87,7 +87,9 @@ class ExpiryHolds:
         """The timestamp up to which the meta group must have been told of all writes, so that expiry deletes no point
         unread.
 
-        That is the end of the last window that the deletion reaches, and of the interpolated lines that begin in it.
+        For a continuous query, that is the end of the last window that the deletion reaches, and of the interpolated
+        lines that begin in it. For a pipe, it is the last timestamp that may be deleted. The result is the latest of
+        these, or `LEAST_TIME` if there is none.
         """
         allowed = self._allowed(self._holds, None)
         ends = list(allowed.values()) if self._pipes else [LEAST_TIME]

@@ -237,7 +237,10 @@ class Scope:
 
     @cached_property
     def last_series(self) -> LastSeries:
-        """Return the series of the scope, arranged for SELECT LAST."""
+        """Return the series of this part of a query (the scope) as the table that SELECT LAST works with.
+
+        The table has the data group of each series, and the name and the type that the result shows for it.
+        """
         return LastSeries.of(runs_of(self.series), self.rules, self.aliases)
 
 

@@ -49,7 +49,7 @@ def encode_last_points(points: LastPoints, max_bytes: int) -> bytes:
     """Encode the last points of as many leading series as fit into `max_bytes`, but of at least one series.
 
     The encoding is that of a `DevicePage`, in which each series takes the place of a device and has one row or none.
-    Each data type has a column.
+    Each data type has a column. The size of a series is overestimated, so the result may be well below `max_bytes`.
     """
     sizes = np.full(len(points.series), _SERIES_BYTES)
     if DataType.TEXT in points.values:

@@ -114,7 +114,11 @@ class Statuses:
         """The status for a success. All responses share it, so it must not be changed."""
 
     def of_error(self, error: RequestError) -> structs.TSStatus:
-        """The status of an error. `needRetry` makes clients since 1.0 repeat a call that certainly had no effect."""
+        """Return the Thrift status for an error.
+
+        `needRetry`, which makes clients since IoTDB 1.0 repeat the call, is set only if no leader was reached or the
+        node is not ready. Such an error is temporary, and the call certainly had no effect.
+        """
         is_temporary = isinstance(error, NoLeader | NotReady) or error.code is StatusCode.NO_LEADER
         return structs.TSStatus(code=self._code_of(error), message=_message(error), needRetry=is_temporary or None)
 

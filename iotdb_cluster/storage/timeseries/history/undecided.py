@@ -35,7 +35,11 @@ class UndecidedNotes:
         self._lock = Lock()
 
     def add(self, database: str, spans: Iterable[MarkedSpan], event: str) -> None:
-        """Write a note for each time range. `event` is a clause that says what has happened."""
+        """Write a text file for the operator about each time range in which replicas had different points.
+
+        The file warns that one replica's points may have been replaced before anybody chose which ones to keep. `event`
+        says how, and completes the sentence "Before anybody chose a side, ...".
+        """
         for span in spans:
             name = f"{self._key_of(database)}_{span.first}_{span.last}.txt"
             text = (

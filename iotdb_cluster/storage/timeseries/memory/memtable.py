@@ -86,7 +86,10 @@ _OLDER_FACTOR = 16
 
 
 class RowShape(NamedTuple):
-    """The common properties of rows with the same measurements and types."""
+    """The columns of a row (measurements and types), each with the function that converts a text to its type.
+
+    Rows with the same columns can share one such object.
+    """
 
     keys: tuple[ColumnKey, ...]
     converters: tuple[Callable[[str], Value], ...]

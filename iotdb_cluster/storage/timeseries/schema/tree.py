@@ -532,6 +532,9 @@ class SchemaTree:
     def _note_widening(self, device: str, gone: Sequence[Measurement], new: Sequence[Measurement] = ()) -> None:
         """Update the records of widened and watched series after a device's measurements `gone` became `new`.
 
+        A widened series has been changed to a wider data type, and may still have points of the former type. A watched
+        series is checked for integers that DOUBLE would round. Both records list such measurements by device.
+
         Only the changed series are visited, because thousands of one device may be widened one by one.
         """
         before = self._wide_keys.pop(device, frozenset())
