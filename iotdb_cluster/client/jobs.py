@@ -117,7 +117,10 @@ class JobReporter:
             self.report_now()
 
     def report_now(self) -> bool:
-        """Send a report, and return True if the cluster has recorded it."""
+        """Send a report, and return True if the cluster has recorded it.
+
+        After `note_drop_if_restarted`, the query for an earlier run and a second report must succeed, too.
+        """
         try:
             self._session.report_job(self._status(), within_ms=self._timeout_ms)
             self._report_drop_of_restart()

@@ -193,9 +193,10 @@ class Session:
         self._logins.close()
 
     def cancel(self) -> None:
-        """Cancel the queries of this session on the node. Can be called from any thread.
+        """Try to cancel the queries of this session on the node. Can be called from any thread.
 
-        A call that waits for a query raises `StatusError`. Writes are not undone. The next call logs in again.
+        If the node can be reached, a call that waits for a query raises `StatusError`, and the next call logs in again.
+        Writes are not undone.
         """
         self._logins.cancel()
 
@@ -495,8 +496,9 @@ class Session:
         return self._devices.devices(pattern)
 
     def schema_version(self, pattern: str = "root.**") -> int:
-        """Return a number that changes whenever series, databases, tag keys or grants change.
+        """Return a number that changes whenever the series or databases that `pattern` covers change.
 
+        It also changes with the tag keys and with the user's read grants, and may change for other reasons.
         The call is cheap, and the number is the same on all nodes.
         """
         return self._devices.schema_version(pattern)
@@ -746,7 +748,10 @@ class Session:
 
 
 def first_words(sql: str) -> tuple[str, str]:
-    """Return the first two words of a statement after any comments, in capitals. A missing word is empty."""
+    """Return the first two words of a statement after any leading comments, in capitals.
+
+    A missing word is empty. So is the second one if anything but white space, such as a comment, comes before it.
+    """
     found = _FIRST_WORDS.match(sql)
     assert found is not None, "all its parts are optional"
     return found[1].upper(), found[2].upper()

@@ -260,7 +260,10 @@ def has_index_of_times(table: Any) -> bool:
 
 
 def _with_index(frame: "DataFrame", time: str | None, *others: str) -> "DataFrame":
-    """Turn the index into columns if it has the times, one of `others`, or several levels."""
+    """Turn the index into columns if it has the times, one of `others`, or several levels.
+
+    A level with the name of a column stays in the index. So does an unnamed level, unless it is taken for the times.
+    """
     frame = frame.set_axis([str(name) for name in frame.columns], axis=1)
     levels = list(frame.index.names)
     free = [place for place, name in enumerate(levels) if name not in others]
@@ -282,7 +285,10 @@ def _with_index(frame: "DataFrame", time: str | None, *others: str) -> "DataFram
 
 
 def _only_counts(index: "Index") -> bool:
-    """True for an index such as 0, 1, 2, the default of pandas. As times, they would all be on 1 January 1970."""
+    """True for an unnamed index such as 0, 1, 2, the default of pandas.
+
+    As times, these numbers would all be on 1 January 1970.
+    """
     is_unnamed = index.name is None and index.dtype.kind in "iu" and len(index) > 0
     return is_unnamed and 0 <= index.min() <= index.max() < DAY_MS
 

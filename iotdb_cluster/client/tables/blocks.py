@@ -91,7 +91,7 @@ class TableRows:
                 yield block
 
     def _block(self, span: slice, is_wanted: Mask) -> TableBlock | None:
-        """Convert some rows to a block, sorted by device. Returns None if they have no value."""
+        """Convert the wanted rows in `span` to a block, sorted by device. Returns None if none of them has a value."""
         part, paths, places = self.arrow[span], self.devices, self.device_of[span]
         if len(part) < len(self.arrow):
             used, places = np.unique(places, return_inverse=True)

@@ -101,7 +101,7 @@ class RepeatedHours:
 
     is_descending: bool = False
     splits_equal_times: bool = True
-    """If True, two rows with the same time belong to different hours.
+    """If True, two rows with the same time belong to different hours, unless a single step back tells the hours apart.
 
     Otherwise, only a step back begins the second hour.
     """

@@ -18,9 +18,10 @@ def raise_format(meta: MetaGroupMember, introductions: Introductions, caught_up:
 
     Only the meta group's leader calls this function.
 
-    Returns True while that change is due. `caught_up` are the nodes that answer the leader. Any other node blocks the
-    change, because it may come back with an older release than it showed last. A new cluster does not wait for such a
-    node: it has no older release to go back to, and the cluster must be able to start with a majority.
+    Returns True while that change is due. `caught_up` are the nodes that answer the leader and have caught up with its
+    log. Any other node blocks the change, because it may come back with an older release than it showed last. A new
+    cluster does not wait for such a node: it has no older release to go back to, and the cluster must be able to start
+    with a majority.
     """
     state = meta.state
     nodes = frozenset(node.identifier for node in state.nodes)

@@ -56,7 +56,7 @@ async def _time_of(context: Context, node: Node) -> int | None:
 
 
 class StepWatch:
-    """Notices that this node's clock was set, without a call to other nodes."""
+    """Notices that this node's clock was set by more than `CLOCK_TOLERANCE_MS`, without a call to other nodes."""
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
@@ -102,8 +102,9 @@ class AgreedClock:
         return time_ns
 
     async def refresh_if_old(self) -> None:
-        """Ask the other nodes for the time if the estimate is old, or if this node's clock was set.
+        """Ask the other nodes for the time if the estimate is old, or if this node's clock has jumped.
 
+        Only a jump of more than `CLOCK_TOLERANCE_MS` counts.
         Without a majority the estimate stays, and the next call asks again.
         """
         if self._context.clock.now_ms() < self._refresh_at_ms and not self._steps.has_stepped:

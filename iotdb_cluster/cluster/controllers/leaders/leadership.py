@@ -205,7 +205,8 @@ class LeadershipController:
     def _leave_to_willing(self, member: RaftMember, now_ms: int) -> None:
         """Try to hand a group of this reluctant node over to a member that is more willing to lead.
 
-        A new leader first waits until the members have reported their full disks. It waits as long after each attempt.
+        A new leader first waits until the members have reported their full disks. It waits as long after each
+        hand-over that it has begun.
         """
         tenure = self._tenures.get(member.group)
         if tenure is None or now_ms - tenure.steady_since_ms < REPORT_VALID_MS:

@@ -29,7 +29,8 @@ class LeadingPause:
     last one makes the pause longer, whatever its reason, up to `LONGEST_PAUSE_MS`. Trouble during a pause begins that
     pause again, and belongs to the same failure.
 
-    The pause delays only hand-backs. The node still votes, campaigns, and takes a group from a leader in trouble.
+    The pause delays only hand-backs, and hand-overs from a node with the setting `avoid_leading`. The node still votes,
+    campaigns, and takes a group from a leader in trouble.
     A restart forgets it.
     """
 

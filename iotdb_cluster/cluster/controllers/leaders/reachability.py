@@ -58,7 +58,7 @@ class MoveActivity(NamedTuple):
 class Reachability:
     """Runs the rounds of probes, and keeps what the nodes have told each other in them.
 
-    `exchange`, `has_heard` and `link_reports` are for any thread, the others are called in a turn.
+    `exchange`, `has_heard`, `link_reports` and `spare_bytes` are for any thread, the others are called in a turn.
     """
 
     def __init__(
@@ -130,7 +130,7 @@ class Reachability:
         return partial_cuts.is_connected(peer, known)
 
     def is_copying(self, node: NodeId, now_ms: int) -> bool:
-        """True if files of a move have just arrived at a node, which may be this one."""
+        """True if a node, possibly this one, has just advanced in copying a move (`CopyController.copied_bytes`)."""
         return self._links_of(node, now_ms).is_copying
 
     def is_splitting(self, node: NodeId, now_ms: int) -> bool:
@@ -145,6 +145,8 @@ class Reachability:
     def is_fetching_rest(self, node: NodeId, now_ms: int) -> bool:
         """Return True if a node is making its first attempt to fetch a move's last files, after the source has stopped
         its writes.
+
+        That counts only if the files come from the node that gave the initial copy.
         """
         return self._links_of(node, now_ms).is_fetching_rest
 

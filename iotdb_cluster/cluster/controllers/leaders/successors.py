@@ -34,7 +34,7 @@ class Fitness(IntEnum):
 class Candidate(NamedTuple):
     """A member that could take over the leadership. Candidates that sort first are better leaders.
 
-    It has caught up with the log, and has free disk space.
+    It has caught up with the log. In a data group, its disk is also not known to be full.
     """
 
     fitness: Fitness

@@ -10,7 +10,8 @@ from iotdb_cluster.types.formats import Feature, supports
 class OwnZone:
     """Reports this node's setting `zone` to the meta log whenever the log has a different value.
 
-    That happens after a bootstrap, an upgrade or a change of the setting.
+    That happens after a bootstrap, an upgrade or a change of the setting. The report waits until this node is an
+    up-to-date member, and the cluster's format has zones.
     """
 
     def __init__(self, context: Context, cluster: ClusterView) -> None:

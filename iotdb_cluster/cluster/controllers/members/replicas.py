@@ -93,7 +93,8 @@ class ReplicaController:
     def begin_cold_start(self) -> None:
         """Make the first election of each group wait for all nodes, after a start from an existing directory.
 
-        The directories of this node and of all others may be old copies.
+        The directories of this node and of all others may be old copies. The wait is limited, so a majority can still
+        start alone. The setting `start_wait_s` makes it longer.
         """
         self._is_starting = True
         for member in (self._cluster.member, *self._groups):

@@ -102,9 +102,10 @@ class CopyController:
         return membership.voters - {self._context.me.identifier, *(progress.copied_at if progress else ())}
 
     def copied_bytes(self) -> int:
-        """Return how many bytes of the running moves have arrived at this node.
+        """Return the bytes that count as this node's progress in the running moves.
 
-        A file that is pulled again adds nothing.
+        These are the bytes that have arrived, and those of local files that were compared with a source's. A file that
+        is pulled again adds nothing, and neither does the refresh of a complete initial copy.
         """
         return sum(progress.new_bytes for progress in self.progress.copy().values())
 

@@ -200,7 +200,8 @@ class CopyProgress:
     def note_comparison(self, period: Period) -> None:
         """Count the reading of local files for a comparison with the source's as progress of the move, once per file.
 
-        Otherwise a move would be aborted during a long comparison.
+        Otherwise a move would be aborted during a long comparison. The refresh of a complete initial copy is not
+        progress, so its comparisons do not count.
         """
         gain = sum(file.size for file in period.files if file.digest not in self.compared)
         self.compared.update(file.digest for file in period.files)
