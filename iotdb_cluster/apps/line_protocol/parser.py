@@ -3,8 +3,9 @@
 A line is `measurement,tag=value field=1.5,other=2i 1600000000000000000`. Its three parts are the *head* (measurement
 and tags), the fields and the timestamp. This module finds these parts, and `values` parses the fields of all lines
 together. Only unusual lines need regular expressions. If all lines of a batch are *regular*, which means that they have
-a timestamp and no strings or escapes, `regular_lines` finds their parts instead, which is faster and gives the same
-batch. Small bodies do not take this path, and neither does the rest of a body after a batch that could not take it.
+a timestamp and no strings or escapes, `regular_lines` can usually find their parts instead, which is faster and gives
+the same batch. Small bodies do not take this path, and neither does the rest of a body after a batch that could not
+take it.
 """
 
 import re
@@ -134,7 +135,8 @@ class _TimeRules(NamedTuple):
         """Return a message for each row whose timestamp seems to be in a coarser unit than `precision`.
 
         Such a timestamp lies in January 1970, but would be recent in another unit. Rows that seem to count the time
-        elapsed since the start of a recording are accepted.
+        elapsed since the start of a recording are accepted. Nothing is refused without `recent_ns`, with the precision
+        `auto`, or if the cluster's unit keeps all digits.
         """
         if self.recent_ns is None or self.recordings is None or self.precision == "auto":
             return {}

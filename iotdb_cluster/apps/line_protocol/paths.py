@@ -2,7 +2,8 @@
 
 A device path has the tag values only: `m,host=a` and `m,zone=a` would both be `root.db.m.a`. So for each measurement
 and number of tags, the first set of tag keys that is written *owns* this *plain path*. The paths of other sets contain
-their keys: `root.db.m,zone.a`. The cluster stores the owners, so all gateways choose the same paths.
+their keys: `root.db.m,zone.a`. The cluster stores the owners, so all gateways choose the same paths. A measurement with
+a comma in its name gets no new owner.
 
 The *head* of a line is its measurement and tags.
 """

@@ -76,7 +76,8 @@ _BYTES_PER_FIELD = 250
 class LineRefused(ValueError):
     """The error for a line that can never be written.
 
-    Its message, such as "is not UTF-8", is shown after a quotation of the line.
+    Its message, such as "is not UTF-8", is shown after a quotation of the line, or after the name of the malformed
+    field.
     """
 
 

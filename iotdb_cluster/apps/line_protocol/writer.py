@@ -104,7 +104,8 @@ class LineWriter:
     """Parses line protocol and writes it to a cluster. Any thread may use it.
 
     Keep one writer for many writes, because it caches paths. `may_pass` chooses the errors that are transient. They are
-    raised, so that the caller sends the lines again, whereas any other error refuses its line.
+    raised, or collected in `Outcome.failures`, so that the caller sends the lines again. Any other error of a row
+    refuses its line or some of its fields. Errors that concern the whole request are raised.
     """
 
     def __init__(

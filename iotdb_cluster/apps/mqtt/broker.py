@@ -129,12 +129,12 @@ class Broker:
 
     @property
     def is_starting(self) -> bool:
-        """True until the first attempt to subscribe has succeeded or failed."""
+        """True until a subscription has first succeeded, except while `failure` reports a failed attempt."""
         return not self._has_subscribed and not self._last_failure
 
     @property
     def failure(self) -> str:
-        """The reason why no messages can arrive, or an empty string if they can."""
+        """The reason why no messages can arrive, or an empty string if nothing has failed since the last login."""
         return self._last_failure and f"the broker {self._name} is not reached: {self._last_failure}"
 
     def receive(self, wait_s: float) -> None:

@@ -16,8 +16,8 @@ _WITHOUT_IDENTIFIER = frozenset({0})
 def identifier_of(topic_filter: str) -> int:
     """Return the MQTT subscription identifier for a topic filter.
 
-    It is a hash of the filter, so it is the same in each run, and differs from the identifiers of other filters that
-    the session still has from earlier runs.
+    It is a hash of the filter, so it is the same in each run, and almost certainly differs from the identifiers of
+    other filters that the session still has from earlier runs.
     """
     return zlib.crc32(topic_filter.encode()) % _IDENTIFIER_MAX + 1
 

@@ -21,4 +21,4 @@ class Message(NamedTuple):
 
 
 class BadMessage(Exception):
-    """A message that can never be written. The text says why."""
+    """A message, or a part of one, that can never be written. The text says why."""

@@ -29,7 +29,10 @@ _MENDED = {"nan": "NaN", "-nan": "NaN", "inf": "Infinity"}
 
 
 class Objects(NamedTuple):
-    """A payload of JSON objects, whose values belong to the device that the topic names."""
+    """A payload of JSON objects, whose values belong to the device that the topic names.
+
+    --device-key adds levels to that path, and an object in the format of Apache IoTDB names its own device.
+    """
 
     records: list[dict[str, Any]]
     fault: str = ""
@@ -37,7 +40,7 @@ class Objects(NamedTuple):
 
 
 class Bare(NamedTuple):
-    """A payload with a single value, whose measurement is the last level of the topic.
+    """A payload with a single value, whose measurement is the last level of the topic after --template is applied.
 
     A `value` of None means no value.
     """
@@ -54,7 +57,10 @@ class Lines(NamedTuple):
 
 
 class IotdbRecord(NamedTuple):
-    """A row of a message in the format of Apache IoTDB. Its time is in the unit of the cluster."""
+    """A row of a message in the format of Apache IoTDB.
+
+    Its time is in the unit of the cluster, unless --time-format is given.
+    """
 
     device: str
     time: object

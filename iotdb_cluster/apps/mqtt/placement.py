@@ -3,7 +3,8 @@
 A series has one type, and a path cannot be both a series and a device, but publishers follow neither rule. If a numeric
 series receives the string "error", for example, the string goes to a *second series*: one with the same name and a
 suffix for the value's type. If a device would lie below a series, that level of its path gets the suffix `_`. A *mark*
-is a string such as `n/a`. It stands for a missing value, unless its series is TEXT.
+is a string such as `n/a`. It stands for a missing value, unless its series is TEXT, or a TEXT series exists to which
+the strings of its series are diverted.
 
 The subscriber's account may lack the right to read the schema, so the refusals of the cluster decide. Nothing is
 remembered between batches. So several subscribers choose the same series, also after a restart, and a repair by the
@@ -87,7 +88,8 @@ class Placement:
     def place_marks(self, marks: Sequence[Point], find_texts: FindTexts) -> list[Point]:
         """Write the missing-value marks, such as `n/a`, whose series is TEXT, and return the points written.
 
-        In such a series, "none" may mean that a fault has ended. The other marks are dropped.
+        In such a series, "none" may mean that a fault has ended. If the series of a mark is not TEXT, the mark goes to
+        an existing TEXT series to which refused strings of that series may have gone. The other marks are dropped.
         """
         examples = {(each.device, each.name): each for each in marks}
         own = [each for each in examples.values() if not _fault_of(each)]

@@ -52,7 +52,7 @@ class Sink(Protocol):
         """The timestamp precision of the destination. Raises `RequestError` if it is not known yet."""
 
     def store(self, messages: Sequence[Message], decoded: Decoded) -> Stored:
-        """Store the points of the messages, and return once they are durable.
+        """Store the points of the messages, and return once they are durable. A dry run only prints them.
 
         Raises `RequestError` if the whole batch must be stored again.
         """

@@ -37,7 +37,10 @@ def are_rounded_by_float(numbers: NDArray[np.float64]) -> Mask:
 
 
 def are_rounded_cells(reader: Reader, rows: Rows, values: Values) -> Mask:
-    """True for each value of a column that lacks digits of its cell. The mask leaves out the gaps."""
+    """True for each value of a column that lacks digits of its cell. The mask leaves out the gaps.
+
+    Only FLOAT values, DOUBLE values that were read from strings, and timestamps are checked.
+    """
     stored = values.array.drop_null()
     cells = rows.cells(values.column).filter(values.array.is_valid())
     is_text = cells.type == pa.string()

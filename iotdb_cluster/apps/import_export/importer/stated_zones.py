@@ -87,7 +87,10 @@ def _agrees(mention: str, moments: Sequence[datetime], zone: str) -> bool:
 
 
 def _verdicts(text: str, moments: Sequence[datetime]) -> Iterator[bool]:
-    """Yield for each offset and abbreviation in a text whether it agrees with these local times."""
+    """Yield for each offset and abbreviation in a text whether it agrees with these local times.
+
+    Abbreviations other than UTC, GMT and LST count only if they are known, and if the text has a word such as `time`.
+    """
     offsets = {each.utcoffset() for each in moments}
     for found in _LABELLED_OFFSET.finditer(text):
         yield offsets == {_offset_of(found)}

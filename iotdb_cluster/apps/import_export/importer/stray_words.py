@@ -95,7 +95,7 @@ def _mixtures(surveys: Sequence[ImportProfile], existing: Collection[str]) -> Co
 
 
 def _detected(survey: ImportProfile) -> Iterator[tuple[ValueColumn, int, int]]:
-    """Yield each series whose type is detected from its strings.
+    """Yield each series whose type is detected from its strings, except in a file of `--form tool`.
 
     Each comes as its column, its position in `Reader.keys`, and the bit flags that describe its strings.
     """

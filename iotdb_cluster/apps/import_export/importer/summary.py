@@ -137,7 +137,10 @@ def _notes(survey: ImportProfile, column: ValueColumn, cases: set[tuple[Reading 
 
 
 def _preview(reader: Reader) -> dict[str, list[Any]]:
-    """Format the first rows as they will be stored, with a string for each cell. A gap is an empty string."""
+    """Format the first rows as they will be stored, with a string for each cell. A gap is an empty string.
+
+    Values are cut after `PREVIEW_CHARACTERS`.
+    """
     rows = next(reader.rows(ignore_row), None)
     if rows is None:
         return {}

@@ -160,7 +160,10 @@ def _find_zone(layout: Layout, description: str, default: str) -> None:
 
 
 def _check_format(layout: Layout) -> None:
-    """Raise `ValueRefused` unless --time-format is valid and, together with --year, gives complete dates."""
+    """Raise `ValueRefused` if --time-format is unknown, or does not go together with --year.
+
+    A pattern without a year needs a day and --year. Any other format must come without --year.
+    """
     form = layout.time_format
     option = f"--time-format '{shown(form)}'"
     if is_pattern(form) and "%" not in form:

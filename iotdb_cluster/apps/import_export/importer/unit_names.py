@@ -31,7 +31,8 @@ _OF_TIME = re.compile(r"UTC|GMT|dd\W?mm|mm\W?dd", re.IGNORECASE)
 def units_among(rows: Sequence[Sequence[str]]) -> list[str]:
     """Find the row of units among the `rows` between the headings and the data, and return its cell for each column.
 
-    Other such rows have types, names or serial numbers. The row of units has a label, or a well-known unit.
+    Other such rows have types, names or serial numbers. The row of units has a label, a well-known unit, or a
+    description of the time, such as `UTC` or `dd.mm`.
     """
     for row in rows:
         cells = [bare_unit(cell) for cell in row]

@@ -1,4 +1,4 @@
-"""Makes sure that no option is ignored silently because the format of a file has no use for it."""
+"""Reports options such as --separator and --names if the format of a file has no use for them."""
 
 from collections.abc import Sequence
 
@@ -38,7 +38,7 @@ One that applies to no file is refused.
 
 
 def check_options(options: ImportOptions, layouts: Sequence[Layout]) -> None:
-    """Add a note for each option that does not apply to a file.
+    """Add a note for each option of `_OF_SPELLING` and `_OF_POINTS` that does not apply to a file.
 
     Raises `ValueRefused` if an option that would change the points applies to none of the files.
     """

@@ -188,7 +188,8 @@ def is_zone_label(cell: str) -> bool:
 def zone_above(lines: Sequence[str]) -> str:
     """Find the value of a label such as `Timezone` in the lines above a table. Returns "" if there is none.
 
-    The value stands beside its label, or below it if the label is one of a row of labels.
+    The value stands beside its label, or below it if the label is one of a row of labels. A label counts as such only
+    if it is not the first cell, has no colon, and the next line has as many cells.
     """
     rows = [[cell.strip(' "\n') for cell in re.split(r"[,;|\t]", line)] for line in lines]
     for cells, below in zip(rows, [*rows[1:], []], strict=False):

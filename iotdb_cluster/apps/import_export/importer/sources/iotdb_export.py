@@ -185,7 +185,10 @@ def _without_nulls(cells: pa.Array) -> pa.Array:
 
 
 def _contents_of(cells: pa.Array) -> pa.Array:
-    """Apply `content_of` to a whole column. An empty string in quotes stays a value."""
+    """Apply `content_of` to a whole column, and turn each `null` without quotes into a gap.
+
+    An empty string in quotes stays a value.
+    """
     cells = _without_nulls(cells)
     if pc.any(begins := pc.starts_with(cells, '"')).as_py():
         cells = pc.if_else(pc.and_(begins, pc.ends_with(cells, '"')), pc.utf8_slice_codeunits(cells, 1, -1), cells)

@@ -105,6 +105,7 @@ class _JsonRows:
 
         If it has a list of objects, yield the rows of that list instead, each with the other values of the outer
         object. If that object is the whole file, its values are left out, unless it has the time and the rows do not.
+        An object with several lists is a row itself if --member has chosen the list that contains it.
         """
         if not isinstance(value, dict):
             raise ValueRefused(f"{self._name}: each row must be a JSON object, not '{shown(self._text(value, depth))}'")

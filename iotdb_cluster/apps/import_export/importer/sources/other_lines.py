@@ -129,7 +129,10 @@ class OtherLines:
         return _form_of(cells) in self._forms_above or not self._is_dated_row(cells[0][:_TITLE_MAX_CHARACTERS])
 
     def _is_dated_row(self, text: str) -> bool:
-        """True for a line with a timestamp, unless that only dates a message, as in `Restarted 2024-03-14 10:00`."""
+        """True for a line with a timestamp, unless that only dates a message, as in `Restarted 2024-03-14 10:00`.
+
+        If the time is the last column of the table, such a message counts as a row, too.
+        """
         found = TIMESTAMP.search(text) or self._own_timestamp.search(text)
         if found is None:
             return False
@@ -143,7 +146,7 @@ class OtherLines:
 
         It does if it has the heading of the time, or if it has only words and resembles the first header. A line with a
         date never does, and neither does a single cell that no other separator divides. A comment must have the heading
-        of the time.
+        of the time, and if blanks separate the cells, a second known heading.
         """
         if len(cells) == 1:
             cells = re.split(f"[{SEPARATORS}]", cells[0])
@@ -163,7 +166,8 @@ class OtherLines:
     def _has_name_for_each_column(self, cells: Sequence[str]) -> bool:
         """Tell whether a line has a distinct cell for each column, as a header in an unknown language does.
 
-        A placeholder such as `NULL` does not count as the heading of the time.
+        A placeholder such as `NULL` does not count as the heading of the time. If blanks separate the cells, the line
+        must have exactly as many cells as the header, and at least three.
         """
         if not all(cells) or len(set(cells)) < len(cells) or self._time_cell(cells).lower() in self._placeholders:
             return False

@@ -45,8 +45,9 @@ def is_published(table: ParquetTable, layout: Layout) -> bool:
 class PublishedTable:
     """The files of `publish` as a `Table`.
 
-    A column that holds series of several types is split into one column for each type. The constructor also sets the
-    time, device and skipped columns of the layout.
+    A column that holds series of several types is split into one column for each type, unless --types names that
+    column. A type gets its own column only if it holds all values of its series. The constructor also sets the time,
+    device and skipped columns of the layout.
     """
 
     def __init__(self, files: ParquetTable, layout: Layout) -> None:

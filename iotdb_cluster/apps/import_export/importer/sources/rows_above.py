@@ -42,7 +42,11 @@ def first_row_above(
 
 
 def _has_form_of(cells: Sequence[str], row: Sequence[str], anchor: int) -> bool:
-    """Tell whether a line looks like `row`: it has a value, and a timestamp of the same form in column `anchor`."""
+    """Tell whether a line looks like `row`: it has a value, and a timestamp of the same form in column `anchor`.
+
+    If `row` has a small number there instead of a timestamp, all cells of the line must have the form of those in
+    `row`, and not all may be whole numbers.
+    """
     if len(cells) <= anchor or COMMENT.match(cells[0]) or _form_of(cells[anchor]) != _form_of(row[anchor]):
         return False
     if not data_count([cells[anchor]]):
