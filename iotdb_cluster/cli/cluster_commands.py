@@ -1,4 +1,4 @@
-"""The commands that show or change a running cluster, through the meta port of one node."""
+"""The commands that show or change a running cluster, through the meta ports of its nodes."""
 
 import json
 import secrets

@@ -1,4 +1,4 @@
-"""The commands that write data to files: `export` and `read`."""
+"""The commands `export`, which writes data to a file, and `read`, which prints a series as CSV."""
 
 import csv
 import sys

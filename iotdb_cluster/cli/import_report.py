@@ -28,7 +28,8 @@ def show_progress(bar: ProgressBar, step: str, at: Progress) -> None:
 def describe(layouts: Sequence[Layout]) -> Iterator[str]:
     """Yield lines that describe the detected layout of each file.
 
-    Of consecutive files with the same layout, only the first is described in full.
+    Of consecutive files with the same layout, only the first is described in full. A file whose lines have not been
+    counted, so that its `account` is empty, is left out.
     """
     before: list[str] = []
     for layout in (each for each in layouts if each.account):
@@ -98,7 +99,7 @@ def _types(layout: Layout) -> Iterator[str]:
 
 
 def _preview(layout: Layout) -> Iterator[str]:
-    """Yield a table of the first rows, with as many columns as fit."""
+    """Yield a table of the first rows, with as many columns as fit. The first three columns are always shown."""
     if not layout.preview:
         return
     time, *series = layout.preview["columns"]

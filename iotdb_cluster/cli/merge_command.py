@@ -122,10 +122,11 @@ class MergeCommand:
             yield f"{_points(sum(count for _, count in others))} of {len(others):,} more such series {would}skipped"
 
     def _notes(self, path: str) -> Iterator[str]:
-        """Yield a note if the database had a TTL in the backup, but its live counterpart has none, for example because
-        it was dropped.
+        """Yield a note if the database had a TTL of its own in the backup, but its live counterpart has none, for
+        example because it was dropped.
 
-        A merge never sets a TTL, because that would delete live points.
+        Only a TTL on a path at or below the database counts. A merge never sets a TTL, because that would delete live
+        points.
         """
         target = self._live[path].path
         had_ttl = any(is_prefix(path, rule) for rule, _ in self._generation.state.ttls.entries)

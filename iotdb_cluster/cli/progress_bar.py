@@ -7,7 +7,10 @@ from rich.progress import BarColumn, Progress, Task, TaskProgressColumn, TextCol
 
 
 class ProgressBar:
-    """A progress bar on standard error, shown only if that is a terminal. Use it as a context manager."""
+    """A progress bar on standard error, shown only if rich takes that for a terminal.
+
+    A variable such as FORCE_COLOR makes rich accept a pipe, too. Use the bar as a context manager.
+    """
 
     def __init__(self) -> None:
         console = Console(stderr=True, soft_wrap=True)

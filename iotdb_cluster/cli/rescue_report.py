@@ -17,9 +17,10 @@ OF_STOPPED_NODES = (
 
 
 def report_rescue(findings: RescueFindings, made: BackupGeneration, directories: Sequence[Path], dest: str) -> None:
-    """Print the losses that a backup of stopped nodes has found, and the next steps.
+    """Print the losses that a backup of stopped nodes has found, and the next steps if a directory is damaged.
 
-    If the backup may lack something, raise `CommandRefused`, so that `--keep` removes no earlier generation.
+    If there are losses, or a database or a part of one is missing, raise `CommandRefused`, so that `--keep` removes no
+    earlier generation.
     """
     say(OF_STOPPED_NODES)
     for loss in findings.losses:

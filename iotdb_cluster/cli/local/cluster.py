@@ -544,7 +544,10 @@ def _check_client_port(port: int) -> None:
 
 
 def _next_rpc_port(nodes: Sequence[LocalNode]) -> int:
-    """Return the first free port at or above the default port of Apache IoTDB's clients."""
+    """Return the first free port at or above the default port of Apache IoTDB's clients.
+
+    A port that is already the `rpc_port` of one of `nodes` is skipped.
+    """
     return next(_free_among(range(RPC_PORT, PORTS.start), {node.rpc_port for node in nodes}))
 
 

@@ -103,7 +103,8 @@ class Installation:
     def _copy(self, source: Path, target: Path) -> None:
         """Copy a configuration file so that only the service's user can read it, because it may hold secrets.
 
-        The exception is the authority's certificate, which every user may read.
+        The exception is the authority's certificate, which every user may read. If `ROOT_VARIABLE` replaces `/`, the
+        copy belongs to the user who runs this command instead.
         """
         _make_public_directory(target.parent)
         is_public = target.name == Path(Settings().tls_ca).name

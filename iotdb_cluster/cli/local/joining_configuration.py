@@ -301,8 +301,8 @@ class _Growth:
     def forecast(self) -> list[str]:
         """Return the line that says whether the cluster survives the loss of a zone after all steps.
 
-        There is no line if an unresponsive member would remain, or if the existing node is not running or is to leave
-        its loopback address.
+        There is no line if the cluster would have a single zone, if an unresponsive member would remain, or if the
+        existing node is not running or is to leave its loopback address.
         """
         if self.survey is None or self._leaves_loopback or len(self._awaited) > len(self._predecessors):
             return []

@@ -38,7 +38,8 @@ def write_configurations(
     """Write `conf/` into `directory`, or into a subdirectory for each of several hosts. Returns what to tell the user.
 
     Without hosts, the node listens on loopback. With an `installation`, the first node goes there instead.
-    Raises `CommandRefused` or `StartRefused` before anything is written.
+    Invalid arguments raise `CommandRefused` or `StartRefused` before anything is written. The installation can still
+    raise `CommandRefused` later, for example if `useradd` fails.
     """
     hosts, zones = split_zones(hosts)
     shared = _shared_settings(hosts, password, time_zone or _zone_of_machine(), systemd=systemd)

@@ -1,4 +1,4 @@
-"""Restarts the node of this machine when the cluster can spare it: `iotdb-cluster restart`."""
+"""Restarts the node of this machine once the other nodes are healthy: `iotdb-cluster restart`."""
 
 import time
 from collections.abc import Callable, Sequence
@@ -89,9 +89,10 @@ class RestartWatch:
         self._sleep = sleep
 
     def wait_until_spared(self) -> None:
-        """Wait until the cluster can spare this node, and it is this node's turn to stop.
+        """Wait until the rest of the cluster is healthy and not changing, and it is this node's turn to stop.
 
-        The nodes get time slots in rotation, so that commands on several machines do not stop nodes together.
+        The nodes get time slots in rotation, so that commands on several machines do not stop nodes together. With
+        fewer than three replicas, the stop still pauses reads and writes, and this method only warns about that.
         """
         ends_at_s = self._now_s() + self._timeout_s
         remedy = "the node was not restarted; to restart it anyway, use systemctl, or stop and start"

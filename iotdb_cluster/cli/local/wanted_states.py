@@ -1,7 +1,9 @@
 """Finds out whether the work of a command is done already, for the option `--if-needed`.
 
 Configuration tools repeat each command at every run. Each function returns the line to print if nothing is left to do,
-and None otherwise. Something that exists, but differs from what was asked for, is never taken for done.
+and None if the command should do its work. Something that exists, but differs from what was asked for, is never taken
+for done, and may raise `CommandRefused`. Only `already_installed` changes anything: it adds missing units, and then
+returns the lines that say so.
 """
 
 import time

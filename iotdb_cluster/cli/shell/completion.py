@@ -53,7 +53,10 @@ class SqlCompleter(Completer):
             yield Completion(text, start_position=-len(word))
 
     def candidates(self, word: str) -> list[str]:
-        """Return the completions of `word`, ignoring case: keywords, functions, series, or the next level of a path."""
+        """Return the completions of `word`: keywords, functions, series, commands, or the next level of a path.
+
+        Case is ignored, except in a word that begins with `root.` or with a backslash.
+        """
         if not word:
             return []
         if word.startswith("\\"):
@@ -78,7 +81,7 @@ class SqlCompleter(Completer):
 
 
 def _plain(text: str) -> str:
-    """Remove quotes, so that names are found without typing them."""
+    """Remove backquotes, so that names are found without typing them."""
     return text.replace("`", "")
 
 

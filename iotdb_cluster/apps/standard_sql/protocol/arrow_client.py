@@ -87,7 +87,7 @@ class ArrowClient:
         """Run a statement, and return the schema and the batches of its result.
 
         `parameters` are the values of `$1`, `$2`, ... Each has the type that it would have as a constant. A statement
-        that is not a query has no columns.
+        that returns no rows, such as SET, has no columns.
         """
         if "\0" in sql:
             raise PgError(SqlState.CHARACTER_NOT_IN_REPERTOIRE, "the statement has a zero byte")

@@ -1,4 +1,7 @@
-"""The statements that a session executes without the engine: transactions, variables and cursors."""
+"""The statements that a session executes itself, such as those for transactions, variables and cursors.
+
+The query inside a DECLARE or COPY still goes to the engine.
+"""
 
 from dataclasses import dataclass
 

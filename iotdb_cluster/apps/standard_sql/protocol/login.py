@@ -87,7 +87,9 @@ def open_engine(
 
 def apply_options(options: Mapping[str, str], variables: Variables, warn: Callable[[str], None]) -> None:
     """Make the options of the startup message the defaults of the session. An unknown option only gives a warning.
-    Raises `PgError` for an invalid value."""
+
+    The options in `_NO_VARIABLES`, such as `client_encoding`, are skipped. Raises `PgError` for an invalid value of any
+    other known option."""
     for name, value in options.items():
         if name in _NO_VARIABLES:
             continue

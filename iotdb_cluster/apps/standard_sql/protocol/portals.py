@@ -87,7 +87,8 @@ class Prepared:
 class Portal:
     """A statement with values for its parameters, such as a cursor.
 
-    It starts to run when the client first needs its columns or rows.
+    A query starts to run when the client first needs its columns or rows, or when DECLARE makes a cursor for it. A
+    session command runs only when the client executes it.
     """
 
     prepared: Prepared

@@ -243,7 +243,10 @@ class SqlServer:
             self._logins.release()
 
     def _confine_thread(self) -> None:
-        """Confine this thread, so that it and its engine can no longer read the directories of the certificates."""
+        """Confine this thread, so that it and its engine can no longer read the directories of the certificates.
+
+        Without the Landlock sandbox, this does nothing.
+        """
         rights = Rights(self._libraries, (self._spill_directory,), self._node.port)
         confine(rights, self._landlock_version)
 
