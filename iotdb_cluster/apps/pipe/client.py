@@ -59,8 +59,8 @@ class PipeClient(InternalSession):
     """A pipe sender's session with one database, at either the edge (source) or the centre (target).
 
     Device paths are relative to the database. Error messages begin with `label`, such as "at the edge". Call `view` or
-    `step` first. A call with an unknown outcome is not retried, because the sender starts anew instead. A caller that
-    changes nothing may set `only_reads`, which turns such retries on.
+    `step` first. Except in `version` and `rows`, a call with an unknown outcome is not retried, because the sender
+    starts anew instead. A caller that changes nothing may set `only_reads`, which turns such retries on.
     """
 
     def __init__(
@@ -129,8 +129,8 @@ class PipeClient(InternalSession):
     def count(self, scope: Scope, max_points: int) -> tuple[tuple[RangeDigest, ...], bool]:
         """Return the point count and checksum of each device in `scope`, and whether the result is complete.
 
-        The scope is a time range, and optionally some devices. The result is incomplete if the scope has more points
-        than `max_points` allows.
+        The scope is a time range, and optionally some devices. The result may be incomplete if the scope has more than
+        `max_points` points, or very many devices. It is always complete for a single timestamp.
         """
         response = self._count(DigestRequest(self.database, (scope,), max_points=max_points))
         return response.by_scope[0], response.is_complete

@@ -93,8 +93,8 @@ class Comparison:
 
     With `with_surplus`, it also looks for points that only the centre has.
 
-    With `unequal_points`, the comparison is not exact: it stops at series or devices that have at most that many points
-    at the edge, because sending them costs less than a closer look.
+    With `unequal_points`, the comparison is not exact: it stops when the differing series or devices of a time range
+    together have at most that many points at the edge, because sending them costs less than a closer look.
 
     A point that only the centre has is not reported if it has expired at the edge. But the edge accepts points at
     expired times again after its TTL or its clock was corrected. `with_reopened` compares the whole history of the

@@ -46,8 +46,8 @@ For an equal range, only checksums cross the network.
 class Copier:
     """Compares time ranges of both sides, and sends the rows or removals that the centre needs.
 
-    It calls `after_request` after each request, so that the sender can renew its lease while a large time range is
-    copied.
+    It calls `after_request` after each request that writes or removes points and for each batch of differences, so that
+    the sender can renew its lease while a large time range is copied.
     """
 
     def __init__(
@@ -73,7 +73,7 @@ class Copier:
         """Send the points of the changed time ranges that the centre lacks or has with other values.
 
         Values of the centre (target) that are protected from being overwritten stay so, because the ranges do not say
-        which series were written at the edge (source).
+        which series were written at the edge (source). With `--overwrite`, they are saved and replaced instead.
         """
         pieces = self._next_pieces(spans)
         outcome = Outcome.of(pieces)
@@ -148,7 +148,8 @@ class Copier:
     def _next_pieces(self, spans: Sequence[MarkedSpan]) -> list[SpanPiece]:
         """Return the next time ranges (pieces) to compare, from the beginning of `spans`.
 
-        Together they have about as many points as the network link carries in some seconds.
+        Together they have up to about as many points as the network link carries in some seconds. They may have several
+        times as many if the previous piece was only a part of its time range, and needed no points sent.
         """
         growth = _GROWTH_OF_EQUAL_PIECES if self._may_grow else 1
         max_points = min(growth * self._centre.pace.piece_points, DIGEST_MAX_POINTS // 2)
@@ -289,7 +290,7 @@ class Copier:
         """Compare point by point, and send the missing and differing points, except over the centre's protected values.
 
         Return the time ranges in which the centre (target) keeps conflicting values and, `with_surplus`, those in which
-        it has points that the edge (source) lacks.
+        it has points that the edge (source) lacks. With `--overwrite`, protected values are saved and replaced, too.
         """
         centre_only: tuple[MarkedSpan, ...] = ()
         # The values of a left-out series cannot be compared yet. They stay protected for the day when they can.

@@ -133,7 +133,8 @@ class Outbox:
     def _largest_row_text(self, rows: DeviceRows) -> str | None:
         """Describe the row with the most bytes of strings, for an error message.
 
-        Return None if no row is large enough to exceed the centre's limit on the size of a request.
+        Return None if no row has more than `CALL_BYTES` of strings, a size that fits even the smallest limit that the
+        centre may set for a request.
         """
         lengths = {
             name: np.array([len(value or b"") for value in column.values.tolist()])

@@ -77,7 +77,10 @@ class Pace:
             self._resize(min(fitting, max(4 * points, self._fitting_points)))
 
     def after_failure(self) -> None:
-        """Reduce the size of requests to a quarter. A link may fail so often that only small requests get through."""
+        """Reduce the size of requests to a quarter, but not below `LEAST_POINTS`.
+
+        A link may fail so often that only small requests get through.
+        """
         self._resize(self.request_points / 4)
 
     def _resize(self, points: float) -> None:

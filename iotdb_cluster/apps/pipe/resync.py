@@ -43,7 +43,9 @@ def _is_new(pipe: Pipe) -> bool:
 def resync_of(pipe: Pipe, source: Database, centre: PipeView, *, may_adopt: bool) -> Resync:
     """Decide from the records of both sides how much the sender must compare again.
 
-    Raises `PipeRefused` if the centre's points may come from another source, unless `may_adopt` allows that.
+    Unless `may_adopt` is set, raises `PipeRefused` if the pipe was dropped at the centre, the target belongs to another
+    pipe, or the centre knows a later state of this pipe. A new pipe adopts a target that has no pipe, even if that
+    target has points.
     """
     if may_adopt:
         return Resync.ADOPT

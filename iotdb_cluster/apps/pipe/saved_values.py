@@ -32,8 +32,8 @@ class SavedValues:
 
     The files use the paths of the centre.
 
-    Parquet keeps each bit of a value, but a file is readable only when it is complete. So each `flush` adds a file.
-    The files of earlier runs stay.
+    Parquet keeps each bit of a value, but a file is readable only when it is complete. So each `flush` that has rows
+    adds a file. The files of earlier runs stay.
     """
 
     def __init__(self, directory: Path, centre: PipeClient) -> None:

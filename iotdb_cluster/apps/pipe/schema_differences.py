@@ -38,7 +38,7 @@ class DeviceDifference:
 def device_differences(edge: PipeSchema, centre: PipeSchema) -> dict[str, DeviceDifference]:
     """Return how the series of each device of the edge differ at the centre.
 
-    Devices with the same series share one result.
+    Devices share one result if they share the same tuple object of series on each side.
     """
     known: dict[tuple[int, int], DeviceDifference] = {}
     differences: dict[str, DeviceDifference] = {}

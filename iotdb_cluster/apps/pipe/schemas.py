@@ -77,7 +77,7 @@ class SchemaCopy:
         return any((name, data_type) in self.carried.get(device, ()) for data_type in DataType)
 
     def series_at_centre(self) -> list[SeriesKey]:
-        """Return the series that the centre had at the last `refresh`."""
+        """Return the series that the centre had when `refresh` last fetched its schema, which not every call does."""
         devices = {} if self._at_centre is None else self._at_centre.devices
         return [(device, series.name) for device, measurements in devices.items() for series in measurements]
 

@@ -1,6 +1,7 @@
 """Runs a pipe: takes the changed time ranges from the edge, has them copied, and reports the progress to both sides.
 
-The sender keeps nothing that it needs after a restart. After any error, it starts anew from what the two clusters know.
+The sender keeps nothing that it needs after a restart. After an error that does not end it, it starts anew from what
+the two clusters know.
 """
 
 import os

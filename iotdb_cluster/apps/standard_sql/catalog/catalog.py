@@ -93,7 +93,10 @@ def _relation_named(schema: str | None, name: str) -> Relation | None:
 
 def _finds_no_row(node: exp.Expr) -> bool:
     """Tell whether a query or table is sure to return no rows, because it requires a row from a catalog table that is
-    always empty here, such as `pg_index`."""
+    always empty here, such as `pg_index`.
+
+    The answer is wrongly True for a grouping with a grand total, such as ROLLUP, which gives a row even without input.
+    """
     if isinstance(node, exp.Subquery):
         return _finds_no_row(node.this)
     if isinstance(node, exp.Table):

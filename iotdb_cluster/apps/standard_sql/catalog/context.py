@@ -34,7 +34,10 @@ class Context:
         return [schema for schema in self.engine.search_path if schema in existing]
 
     def visible_tables(self) -> list[Table]:
-        """Return the tables that a query can name without a schema."""
+        """Return the tables of the search path. Of several with the same name, only the first is returned.
+
+        A query can name these without a schema, unless the name is ambiguous because the user has not chosen the path.
+        """
         by_name: dict[str, Table] = {}
         for schema in self.searched_schemas():
             by_name = {**self.engine.tables(schema), **by_name}

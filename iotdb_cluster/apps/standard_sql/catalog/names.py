@@ -40,7 +40,7 @@ def oid_of(*names: str) -> int:
     """Return the oid (PostgreSQL's numeric object id) of a schema, or of a table in a schema.
 
     The oid is a hash of the names, because tools fetch it in one connection and use it in another, perhaps at another
-    node."""
+    node. Only `pg_catalog` has the same fixed oid as in PostgreSQL."""
     if names == (PG_CATALOG,):
         return PG_CATALOG_OID
     digest = blake2b("\0".join(names).encode(), digest_size=8).digest()

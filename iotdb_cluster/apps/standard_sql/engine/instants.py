@@ -21,7 +21,10 @@ _PLAIN_PLACES = (exp.Between, exp.GT, exp.GTE, exp.LT, exp.LTE, exp.EQ, exp.Cast
 
 
 def without_instants(text: str) -> tuple[str, Mapping[str, str]]:
-    """Return the text with placeholders instead of timestamp literals, and the timestamp for each placeholder."""
+    """Return the text with placeholders instead of timestamp literals, and the timestamp for each placeholder.
+
+    Only ISO timestamps with seconds, such as `2024-03-05 08:00:00`, are replaced.
+    """
     instants: dict[str, str] = {}
 
     def placeholder_for(instant: re.Match[str]) -> str:

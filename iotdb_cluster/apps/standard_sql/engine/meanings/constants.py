@@ -18,7 +18,8 @@ _WHOLE_NUMBER = re.compile(r"\s*[-+]?\d+\s*", re.ASCII)
 def typed_constant(node: exp.Expr, type_name: str | None, types: Types) -> exp.Expr:
     """Return an untyped constant or parameter as a value of the given type.
 
-    The node stays as it is if that type is text, or one that only DuckDB has.
+    The node stays as it is if that type is text, or has no counterpart in `postgres_type`. If the type is unknown
+    (None), it stays too, but a number with a decimal point raises `PgError`.
     """
     constant = without_parentheses(node)
     if type_name is None and NUMBER.fullmatch(constant.name) and "." in constant.name:

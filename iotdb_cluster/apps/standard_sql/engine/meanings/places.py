@@ -68,7 +68,10 @@ _BY_POSITION = {
 
 
 def give_types(node: exp.Expr, types: Types) -> None:
-    """Replace the untyped operands of a node with typed constants. Its other operands must already be rewritten."""
+    """Replace the untyped operands of a node with typed constants, where their place decides a type other than text.
+
+    The node's other operands must already be rewritten.
+    """
     # An operand may have two places, as in BETWEEN. The first one counts.
     places = {id(operand): (operand, type_name) for operand, type_name in reversed(list(_places_in(node, types)))}
     for operand, type_name in reversed(places.values()):

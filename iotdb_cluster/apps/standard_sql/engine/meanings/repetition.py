@@ -1,8 +1,8 @@
 """Keeps the size of a translated statement in proportion to its text.
 
 Rules, macros, sqlglot and DuckDB all write some operands several times: `nullif(a, b)` becomes `CASE WHEN a = b THEN
-NULL ELSE a END`. If such forms nest, the copies multiply. So an operand that would get too many is computed once, as
-the argument of a lambda. Ordinary queries stay below the limit, and are not changed.
+NULL ELSE a END`. If such forms nest, the copies multiply. So an operand that would get too many is computed once where
+possible, as the argument of a lambda. Ordinary queries stay below the limit, and are not changed.
 """
 
 import re
@@ -113,7 +113,7 @@ class RepetitionLimit:
         return {**uses, _LEAF: [_Use(root, leaf_times, can_move=False)]}
 
     def _times(self, node: exp.Expr, operand: exp.Expr) -> int:
-        """Return how often sqlglot and DuckDB write out an operand of this node."""
+        """Estimate how often sqlglot and DuckDB write out an operand of this node."""
         if isinstance(node, exp.Anonymous):
             return _MACRO_COPIES if _is_repeating_macro(function_name(node)) else 1
         if isinstance(node, exp.Case):
@@ -137,7 +137,8 @@ def _is_repeating_macro(name: str) -> bool:
 def _written_times(node: exp.Expr) -> dict[str, int]:
     """Return how often each argument of a function occurs in the SQL that sqlglot generates.
 
-    sqlglot writes the functions that DuckDB lacks as long expressions.
+    sqlglot writes the functions that DuckDB lacks as long expressions. Each count is at least 1, and is multiplied by
+    `_MACRO_COPIES` if that SQL calls a macro that repeats its arguments.
     """
 
     def stand_in(key: str, value: object) -> object:
