@@ -16,7 +16,8 @@ from iotdb_cluster.types.buckets import Buckets
 class CheckPlan:
     """Chooses the existing files that one backup run checks for damage.
 
-    Each file is checked in one of `every` consecutive runs. By default, every run checks all files.
+    Each file is checked in one of `every` consecutive runs. By default, every run checks all files. The plan does
+    not apply to a backup in an S3 bucket, because that storage checks its files itself.
 
     A file is also checked if `--keep` is about to remove another file that overlaps it in time. That other file may be
     an older copy of the same points, and the only one left if the newer file is damaged.
@@ -34,7 +35,7 @@ class CheckPlan:
     def of(cls, archive: Archive, every: int, keep: int | None) -> "CheckPlan":
         """Choose the files that the next backup run checks for damage.
 
-        Each file is checked at least once in `every` runs. After the run, all but `keep` generations may be removed.
+        Each file is chosen at least once in `every` runs. After the run, all but `keep` generations may be removed.
         """
         names = archive.names()
         if every == 1 or not names:

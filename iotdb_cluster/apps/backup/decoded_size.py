@@ -27,7 +27,7 @@ With an encoding that shares prefixes between strings, their size would not be k
 
 
 def decoded_bytes(path: Path, limit_bytes: int) -> int:
-    """Return a lower bound of the decoded size of a file's largest row group.
+    """Estimate the decoded size of a file's largest row group.
 
     Counting stops once it exceeds `limit_bytes`.
     """

@@ -11,7 +11,7 @@ from iotdb_cluster.types.lost_files import FileLoss
 
 
 class LastCopy(NamedTuple):
-    """The newest backup generation from before a database lost a data file.
+    """The newest backup generation that has a whole database from before the database lost a data file.
 
     The generation may have the last copy of the points in that file.
     """

@@ -3,7 +3,8 @@
 A backup may lack a time range, because its points had expired or were lost with a damaged file. After a merge, a
 continuous query would take the remaining points of a window for the whole window, and replace its correct result. So
 such ranges are recorded as *incomplete* before the merge writes any point. When a merge has written all chosen points,
-it records their range as *refilled* (docs/internals/retention.md, "Incomplete ranges").
+it records their range as *refilled* (docs/internals/retention.md, "Incomplete ranges"). If the cluster's format does
+not support incomplete ranges, only the time up to which the backup's points had expired is recorded.
 """
 
 from collections.abc import Mapping, Sequence
@@ -99,7 +100,8 @@ class MissingPoints:
 
         This is decided for each TTL rule. If the rule's devices have older points in the live database, and the
         cluster's format supports incomplete ranges, the merged series are recorded as incomplete up to that time.
-        Otherwise, the live database takes over the expiry of the backup, as in a restore.
+        Otherwise, the live database takes over the expiry of the backup, as in a restore. A rule is skipped if it has
+        no merged device, or if the cluster has already recorded at least this expiry for all its merged devices.
         """
         live_types = self._live.types_below(self._live.path)
         recorded = dict(self._state.continuous_queries.expired)

@@ -68,7 +68,10 @@ class Place:
         """Make a file available on `disk`, if it exists. For a local directory, there is nothing to do."""
 
     def store(self, path: str) -> None:
-        """Make a finished file of `disk` a permanent part of this location. Readers never see a partial file."""
+        """Make a finished file of `disk` a permanent part of this location.
+
+        Readers never see a partial file, unless the upload of a file that is too large for S3 to rename is cut off.
+        """
         if self._is_private:
             _keep_from_others(self.disk.root / path)
             _keep_from_others((self.disk.root / path).parent)

@@ -5,9 +5,9 @@ whenever its usual replica is off, or has rewritten its history as *tiles* (file
 
 The files are chosen as for any copy of a replica (`cluster/transfer/copy_plan.py`). The saved files of a *period*, a
 time range with a checksum of its own, are kept only if the checksum equals the replica's. A generation saves the
-checksums that its replica knew. A backup reads its own files only where tiles have replaced them, or where a deletion
-or the widening of a type has changed their points. An *offer* is the list of files that a replica provides for
-copying.
+checksums that its replica knew. To compute a checksum, a backup reads its own files only where tiles have replaced
+them, or where a deletion or the widening of a type may have changed their points. An *offer* is the list of files that
+a replica provides for copying.
 """
 
 from collections.abc import Container, Iterable

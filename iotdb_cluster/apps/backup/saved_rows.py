@@ -61,7 +61,7 @@ def saved_rows(
 def series_calls(
     database: str, series: Iterable[tuple[str, Measurement]], cluster_format: int
 ) -> Iterator[list[bytes]]:
-    """Yield the encoded plans that create the given series, in lists that each fit into one request."""
+    """Yield the encoded plans that create the given series, with up to `SERIES_PER_CALL` series in each list."""
     can_widen = supports(cluster_format, Feature.WIDENED_SERIES)
     left = ((device, as_copy(measurement, target_can_widen=can_widen)) for device, measurement in series)
     while some := list(islice(left, SERIES_PER_CALL)):

@@ -1,8 +1,8 @@
 """Reads the directories of stopped nodes as the source of a backup, without changing anything in them.
 
-Each log is applied to its end, because its tail may have been acknowledged. Of several replicas of a group, the newest
-one that a node could open is taken, and the others serve its damaged time ranges. If none can be opened, what is left
-of the newest one is saved.
+A log is applied to its end, because its tail may have been acknowledged, unless the log of the group's newest replica
+contradicts that tail. Of several replicas of a group, the newest one that a node could open is taken, and the others
+serve its damaged time ranges. If none can be opened, what is left of the newest one is saved.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Sequence

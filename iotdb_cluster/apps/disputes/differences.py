@@ -1,8 +1,8 @@
 """Finds the series and values in which replicas differ, without fetching the points that are equal.
 
 Each replica sends a digest (point count and checksum) of each series, in the order of the devices. The time range of a
-series whose digests differ is halved until its values fit into a response. So memory holds only one response of each
-replica, however large the range is.
+series whose digests differ is halved until its values fit into a response. So memory holds only about one response of
+each replica for each halving, however many points the range has.
 """
 
 import heapq

@@ -173,7 +173,8 @@ class LenientReplay:
     def _provide_series(self, device: str, measurement: Measurement) -> None:
         """Make sure that a series exists for a write. An existing one of another type may be widened, or replaced.
 
-        The existing series is changed only if the new type fits the last logged write to that series.
+        The existing series is changed only if the new type fits the type in the last logged block or widening of that
+        series (see `last_types`).
         """
         path = series_path(device, measurement.name)
         known = self._store.schema.find(path)

@@ -23,7 +23,7 @@ from iotdb_cluster.types.identity import NodeId
 
 @dataclass(frozen=True, slots=True)
 class ReplayedGroup:
-    """A copy of a stopped replica after its whole log was applied and flushed to files."""
+    """A copy of a stopped replica after the usable entries of its log were applied and flushed to files."""
 
     node: NodeId
     source: Path
