@@ -42,7 +42,7 @@ class Parameter(NamedTuple):
 
     @property
     def known_type(self) -> pa.DataType | None:
-        """The declared type, or else the type of the Python value."""
+        """The declared type, or else the type of the Python value. An undeclared string, list or null has none."""
         if self.type is None and isinstance(self.value, datetime):
             return TIMESTAMPTZ if self.value.tzinfo else pa.timestamp("us")
         return _VALUE_TYPES.get(type(self.value)) if self.type is None else self.type

@@ -13,7 +13,8 @@ _RANGE_TEXT = re.compile(r'([\[(])"?([^",]*)"?,"?([^",]*)"?([\])])')
 
 
 def replace_range_tests(tree: exp.Expr) -> None:
-    """Replace each range containment test with comparisons. Raises `PgError` for any other use of a range."""
+    """Replace each test whether a `tstzrange`, `tsrange` or `daterange` contains a value with comparisons. Raises
+    `PgError` for any other use of these ranges."""
     for node in list(tree.find_all(exp.Cast)):
         name = node.to.this.name.lower() if isinstance(node.to.this, exp.DType) else ""
         if name in _BOUND_TYPES:

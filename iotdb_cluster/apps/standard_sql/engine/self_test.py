@@ -1,7 +1,7 @@
 """A startup test that the security check of statements (`check_statement`) works with the installed DuckDB.
 
 The check reads DuckDB's parse tree, which is not a stable interface. If a release renamed a kind of node, the check
-would silently accept every statement.
+could silently accept statements that it must refuse.
 """
 
 from contextlib import closing

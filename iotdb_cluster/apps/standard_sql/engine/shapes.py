@@ -1,7 +1,8 @@
 """The query caches of a connection: translations, types and constants, but never rows of a table.
 
 The pushdown removes from a query the conditions that the nodes apply. What remains is the query's *shape*. A dashboard
-panel has the same shape for all its time ranges and devices, so it is translated, checked and bound only once.
+panel usually has the same shape for all its time ranges and devices. While that shape is cached, it is not translated,
+checked and bound again.
 """
 
 from collections.abc import Callable, Hashable, Iterable, Iterator

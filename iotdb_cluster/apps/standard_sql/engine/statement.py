@@ -125,7 +125,7 @@ class Statement:
     def evaluate_once(
         self, query: exp.Expr, rows: Callable[[], pa.Table | None] = lambda: None, version: Hashable = None
     ) -> Values | None:
-        """Run a query as `evaluate` does, and cache the result.
+        """Run a query as `evaluate` does, and cache the result unless it is None or too large.
 
         The query must always give the same result for the same `version` of the rows.
         """

@@ -83,7 +83,9 @@ def has_only(node: exp.Expr, *clauses: str) -> bool:
 
 
 def function_name(node: exp.Expr) -> str:
-    """Return the name of a called function in lower case, or an empty string if the node is not a call."""
+    """Return the name of a called function in lower case, or an empty string if the node is not a call.
+
+    A function that sqlglot knows has sqlglot's name for it. Some syntax, such as CAST and CASE, counts as a call."""
     if isinstance(node, exp.Anonymous):
         return node.name.lower().removeprefix(UNPARSED)
     return node.sql_name().lower() if isinstance(node, exp.Func) else ""
@@ -110,7 +112,7 @@ def nodes_in(tree: exp.Expr) -> list[exp.Expr]:
 
 
 def find_all(tree: exp.Expr, *kinds: type[Node]) -> list[Node]:
-    """Return all nodes of the given classes.
+    """Return all nodes of the given classes, except the names and stars inside columns.
 
     This is a faster version of sqlglot's `find_all`, for the searches that every statement makes in its whole tree.
     """

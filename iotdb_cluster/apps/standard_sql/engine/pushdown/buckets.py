@@ -211,7 +211,8 @@ def _name_by_position(position: int, value: exp.Expr) -> str:
 
 
 def _bins(function: exp.Expr, time_type: str, statement: Statement) -> Bucket | None:
-    """Return the bucket for a call of `date_bin` or `time_bucket`, whose buckets have a constant width.
+    """Return the bucket for a call of `date_bin` or `time_bucket`. Returns None if, for example, the width is not a
+    constant.
 
     DuckDB computes a sample bucket, so the origin and the offset may be constants of any form.
     """

@@ -49,7 +49,8 @@ class Comparison(NamedTuple):
 
 
 def comparison_in(condition: exp.Expr) -> Comparison | None:
-    """Return a comparison, BETWEEN or IN with constants as a `Comparison`, or None for any other condition.
+    """Return a comparison, BETWEEN or IN with constants as a `Comparison`. Returns None for any other condition, for
+    BETWEEN SYMMETRIC, and for a constant with ANY, ALL or COLLATE.
 
     The operands lose their parentheses.
     """

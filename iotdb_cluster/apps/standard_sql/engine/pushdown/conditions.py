@@ -94,7 +94,8 @@ def requirements_of(relation: exp.Expr, bindings: Bindings) -> Requirements:
 
 
 def use_of(query: exp.Expr) -> exp.Expr | None:
-    """Return the item in an outer query's FROM that has this query as its subquery, or None if there is none."""
+    """Return the item in an outer query's FROM that has this query as its subquery. Returns None if there is none, if
+    the item has a clause such as TABLESAMPLE, or if the outer query has a join that the pushdown does not know."""
     node = query
     while isinstance(node.parent, exp.Subquery | exp.Lateral) and has_only(node.parent, "this", "alias"):
         node = node.parent

@@ -1,8 +1,8 @@
 """Runs a part of a query before the rest, so that its result can bound the scans.
 
-Such a part, for example a subquery, runs only once, and its rows take its place. If it ran again with the query, it
-could find a newly written row whose matches in the other tables the narrowed scans have left out. For the same reason,
-a WITH query that summarizes rows has one result for all its readers."""
+If such a part, for example a subquery, reads stored data, its rows bound a scan only if they also take its place. If it
+ran again with the query, it could find a newly written row whose matches in the other tables the narrowed scans have
+left out. For the same reason, a WITH query that summarizes rows has one result for all its readers."""
 
 from typing import Protocol
 

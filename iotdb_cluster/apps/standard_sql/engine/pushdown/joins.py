@@ -57,7 +57,7 @@ def is_nearest_partner(relation: exp.Expr) -> bool:
 
 def binding_joins(relation: exp.Expr, select: exp.Select) -> list[exp.Join]:
     """Return the joins that drop a row of the relation if the row has no match. If the SELECT has any RIGHT or FULL
-    join, the list is empty."""
+    join, the list is empty. For the right side of an ASOF join, it has only that join."""
     if keeps_right_rows(select):
         return []
     if is_nearest_partner(relation):
@@ -67,7 +67,10 @@ def binding_joins(relation: exp.Expr, select: exp.Select) -> list[exp.Join]:
 
 def filters_in(select: exp.Select, relation: exp.Expr) -> Iterator[Filter]:
     """Yield the conditions of WHERE and ON that a relation's row must pass to reach the result. They may also involve
-    the columns of other relations."""
+    the columns of other relations.
+
+    Only the ON of `binding_joins` counts, without the inequality of an ASOF join. WHERE is left out for the right side
+    of an ASOF join."""
     may_be_null = is_optional(relation)
     if not is_nearest_partner(relation):
         for condition in where_of(select):

@@ -90,7 +90,8 @@ def _of_row_number(use: TableUse) -> _Choice | None:
 
 
 def _greatest_number(window: exp.Window, use: TableUse) -> int | None:
-    """Return the greatest row number that the outer query accepts, or None if it has no such bound."""
+    """Return the greatest row number that the outer query's first constant upper bound on it accepts, or None if no
+    such bound is found."""
     outer = use_of(use.select)
     if outer is None:
         return None

@@ -70,7 +70,7 @@ def _drop_needless_outer_joins(select: exp.Select, bindings: Bindings) -> None:
 
 
 def _fold_constant_conditions(select: exp.Select, statement: Statement) -> None:
-    """Evaluate the constant parts of WHERE, and remove those that have no effect.
+    """Evaluate the constant parts of WHERE, and remove some that have no effect.
 
     Tools write `1 = 1` or `$1 IS NULL OR time > $1` for a filter that may be unset.
     """
@@ -80,7 +80,8 @@ def _fold_constant_conditions(select: exp.Select, statement: Statement) -> None:
 
 
 def _folded(condition: exp.Expr, statement: Statement) -> list[exp.Expr]:
-    """Return simpler conditions that together equal a condition. The list is empty if the condition always holds."""
+    """Return simpler conditions that together equal a condition. The list is empty if its constant parts show that it
+    always holds."""
     choices = list(condition.flatten(unnest=False)) if isinstance(condition, exp.Or) else [condition]
     remaining = []
     for choice in choices:

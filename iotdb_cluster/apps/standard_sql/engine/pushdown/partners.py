@@ -144,7 +144,7 @@ def _names_the_time(conditions: Sequence[exp.Expr]) -> bool:
 
 
 def _is_summed(relation: exp.Expr, bindings: Bindings) -> bool:
-    """Tell whether the query sums or averages a table's columns.
+    """Tell whether the query sums or averages an expression whose columns all belong to this table.
 
     Such a table is most likely the large side of a join.
     """

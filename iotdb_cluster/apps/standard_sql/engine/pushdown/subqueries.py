@@ -24,8 +24,8 @@ _OF_ONE_VALUE = (exp.Paren, exp.Add, exp.Sub, exp.Mul, exp.Div, exp.Cast, exp.Co
 def replace_subqueries(tree: exp.Expr, bindings: Bindings, runner: Runner) -> None:
     """Run in advance the subqueries that WHERE compares with columns, and replace them with constants where possible.
 
-    A correlated subquery stays, and so does one with too many values. Inner subqueries come first, so an outer one
-    already has their values."""
+    A subquery stays if, for example, it is correlated, has too many values, is compared with `<>`, or stands under OR
+    or NOT. Inner subqueries come first, so an outer one already has their values."""
     for node in reversed(find_all(tree, exp.Subquery)):
         if not has_only(node, "this") or node.root() is not tree:
             continue
@@ -62,7 +62,9 @@ def _mixes_real_and_integer(node: exp.Subquery, result: pa.Schema, bindings: Bin
 
 
 def _is_compared(node: exp.Subquery) -> bool:
-    """Tell whether a condition of WHERE compares an expression of columns with an expression of this subquery."""
+    """Tell whether a condition of WHERE compares an expression of columns with an expression of this subquery.
+
+    Only `=`, `<`, `<=`, `>`, `>=` and BETWEEN count, and only if nothing but AND joins them to the rest of WHERE."""
     operand: exp.Expr = node
     while isinstance(operand.parent, _OF_ONE_VALUE):
         operand = operand.parent

@@ -103,7 +103,8 @@ def _combined(parts: Sequence[BoundsUnion], *, is_choice: bool) -> BoundsUnion:
 def _of_first_columns(condition: exp.Expr, statement: Statement) -> exp.Expr:
     """Reduce a comparison of rows to its first columns: `(time, id) > (a, b)` implies `time >= a`.
 
-    Tools page through a table in this way. Any other condition is returned unchanged.
+    Tools page through a table in this way. Any other condition is returned unchanged, and so are `<>` and a comparison
+    in which a row begins with a constant that may be null.
     """
     for left, operator, right in sides_of(condition):
         if isinstance(left, exp.Tuple) and isinstance(right, exp.Tuple) and left.expressions and right.expressions:

@@ -32,7 +32,7 @@ _NUMBER_TYPES = (exp.DType.INT, exp.DType.BIGINT, exp.DType.FLOAT, exp.DType.DOU
 class Trend(NamedTuple):
     """The way in which an expression is monotonic in the time.
 
-    A later time never gives a smaller value or, with `is_falling`, never a greater one.
+    A time that is later by at least `slack_us` never gives a smaller value or, with `is_falling`, never a greater one.
     """
 
     is_falling: bool = False

@@ -30,7 +30,7 @@ def inline_with_queries(tree: exp.Expr, bindings: Bindings) -> None:
 def only_filters(query: exp.Expr) -> bool:
     """Tell whether a query only filters and projects, so that a new row in a table changes none of its other rows.
 
-    That is not so with a sum or a LIMIT.
+    That is not so with a sum or a LIMIT. A WITH query that it names in FROM counts as a table, and is not examined.
     """
     if not isinstance(query, exp.Select) or not has_only(query, "expressions", "from_", "where"):
         return False

@@ -8,4 +8,6 @@ which no rule can matter. In that *resolved* tree:
 - Each column is written with the alias of its relation, and with the exact name that it has there.
 - ORDER BY, GROUP BY and DISTINCT ON mean a selected column only by its position.
 - Stars, USING, NATURAL and the names of whole rows are written out. Only `SELECT table.*` stays as the outermost query.
+
+The exceptions are names that are left to DuckDB, such as those of PIVOT. `resolve_names` then returns False.
 """

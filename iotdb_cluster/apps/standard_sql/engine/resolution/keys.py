@@ -1,7 +1,8 @@
 """Resolves ORDER BY, GROUP BY and DISTINCT ON, where a name may also mean a selected column.
 
 That holds only for a name that is a whole key. ORDER BY and DISTINCT ON prefer the selected column, and GROUP BY the
-column of a table. Inside an expression, and in HAVING, the column of a table always comes first.
+column of a table. Inside an expression, and in HAVING, the column of a table comes first, unless grouping or DISTINCT
+has made that column unavailable.
 """
 
 from collections.abc import Iterator, Sequence
@@ -146,7 +147,8 @@ def sort_keys(select: exp.Expr) -> list[exp.Expr]:
 
 
 def resolve_order_of_union(order: exp.Expr, parts: Sequence[NamedColumns | None], resolution: Resolution) -> None:
-    """Replace the names in the ORDER BY of a UNION with positions.
+    """Replace the keys in the ORDER BY of a UNION that name a result column with positions. Other names are left to
+    DuckDB.
 
     `parts` has the columns of each query that the UNION combines. PostgreSQL knows only the names in the first query,
     but as in DuckDB, those of the other queries are found too."""

@@ -7,7 +7,7 @@ A name means the first of these that exists. Each is looked for from the innermo
 3. As in DuckDB: a column of an earlier relation without LATERAL, or the alias of a selected expression.
 4. A whole row. It comes before an alias where it is counted, aggregated or tested for null.
 
-Any other name stays as it is, and DuckDB refuses it.
+Any other name stays as it is. DuckDB refuses it unless it knows the name itself, as with a column of PIVOT.
 """
 
 from collections.abc import Iterator
@@ -166,7 +166,9 @@ def _put_value(column: exp.Column, value: Value) -> exp.Expr:
 
 
 def _relations_named(written: Written, scope: Scope) -> Iterator[Relation]:
-    """Yield the visible relations with this name, nearest first. Exact spellings come before all others."""
+    """Yield the visible relations with this name, nearest first. Exact spellings come before all others.
+
+    For each kind of spelling, the earlier relations that no LATERAL makes visible (`Scope.neighbours`) come last."""
     scopes = []
     around: Scope | None = scope
     while around is not None:

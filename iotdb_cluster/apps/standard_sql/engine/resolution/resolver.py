@@ -94,7 +94,8 @@ class _Resolver:
         return columns
 
     def _in_parentheses(self, node: exp.Subquery, outer: Scope | None, *, is_result: bool) -> NamedColumns | None:
-        """Resolve a query in parentheses. As in PostgreSQL, an ORDER BY after them belongs to the query inside."""
+        """Resolve a query in parentheses. As in PostgreSQL, an ORDER BY after them belongs to the query inside,
+        unless that query has its own."""
         order = node.args.get("order")
         if order is not None and isinstance(node.this, exp.Query) and not node.this.args.get("order"):
             node.set("order", None)

@@ -25,8 +25,8 @@ _BATCH_ROWS = 65_536
 
 
 class BlockColumns:
-    """Builds a table's Arrow columns from one block of rows that the nodes returned. A column is None if no device of
-    the block has it."""
+    """Builds a table's Arrow columns from one block of rows that the nodes returned. A measurement column is None if
+    the block does not contain it."""
 
     def __init__(self, block: DeviceBlock, selection: Selection) -> None:
         self._block = block

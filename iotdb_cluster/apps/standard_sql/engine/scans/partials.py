@@ -100,8 +100,9 @@ class PartialColumn(NamedTuple):
 class PartialScan:
     """A scan that reads partial aggregates for each group of devices and time window.
 
-    Each row has a timestamp in its window, the `keys` that the devices of its group share, and the `partials`. A group
-    may have several rows for one window. It has at least one if the selection has a row of the group in that window.
+    Each row has the `keys` that the devices of its group share, the `partials` and, if the windows have a width, a
+    timestamp in its window. A group may have several rows for one window. It has at least one if the selection has a
+    row of the group in that window, unless `limit` ends the scan before it.
     """
 
     selection: Selection
