@@ -44,7 +44,8 @@ class Monitoring(Collector):
     def ready(self, call: Call) -> Response:
         """Handle GET `/readyz`, which succeeds if the node is ready to serve requests.
 
-        It fails as soon as the node is told to stop, which is before its ports close.
+        It fails as soon as the node is told to stop, which is before its ports close. A request may exclude that check,
+        or select only another one.
         """
         return self._checked(call, READY)
 

@@ -154,8 +154,8 @@ class Call:
     def session_for_rows(self) -> Iterator[PooledSession]:
         """Provide a session for a request that only writes rows.
 
-        A failed login or an error is reported to the node, which lists it in SHOW REFUSED WRITES. The errors of an
-        election or a restart are not reported, and neither is a browser's missing login.
+        A failed login or an error is reported to the node, which lists it in SHOW REFUSED WRITES. Timeouts and the
+        errors of an election, a restart or a busy node are not reported, and neither is a browser's missing login.
         """
         sessions = self.gateway.sessions
         timeout_ms = self.gateway.settings.write_timeout_ms

@@ -99,7 +99,8 @@ def _with_second_series(session: Session, pattern: str) -> dict[tuple[str, str],
     """Return the matching series by device and measurement, each merged with its second series.
 
     A second series holds the values that do not fit the type of the original series. For example, an alarm rule for
-    `temp` must also see the numbers that the MQTT subscriber has put into `temp__number`.
+    `temp` must also see the numbers that the MQTT subscriber has put into `temp__number`. A second series of strings,
+    such as `temp__text`, is not merged.
     """
     found = _readable_series(session, pattern, _labels_by_series(session, pattern))
     seconds = dict(found)

@@ -1,4 +1,4 @@
-"""A pool of client sessions. A request gets a session of its own, which the next request of the account reuses."""
+"""A pool of client sessions. A request gets a session of its own, which later requests of the account may reuse."""
 
 import threading
 import time

@@ -1,7 +1,7 @@
 """Exports series or a query to a file.
 
 The fetched rows are first saved in *parts*, which are Parquet files in a directory beside the target, so that an export
-can continue after an interruption.
+can continue after an interruption. The last rows, which do not fill a part, stay in memory until the file is written.
 """
 
 import json

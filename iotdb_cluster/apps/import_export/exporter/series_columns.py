@@ -43,7 +43,7 @@ def series_columns(schema: pa.Schema, form: str) -> list[SeriesColumn]:
     """List the columns of a result that hold values.
 
     Raises `CommandRefused` if the rows have no time, or if a column is no series. `form` names the file format in that
-    message.
+    message. In a result with ALIGN BY DEVICE, any heading counts as the name of a measurement.
     """
     if schema.names[:1] != [TIME]:
         raise CommandRefused(f"{form} has a time in each row; this result has none")

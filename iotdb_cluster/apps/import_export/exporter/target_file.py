@@ -82,7 +82,9 @@ class TargetFile:
 def _has_value(name: str, column: pa.ChunkedArray) -> bool:
     """True if a column has a value that comes from stored points.
 
-    An empty window still has its timestamps, and a count of 0. A count may have any name, except that of a series.
+    An empty window still has its timestamps, and a count of 0. A count may have any name, except the path of a series.
+    So an INT64 column with only zeros counts as empty unless its name is such a path, even if the zeros are stored
+    points, as they may be with ALIGN BY DEVICE.
     """
     if name in (TIME, DEVICE, END_OF_GROUP.path):
         return False

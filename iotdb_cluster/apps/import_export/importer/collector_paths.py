@@ -16,8 +16,8 @@ from iotdb_cluster.types.paths import ROOT, check_device, name_of, node_of, seri
 class CollectorPaths:
     """Chooses the device paths for the lines of one import.
 
-    As at the gateway, the first list of tag keys that is seen for a measurement gets the path with the measurement's
-    plain name.
+    As at the gateway, the first list of tag keys of each length that is seen for a measurement gets the path with the
+    measurement's plain name.
     """
 
     def __init__(self, session: Session | None) -> None:

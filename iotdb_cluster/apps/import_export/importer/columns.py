@@ -148,7 +148,7 @@ class Columns:
         """Build the path of a device from the names in a row.
 
         A single name may have several nodes, or be a whole path. If there are several device columns, each name is one
-        node.
+        node, and empty names are left out.
         """
         if len(self.devices) == 1 and names[0].startswith(WHOLE):
             return stored_path(names[0])

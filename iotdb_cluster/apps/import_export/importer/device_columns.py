@@ -137,7 +137,10 @@ def _candidates(layout: Layout, columns: dict[str, pa.Array], free_count: int) -
 
 
 def _counts_rows(heading: str, place: int, column: pa.Array) -> bool:
-    """Tell whether a column only numbers the rows, as the index of a DataFrame or the row number of a logger does."""
+    """Tell whether a column only numbers the rows, as the index of a DataFrame or the row number of a logger does.
+
+    Only a few headings qualify: `Unnamed: 0`, those like `__index_level_0__`, and `#` or none in the first column.
+    """
     is_index = _ROW_NUMBERS.fullmatch(heading) and (place == 0 or len(heading) > 1)
     if not is_index or not (pa.types.is_string(column.type) or pa.types.is_integer(column.type)):
         return False

@@ -329,7 +329,10 @@ class _Planner:
         return self._plan(self._readers(()))
 
     def _readers(self, devices: Sequence[str]) -> list[Reader]:
-        """Make a reader for each file, with `devices` as additional device columns."""
+        """Make a reader for each file, with those of `devices` that the file has as additional device columns.
+
+        A time column never becomes a device column.
+        """
         readers = []
         for file in self._files:
             layout = file.layout

@@ -64,7 +64,7 @@ class ImportResult:
 class StateFile:
     """Saves the progress of an import beside its first input, for `--resume`.
 
-    The file exists from the first written batch until the import succeeds.
+    The file exists from the first written batch until the import succeeds, unless it cannot be written.
     """
 
     def __init__(
@@ -120,10 +120,11 @@ def load(
 ) -> ImportResult:
     """Write the files of a job, or raise its refusal.
 
-    Refused rows go to the file `bad_rows`, with number and reason. With a `state_file`, the batches that an earlier run
-    has sent are compared with the cluster, and sent again only if it lacks one of their values, or if the comparison
-    would read too many cells. So the result is that of an import without interruption: what was refused is refused
-    again, and what was deleted meanwhile comes back.
+    Refused rows go to the file `bad_rows`, with number and reason. The rows of a table that a TTL refuses do not: they
+    are summarised in `expired` of the result. With a `state_file`, the batches that an earlier run has sent are
+    compared with the cluster, and sent again only if it lacks one of their values, or if the comparison would read too
+    many cells. So the result is that of an import without interruption: what was refused is refused again, and what was
+    deleted meanwhile comes back.
     """
     plan = job.accepted_plan()
     if state_file and state_file.state.points and not plan.types.existing:

@@ -71,7 +71,10 @@ class Source(Protocol):
     def size(self) -> int: ...
 
     def parts(self, on_bad: BadRow) -> Iterator[SourcePart]:
-        """Yield the rows in batches, in file order. Rows that cannot be read or converted go to `on_bad` instead."""
+        """Yield the rows in batches, in file order. Rows that cannot be read or converted go to `on_bad`.
+
+        Such rows are left out, except that a line of line protocol keeps the values that fit their series.
+        """
 
 
 def all_parts(sources: Sequence[Source], on_bad: BadRow) -> Iterator[tuple[SourcePart, int, int]]:

@@ -134,7 +134,7 @@ class Reader:
         """The position in `keys` for each combination of cells in the device and series columns."""
 
     def named_keys(self) -> Iterator[tuple[list[str], int]]:
-        """Yield each combination of cells that was seen in the device and series columns.
+        """Yield each valid combination of cells that was seen in the device and series columns.
 
         Each comes with the position in `keys` of the device and measurement that it names.
         """

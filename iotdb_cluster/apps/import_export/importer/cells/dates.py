@@ -145,7 +145,8 @@ def offsets_s(parts: pa.StructArray) -> tuple[NDArray[np.int64], NDArray[np.bool
 def order_of(pieces: Iterable[pa.Array]) -> str:
     """Find the order of day, month and year in a column, reading only until it is certain.
 
-    Raises `ValueRefused` if the whole column leaves the order ambiguous.
+    Raises `ValueRefused` if the whole column leaves the order ambiguous. But where no number above 12 shows the order,
+    dates with dots, such as 01.02.2024, are taken to begin with the day.
     """
     dates: dict[tuple[int, int, int], str] = {}
     for texts in pieces:

@@ -64,7 +64,8 @@ class PatternReader:
     def _with_usual_clock(self, text: str) -> tuple[str, int]:
         """Add the leading zeros of a compact time of day, and replace 24:00 by 00:00.
 
-        Returns the new text, and the number of days to add.
+        Returns the new text, and the number of days to add. The text is changed only if the pattern has `%H` at its
+        start or after a blank, and the text has as many words as the pattern.
         """
         parts = text.split()
         if self._clock_place is None or len(parts) != len(self._parts):

@@ -54,7 +54,10 @@ def not_a_time(precision: Precision) -> str:
 
 
 def is_pattern(form: str) -> bool:
-    """True for a format of `strptime`."""
+    """Tell whether a time format is to be taken as a pattern of `strptime`, which need not be a valid one.
+
+    That is any format that is not empty, not `EXCEL`, and in neither `UNITS` nor `ORDERS`.
+    """
     return form not in ("", EXCEL, *UNITS, *ORDERS)
 
 

@@ -122,8 +122,9 @@ class Reading:
 def kinds_of(texts: pa.Array, no_value: Sequence[str], units: list[str]) -> Kinds:
     """Return the bit flags, such as `WHOLE` or `TEXT`, that describe each string. Null gets 0.
 
-    `units` has the units of the column so far, and new ones are appended to it. A column has few shapes, such as 11.1
-    for both 20.5 and 19.7, so only those are looked at one by one.
+    `units` has the units of the column so far, and new ones are appended to it, up to `UNITS_MAX` in all. A number with
+    any other unit also gets the flag `TEXT`. A column has few shapes, such as 11.1 for both 20.5 and 19.7, so only
+    those are looked at one by one.
     """
     shapes = _shapes(texts).dictionary_encode()
     found = []

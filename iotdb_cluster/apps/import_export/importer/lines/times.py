@@ -28,7 +28,8 @@ class LineTimes:
     ) -> None:
         """Prepare to convert from `unit`.
 
-        Unless the unit `is_sure`, lines are refused if their timestamps look like recent ones in a coarser unit.
+        Unless the unit `is_sure`, lines are refused if their timestamps look like recent ones in a coarser unit, except
+        for those that seem to count from the start of a recording. With the unit `AUTO`, no line is refused.
         """
         self.guessed_units_ns: set[int] = set()
         """The smallest and the largest unit that was guessed in each batch so far, as lengths in nanoseconds."""
