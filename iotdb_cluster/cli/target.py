@@ -60,8 +60,8 @@ def logged_in(
 ) -> "Session":
     """Log in and return the session, or raise `CommandRefused` quickly if no node is serving.
 
-    At a terminal, this prints the node's address. Reads with weak consistency work without a quorum, so a missing
-    quorum causes only a warning, unless `needs_quorum` is set.
+    At a terminal, this prints the node's address. Reads with weak consistency work without a quorum, so once the
+    login has succeeded, a missing quorum causes only a warning, unless `needs_quorum` is set.
 
     The commands' own statements are in the 2020 dialect, which is the default. Commands that run a user's statements
     pass their `--dialect` option instead. With `transfers`, which is for commands that transfer files, timeouts limit

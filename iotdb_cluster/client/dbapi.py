@@ -85,7 +85,7 @@ class Connection:
         return Cursor(self, self.session, self._warnings)
 
     def commit(self) -> None:
-        """Does nothing: a statement is durable when it returns."""
+        """Only check that the connection is open: a statement is durable when it returns."""
         _ = self.session
 
     def rollback(self) -> None:
@@ -182,7 +182,7 @@ class Cursor:
         """Do nothing. PEP 249 requires this method."""
 
     def close(self) -> None:
-        """End the query; a second time does nothing."""
+        """End the query; a second time does nothing. Raises `InterfaceError` if the connection was closed first."""
         if not self._is_closed:
             self._reset()
         self._is_closed = True

@@ -42,11 +42,17 @@ class DatabaseError(Error):
 
 
 class DataError(DatabaseError):
-    """A value that SQL or the type of its series cannot hold."""
+    """A value that the client refuses, such as a parameter without an SQL literal, or a point beyond its TTL.
+
+    If the node refuses a value because of the type of its series, another `DatabaseError` is raised.
+    """
 
 
 class OperationalError(DatabaseError):
-    """A failure in the cluster's operation: an unreachable node, no leader, a full disk, or a timeout (code 701)."""
+    """A failure in the cluster's operation, such as an unreachable node, no leader, a full disk, or a timeout (701).
+
+    It is also raised for each status code that has no other class, such as that of a wrong password.
+    """
 
 
 class IntegrityError(DatabaseError):
@@ -58,7 +64,7 @@ class InternalError(DatabaseError):
 
 
 class ProgrammingError(DatabaseError):
-    """A statement that cannot be parsed, names unknown series, or is not permitted."""
+    """A wrong statement, such as one that cannot be parsed, names unknown series, or is not permitted."""
 
 
 class NotSupportedError(DatabaseError):

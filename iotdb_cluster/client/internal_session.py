@@ -74,7 +74,7 @@ class InternalSession(Session):
         return self._logins.failover_for()
 
     def routes_of(self, devices: Sequence[str]) -> Sequence[Route]:
-        """Return for each of these sorted devices a connection that tries its data group's leader first."""
+        """Return for each of these sorted devices a connection that tries its group's leader first, if known."""
         (routes,) = self._logins.failovers_for([devices])
         return routes
 

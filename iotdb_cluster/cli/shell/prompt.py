@@ -87,7 +87,7 @@ def ask_to_continue() -> bool:
 
 
 def ask_to_confirm(message: str) -> bool:
-    """Ask the user to confirm a statement that deletes something. Only `y` and `yes` count as consent."""
+    """Ask the user to confirm a statement that may delete or change data. Only `y` and `yes` count as consent."""
     asked: PromptSession[str] = PromptSession()
     try:
         return asked.prompt(f"{message} Continue? [y/N] ").strip().lower() in ("y", "yes")

@@ -95,7 +95,8 @@ class MetaClient(NodeClient):
 def ask_health(address: Address, *, confirm: bool, timeout_ms: int = 3_000) -> Report:
     """Fetch the health report of the node at this client port. This needs no login. Raises `RequestError`.
 
-    With `confirm`, the node first asks a majority, and `quorum_ms` says how long that took.
+    With `confirm`, the node first asks a majority, and `quorum_ms` says how long that took. It is None if no
+    majority has responded in time, or if the node is not a member of the meta group.
     """
     with ThriftClient(address, CLIENT_SERVICE, connect_timeout_ms=timeout_ms, tls=tls_for(address)) as client:
         return Report.from_json(client.call("health", (confirm,), timeout_ms).json)

@@ -85,7 +85,7 @@ class RemovalResult(IntEnum):
 
 
 class _Watch:
-    """The base class for following a change. It reports progress through `say`, without repeating a line."""
+    """The base class for following a change. It reports progress through `say`, never a line twice in a row."""
 
     say: Callable[[str], None]
     _said = ""
@@ -461,9 +461,9 @@ class StartProgress:
 
     words: str
     is_up: bool = False
-    """True once the node knows its cluster, even if it is still looking for leaders."""
+    """True once the node knows its cluster or has opened its groups, even if it is still looking for leaders."""
     is_settled: bool = False
-    """True if waiting longer is useless: the node serves, or other nodes have to be started."""
+    """True if waiting longer is useless: the node serves, reports an obstacle, or waits for other seed nodes."""
 
 
 def start_progress(report: Report | None) -> StartProgress:

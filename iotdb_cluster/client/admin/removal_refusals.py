@@ -53,8 +53,9 @@ def _whereabouts(survey: HealthSurvey, identifier: NodeId) -> str:
 def too_few_nodes_text(survey: HealthSurvey, member: Node) -> str:
     """Explain that fewer nodes than replicas would be left, with a remedy that the cluster accepts in its state.
 
-    While a member is dead, the remedy is to replace it. The cluster would refuse a lower number of replicas, because
-    some group would then need the dead member for its majority.
+    While a member that is not leaving is silent, the remedy is that of `remedy_for_loss`, usually to replace the
+    member. The cluster would refuse a lower number of replicas, because some group would then need the silent member
+    for its majority.
     """
     reason = "the cluster has no more nodes than it keeps replicas"
     staying_silent = [node for node in survey.silent if survey.state_of(node.identifier) != "leaving"]

@@ -47,7 +47,8 @@ class SeriesReader:
     def read(self, path: str, *, data_type: DataType | None = None) -> Points:
         """Return all points of a series.
 
-        If the series does not exist, raise `PathNotFound`, or return no points if `data_type` is given.
+        If the series does not exist, raise `PathNotFound`, or return no points if `data_type` is given. A path that is
+        in no database raises `StorageGroupUnknown` in both cases.
         """
         kind = self.data_type(path) if data_type is None else data_type
         return self._data.run(partial(self._read, path, kind), repeatable=True)

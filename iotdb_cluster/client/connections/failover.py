@@ -136,9 +136,10 @@ class Failover(Generic[C]):
     ) -> T:
         """Call `attempt(connection, timeout_ms)` until it succeeds, its error is final, or the time is over.
 
-        An attempt that certainly had no effect is repeated at the next node. After each round over all nodes there is a
-        longer pause. An attempt with an unknown outcome is repeated only if the call is `repeatable`: a repetition must
-        be harmless, even if another client wrote in between. A `patient` call gives one node all the remaining time.
+        An attempt that certainly had no effect is repeated at the next node, or at the same node if only the login was
+        lost. After each round over all nodes there is a longer pause. An attempt with an unknown outcome is repeated
+        only if the call is `repeatable`: a repetition must be harmless, even if another client wrote in between.
+        A `patient` call gives one node all the remaining time.
         If it was slow there, it never goes to that node again: more copies would only add to the load. A query that
         a node has ended for its time limit is never repeated. `timeout_ms` replaces the timeout of the constructor.
         With `is_given_up`, another thread can end the repetitions.

@@ -80,8 +80,8 @@ class Logins:
 
     Only one thread may use it at a time, but any thread may call `cancel`.
 
-    With `direct`, calls for a device go to its leader first, over a login of their own. Each `Failover` may then be
-    used by another thread.
+    With `direct`, calls for a device go to its leader first, if that is known. Each leader has its own login,
+    except the node that the session uses anyway. Each `Failover` may then be used by another thread.
     """
 
     def __init__(
@@ -123,7 +123,7 @@ class Logins:
         return self._precision
 
     def failover_for(self, device: str | None = None) -> Failover[Login]:
-        """Return the connection for a call. With `direct`, the rows of a device go to its leader first."""
+        """Return the connection for a call. With `direct`, the rows of a device go to its leader first, if known."""
         if device is None or not self.is_direct:
             return self._any
         return self._failover_at(self._routes().leader_of(device))
@@ -131,7 +131,8 @@ class Logins:
     def failovers_for(self, blocks: Sequence[Sequence[str]]) -> list[list[Failover[Login]]]:
         """Return the connection to each device's leader, for several blocks given as sorted lists of devices.
 
-        A device gets the same connection in all blocks.
+        A device gets the same connection in all blocks. If its leader is unknown, that is the connection to the nodes
+        that the user has given.
         """
         leaders = list(map(self._routes().leaders_of, blocks))
         failovers = {leader: self._failover_at(leader) for leader in set[Address | None]().union(*leaders)}
@@ -178,7 +179,11 @@ class Logins:
         return self._finder.routes
 
     def _failover_at(self, leader: Address | None) -> Failover[Login]:
-        """Return the connection that tries `leader` first, and then the nodes that the user has given."""
+        """Return the connection that tries `leader` first, and then the nodes that the user has given.
+
+        Without a leader, it tries only the given nodes. A connection that has moved on to another node stays there
+        until the routes are refreshed.
+        """
         if leader is None:
             self._finder.note_miss()
             return self._any
@@ -214,8 +219,8 @@ class Logins:
     def _log_in_for_leader(self, address: Address, timeout_ms: int) -> Login:
         """Log in for writes that should go to a leader: at that leader, or at a fallback node that the user has given.
 
-        The user has not chosen the address of a leader. So the password is sent there only if the node belongs to the
-        same cluster, and any failure is raised as `Unreachable`, which passes the call on to the user's nodes.
+        If the user has not given the address, the password is sent there only if the node belongs to the same cluster,
+        and any failure is raised as `Unreachable`, which passes the call on to the user's nodes.
         """
         if address in self._addresses:
             return self._log_in(address, timeout_ms, has_others=True)

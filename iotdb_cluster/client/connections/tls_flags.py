@@ -1,4 +1,4 @@
-"""The flags for TLS that all commands with a connection to a node have."""
+"""The flags for TLS that client commands, such as `sql`, `status` and `backup`, have in common."""
 
 from collections.abc import Callable
 from functools import wraps

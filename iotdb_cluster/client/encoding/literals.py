@@ -21,8 +21,8 @@ _OPEN_END = re.compile(r"(?<!\\)(?:\\\\)*\\\Z", re.DOTALL)
 def literal_of(value: object, rules: Rules = V2020) -> str:
     """Return the SQL literal for a value. Raises `ValueRefused` if there is none.
 
-    The 2020 dialect cannot escape quotes. So it refuses a string with both kinds of quotes, or with a backslash at
-    its end; tablets can contain it. Times without a zone are in the session's zone.
+    The 2020 dialect cannot escape quotes. So it refuses a string with both kinds of quotes, or with an unpaired
+    backslash at its end; tablets can contain it. Times without a zone are in the session's zone.
     """
     if isinstance(value, np.datetime64) and not np.isnat(value):
         return str(np.datetime_as_string(value, unit="ns"))

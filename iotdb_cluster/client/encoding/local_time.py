@@ -2,6 +2,7 @@
 
 The names in a machine's settings may be wrong. For example, a container's mount on `/etc/localtime` replaces the rules
 behind that link, but not its name. So the C library decides, because it gives the times that `date` shows.
+Only a zone name or an offset in the environment variable `TZ` is accepted without that check.
 """
 
 import os

@@ -13,7 +13,7 @@ from iotdb_cluster.types.status.report import Report, group_name
 
 
 def lacks_room(report: Report, group: GroupSurvey) -> bool:
-    """Tell whether a node lacks the disk space to catch up in this group.
+    """Tell whether a node lacks the disk space to catch up in this group. For the meta group, the result is False.
 
     A node that is not copying a snapshot catches up from the log, and refuses inserts once less than half of
     `disk_reserve_mb` is free.
@@ -27,7 +27,10 @@ def lacks_room(report: Report, group: GroupSurvey) -> bool:
 
 
 def missing_bytes(report: Report, left_bytes: int) -> int:
-    """Return how much more free disk space a node needs in order to copy `left_bytes` and still accept writes."""
+    """Return how much more free disk space a node needs in order to copy `left_bytes` and still accept writes.
+
+    The result is at least 1, because this is called only for a node that is known to lack space.
+    """
     kept_bytes = max(report.disk_reserve_bytes, report.copy_floor_bytes)
     return max(1, left_bytes + kept_bytes - report.disk_free_bytes)
 

@@ -113,7 +113,7 @@ def _groups_behind(survey: HealthSurvey, node: NodeId, *, by_move: bool) -> list
 
 
 def _is_behind_by_move(survey: HealthSurvey, group: GroupSurvey, node: NodeId) -> bool:
-    """Tell whether a node lags in this group only because it is still copying the files of a move.
+    """Tell whether a node may lag in this group only because it is still copying the files of a move.
 
     A move waits only for a majority of its target group, so the other members stay behind until they have the files,
     too. A node before release 0.4 does not report this, so any unfinished move then counts as the cause.

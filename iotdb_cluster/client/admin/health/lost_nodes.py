@@ -99,7 +99,10 @@ def outlook_of_removal(survey: HealthSurvey, node: Node) -> str:
 
 
 def remedy_for_lost_majority(survey: HealthSurvey, group: GroupSurvey) -> str:
-    """Name the machines that can give a group its majority back, without the last full stop."""
+    """Name the machines that can give a group its majority back, without the last full stop.
+
+    If new nodes run at the addresses of all its lost members, point to the recovery guide instead.
+    """
     if startable := survey.startable(group.voters):
         return f"Start {survey.addresses_of(startable)}. If that is not possible, {_RESCUE}"
     return f"New nodes run at the addresses of its lost members, but cannot take over their data: {_RESCUE}"

@@ -124,7 +124,7 @@ class HealthSurvey:
         """Format the meta addresses of these nodes as a comma-separated list for a message.
 
         A node and its successor may share an address. That address is listed once if both are meant, and otherwise
-        with the identifier of the one that is.
+        with the identifier of the one that is. A node that is not a member is named only by its identifier.
         """
         meant = list(nodes)
         by_identifier = {member.identifier: member for member in self.members}
@@ -217,7 +217,10 @@ class HealthSurvey:
 
     @property
     def is_upgrading(self) -> bool:
-        """Tell whether the newest format that some node supports differs from the format that the cluster uses."""
+        """Tell whether the newest format that some node supports differs from the format that the cluster uses.
+
+        The result is False while the node of the newest report does not know its cluster (`Report.blind`).
+        """
         used = self.format
         return not self.newest.blind and any(each.newest_format != used for each in self._informants)
 

@@ -1,6 +1,6 @@
 """Predicts whether a cluster survives the loss of a zone, and advises what to do if not (docs/zones.md).
 
-`status`, the console, `init`, `add`, `remove` and `replicas` all take their wording from this module.
+`status`, the console, `init`, `add`, `remove` and `replicas` all take their advice from this module.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
