@@ -668,7 +668,10 @@ class MetaState:
         return replace(state, generations=state.generations.with_purge(dropped))
 
     def without_database(self, path: str) -> "MetaState":
-        """Remove a database or an unfinished restore, with all that belongs to it."""
+        """Remove a database or an unfinished restore, with what belongs to it, such as its TTLs and tag keys.
+
+        The slots of a spread (sharded) database, and the privileges granted on the path, remain.
+        """
         return replace(
             self._with_pipes(self.pipes.without(path, keeps_notes=supports(self.format, Feature.PIPE_NOTES))),
             databases=tuple(each for each in self.databases if each != path),

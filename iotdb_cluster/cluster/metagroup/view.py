@@ -84,7 +84,9 @@ class ClusterView:
         return GroupId(self.ready_table().header_of(slot_of(database)))
 
     def members_of(self, group: GroupId) -> Sequence[Node]:
-        """Return the nodes of a group: its last reported members, then those that are about to join.
+        """Return the nodes of a data group: its last reported members, then those that are about to join.
+
+        For the meta group, the result is all nodes of the cluster, by identifier.
 
         Raises `SlotMoving` if the data group no longer exists.
         """

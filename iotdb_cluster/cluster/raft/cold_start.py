@@ -23,7 +23,7 @@ _NO_LONGER_LOG = (Verdict.AGREE, Verdict.META_LOG_STALE, Verdict.NOT_IN_GROUP)
 class ColdStart:
     """Delays a member's campaign after a start until the other nodes have shown that they have no longer log.
 
-    The object lasts from the start until the member hears a leader.
+    The delay has a time limit. The object lasts from the start until the member hears a leader, or becomes one.
     """
 
     def __init__(self, state: GroupState, nodes: Iterable[NodeId], wait_ms: int) -> None:

@@ -130,7 +130,8 @@ class Raft(RaftView):
     def set_reluctant(self, nodes: Mapping[NodeId, Reluctance]) -> None:
         """Set the nodes that should lead only if no other node can, each with its degree of reluctance.
 
-        They campaign later than others, and a leader that must step down asks them last.
+        They campaign later than less reluctant voters, and a leader that must step down prefers other successors at
+        first. If that leader's hand-over takes long, reluctance decides only between equally up-to-date followers.
         """
         self._state.reluctant = nodes
 

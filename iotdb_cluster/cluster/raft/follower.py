@@ -47,6 +47,7 @@ class Follower:
         """Append missing entries if this log contains `request.prev` (Raft paper, "Log replication").
 
         Existing entries are removed only if their terms differ. So a delayed request removes no newer entries.
+        A request is also refused if it is malformed, or if log checks are on and `_refusal_of` finds a conflict.
         """
         if not _is_chain(request):
             return Verdict.LOG_MISMATCH

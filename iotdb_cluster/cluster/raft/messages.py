@@ -31,7 +31,10 @@ class Verdict(IntEnum):
     This is our extension, from format 5 on.
     """
     STALE_TERM = 0
-    """The sender's term is behind. On the wire the answer is then the receiver's term (>= 0)."""
+    """The sender's term is behind, or the receiver has already voted for another candidate in that term.
+
+    On the wire the answer is then the receiver's term (>= 0).
+    """
 
 
 @value
@@ -121,7 +124,8 @@ class HeartbeatAnswer:
     """The response to a `Heartbeat` or a `TimeoutNow`.
 
     For a heartbeat, AGREE means that the sender is accepted as leader, and `last` is the follower's last entry. For
-    `TimeoutNow`, AGREE means that the follower accepts, and META_LOG_STALE that its node is behind in the meta log.
+    `TimeoutNow`, AGREE means that the follower accepts. META_LOG_STALE means that its node is behind in the meta log,
+    or that new entries or a newer `TimeoutNow` arrived before it had decided.
     """
 
     verdict: Verdict

@@ -327,6 +327,8 @@ class Leadership:
         the lost entries again instead. Stopping ends the whole node, so the same applies if the node's other groups
         have no majority without that node. Before the cluster's format allows `LogCheck`, the leader does neither: it
         only stops counting and calling the voter.
+
+        A learner or a new voter that may lack the entries (see `_must_have`) is simply sent them again.
         """
         state = self._state
         if not self._must_have(peer, progress, acknowledged):
@@ -407,7 +409,7 @@ class Leadership:
 
     @property
     def is_busy_appending(self) -> bool:
-        """True if appends are in flight and no voter can take another one now. New proposals would have to wait."""
+        """True if an append to a voter is in flight and no voter can take another now. New proposals would wait."""
         inflight_max = self._state.settings.inflight_appends_max
         is_under_way = False
         for peer, progress in self.progress.items():

@@ -43,7 +43,7 @@ class Sender:
         self._transfer = transfer
         self._is_voter = is_voter
         self._urgent_index: LogIndex = 0
-        """The index up to which entries and the news of their commit are sent without delay.
+        """The index up to which entries are sent without delay, and their commit is announced even during a burst.
 
         That is because a linearizable read waits for these entries, or because one of them is not an ordinary write of
         data or schema (a plan), but for example a membership change.
@@ -73,7 +73,10 @@ class Sender:
         self._appended_at_ms = now_ms
 
     def hurry_up_to(self, index: LogIndex) -> None:
-        """Do not delay the entries up to `index`, nor the news of their commit."""
+        """Do not delay the entries up to `index`, and announce their commit even during a burst of appends.
+
+        A heartbeat that only announces a commit still waits for `commit_heartbeat_interval_ms` after the last one.
+        """
         self._urgent_index = max(self._urgent_index, index)
 
     def send_what_is_due(self, next_beat_ms: int) -> None:

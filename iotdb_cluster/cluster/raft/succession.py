@@ -1,8 +1,9 @@
 """The target's side of a leadership transfer (hand-over): it accepts or declines before any term rises.
 
 The leader of a data group learns of slot moves and new databases from the meta log that its own node has applied. So a
-target that has applied less of the meta log than the present leader declines the `TimeoutNow`. It first waits a moment,
-because a healthy node applies an entry only milliseconds after the other nodes.
+target that has applied less of the meta log than the present leader declines the `TimeoutNow`, if the leader allows
+that by naming its own meta index. The target first waits a moment, because a healthy node applies an entry only
+milliseconds after the other nodes.
 """
 
 from iotdb_cluster.cluster.raft.effects import Role

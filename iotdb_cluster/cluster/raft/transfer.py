@@ -43,7 +43,11 @@ class Handover:
 
 @dataclass(slots=True)
 class Backoff:
-    """How often a peer has failed to take over the leadership in this term, and when it may be asked again."""
+    """A leader's record of a peer that has failed to take over in this term, and of when it may be asked again.
+
+    `refusals` counts the failed hand-overs, and the questions whether the peer's meta log has caught up. The record is
+    dropped once the peer answers such a question with yes.
+    """
 
     refusals: int = 0
     until_ms: int = 0

@@ -172,7 +172,10 @@ class RaftView:
         return self._leadership is not None and self._leadership.transfer.seeks_successor
 
     def backs_off_from(self, peer: NodeId) -> bool:
-        """Return True if this leader would not hand over to `peer` now, because an attempt has failed recently."""
+        """Return True if this leader would ignore a request to hand over to `peer`, because an attempt failed recently.
+
+        A leader that must step down may still choose that peer.
+        """
         return self._leadership is not None and self._leadership.transfer.backs_off_from(peer)
 
     @property

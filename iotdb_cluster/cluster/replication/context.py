@@ -19,7 +19,7 @@ from iotdb_cluster.types.identity import Node, NodeId
 
 
 class AddressBook(Protocol):
-    """The known nodes and their addresses, according to the meta log."""
+    """The known nodes and their addresses, from the meta log and from what other nodes have told this one."""
 
     def find(self, identifier: NodeId) -> Node | None:
         """The node with this identifier, if known."""
@@ -29,7 +29,7 @@ class AddressBook(Protocol):
 
 
 class Submit(Protocol):
-    """Runs work in the background, one task after the other. Urgent tasks do not wait for others."""
+    """Runs work in the background, one task after the other. Urgent tasks wait only for other urgent ones."""
 
     def __call__(self, work: Callable[[], None], *, is_urgent: bool = False) -> None: ...
 
@@ -38,8 +38,9 @@ class Submit(Protocol):
 class Context:
     """The dependencies that a node's group members share, collected so that the simulator can replace them.
 
-    Only `me` and the fields from `is_closing` on change. `me` changes because a new node may take another identifier,
-    as long as no other node relies on the present one.
+    A real node replaces `large_queries` and `admission` while it starts. Apart from that, only `me` and the fields from
+    `is_closing` on change. `me` changes because a new node may take another identifier, as long as no other node relies
+    on the present one.
     """
 
     me: Node

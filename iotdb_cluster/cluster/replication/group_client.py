@@ -1,7 +1,7 @@
 """Sends requests to the members of a Raft group, and retries them. A *plan* is an encoded write.
 
 A write is repeated only if the previous attempt certainly had no effect: it was never sent, or the member answered "not
-leader". Otherwise a repeated write could replace a newer value.
+leader" or "busy". Otherwise a repeated write could replace a newer value.
 """
 
 from collections.abc import Awaitable, Callable, Sequence
@@ -214,7 +214,8 @@ class GroupClient:
     async def retry_while_moving(self, attempt: Callable[[], Awaitable[T]], deadline: Deadline) -> T:
         """Repeat an attempt while it raises `SlotMoving`, which means that it had no effect.
 
-        Each attempt must look up the group again, because the slot may have moved.
+        Each attempt must look up the group again, because the slot may have moved. When the deadline leaves no time for
+        another attempt, the error is raised.
         """
         purge_waits = 0
         last_retry: Deadline | None = None

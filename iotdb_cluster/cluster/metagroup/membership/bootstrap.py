@@ -72,7 +72,7 @@ def bootstrap_of(entry: Entry) -> Bootstrap | None:
 
 
 def nodes_named_by(entry: Entry) -> tuple[Node, ...]:
-    """The nodes whose addresses are in an entry of the meta log, committed or not."""
+    """Return the nodes, with their addresses, that a bootstrap or ADD_NODE entry adds, committed or not."""
     try:
         if entry.kind == EntryKind.ADD_NODE:
             return (read_all(NodeAddition.read, "ADD_NODE", entry.body).node,)

@@ -1,4 +1,4 @@
-"""Decides whether a change of nodes or replicas leaves every group a live majority.
+"""Decides whether a change of nodes or replicas leaves a live majority in every group that it affects.
 
 The leader of the meta group asks this before it logs REMOVE_NODE, TAKEOVER or REPLICAS.
 """
@@ -60,7 +60,7 @@ def checked_takeover(
     live: Nodes,
     stalled: Nodes = frozenset(),
 ) -> Takeover:
-    """Check that every group keeps a live majority when a new node takes over from the nodes that it replaces.
+    """Check that each affected group keeps a live majority when a new node takes over from the nodes it replaces.
 
     Return the entry to log, which is marked as urgent if a replaced node is dead or cannot catch up. Raises
     `MajorityMissing`.

@@ -141,7 +141,8 @@ class Zones:
     def after_arrival(self, node: NodeId, arrival: Arrival, before: Roster, after: Roster) -> "Zones":
         """Return the zones with a new node and the members that it replaces.
 
-        Raises `ChangeRunning` if the cluster's nodes have changed, so that the node's place must be chosen again.
+        Nothing changes if the node has already joined. Otherwise, raises `ChangeRunning` if the cluster's nodes have
+        changed, so that the node's place must be chosen again.
         """
         if before.node(node) is not None:
             return self
