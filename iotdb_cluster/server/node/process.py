@@ -199,7 +199,10 @@ class NodeProcess:
         self._node.watch_name = lambda name: host_name(name).watch()
 
     def _bind(self, codec: Codec) -> list[ThriftServer]:
-        """Bind the ports before anything is written, so that a start with a port in use changes no file."""
+        """Bind the ports before the node's files are opened, so that a start refused for a port leaves them unchanged.
+
+        If only `rpc_port` cannot be bound, the node logs a warning and starts without that port.
+        """
         settings, node = self._settings, self._node
         parts = node.parts()
         clients = Clients(parts.node, parts.writes, node, self._gateway_key)

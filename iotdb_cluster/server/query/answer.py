@@ -49,7 +49,7 @@ def table_answer(
     *,
     times: Sequence[int] | None = None,
 ) -> Answer:
-    """Build a result from rows in memory, for statements that read no points. Most such results have no `times`."""
+    """Build a result from rows in memory, as for SHOW or the counts of SELECT INTO. Most results have no `times`."""
     known = list(rows)
     data_types = tuple([data_type for _, data_type in columns])
     made = Rows(

@@ -46,14 +46,17 @@ class QueryKilled(QueryEnded):
 
 
 class QueryTooLong(RequestError):
-    """The error for a request for rows that took longer than `query_timeout_ms`."""
+    """The error for a request for rows that took longer than `query_timeout_ms` or the client's timeout."""
 
     code = StatusCode.TIME_OUT
     kind = ErrorKind.QUERY_TIMED_OUT
 
 
 class QueryTooLarge(RequestError):
-    """The error for a query that needs more memory than `query_memory_limit_mb`, or than the machine has left."""
+    """The error for a query that needs more memory than `query_memory_limit_mb`, or than the machine has left.
+
+    It is also raised if a result that must fit into one response, such as a list of devices, is too large for that.
+    """
 
 
 class BatchTooLarge(Exception):
@@ -95,9 +98,9 @@ class Guard(Protocol):
 class QueryContext:
     """Deadline, memory limit and cancellation of one query, and the settings of its session.
 
-    Any thread may call `end`. All other methods belong to the thread that runs the query. `consistency` is the level of
-    its reads. `zone` is the time zone for windows of days and months, and `precision` is the unit of the times of
-    points. `timeout_ms` is the timeout of the client, which can only shorten `query_timeout_ms`.
+    Any thread may call `end` and `kill`. All other methods belong to the thread that runs the query. `consistency` is
+    the level of its reads. `zone` is the time zone for windows of days and months, and `precision` is the unit of the
+    times of points. `timeout_ms` is the timeout of the client, which can only shorten `query_timeout_ms`.
     """
 
     def __init__(
@@ -180,7 +183,7 @@ class QueryContext:
     def begin_writing(self) -> None:
         """Record that the statement has begun to write.
 
-        From now on it runs to its end, even if its client disconnects.
+        From now on, a disconnect of its client no longer stops it. It can still be killed or time out.
         """
         self.has_begun = True
         self.is_abandoned = lambda: False
@@ -191,7 +194,10 @@ class QueryContext:
             self._ended = QueryEnded(why)
 
     def kill(self) -> None:
-        """Make the query fail at its next check with `QueryKilled`, for KILL QUERY."""
+        """Make the query fail at its next check with `QueryKilled`, for KILL QUERY.
+
+        If the query was already ended, the earlier reason is kept.
+        """
         self._ended = self._ended or QueryKilled()
 
     def check(self) -> None:

@@ -68,7 +68,7 @@ class OpenQuery:
                 self._close()
 
     async def page(self, count: int, max_bytes: int) -> Sequence[Rows]:
-        """Return the next `count` rows, or as many as fit in `max_bytes`.
+        """Return the next `count` rows, or as many as fit in `max_bytes`, but at least one if any is left.
 
         An unaligned result has a page for each column.
         """
@@ -213,7 +213,7 @@ class OpenQueries:
         self._end_where(lambda query: query.session_id == session_id, "the session was closed")
 
     def expire(self) -> None:
-        """End the queries that were idle for too long."""
+        """End the queries whose latest call began too long ago, even if that call is still running."""
         oldest_ms = self._clock.now_ms() - self._idle_ms
         self._end_where(lambda query: query.last_used_ms < oldest_ms, "idle for longer than reader_idle_ms")
 

@@ -17,8 +17,8 @@ _TIME = re.compile(r"\d+ ms")
 class Backoff:
     """The exponential backoff for connecting to one address. The pause doubles after each failure, up to a limit.
 
-    The actual pause is random, between half and all of it. All connections to an address share one `Backoff`, so a dead
-    node costs few attempts.
+    The actual pause is random, between half and all of it. The lanes and pooled connections to one port of a node share
+    one `Backoff`, so a dead node costs few attempts.
     """
 
     def __init__(self, now_ms: Callable[[], int], draw: Callable[[int, int], int]) -> None:

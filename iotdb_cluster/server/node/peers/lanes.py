@@ -61,8 +61,8 @@ class QueuedCall:
 class _LaneThread:
     """The thread of one lane (a queue of calls to one node), which owns the lane's connection.
 
-    While no call is under way, the thread that submits a call also sends it, because waking this thread would cost
-    more. This thread sends the other calls, and reads all answers.
+    While the connection is open and no call is under way, the thread that submits a call tries to send it itself,
+    because waking this thread would cost more. This thread sends the other calls, and reads all answers.
 
     `put` and `end` are called under the lock of `Lanes`, which guards `_queue`, `_sent`, `_is_waiting` and
     `_is_over`.

@@ -1,4 +1,7 @@
-"""Connections to other nodes. Both sides prove who they are before anything else is sent."""
+"""Connections to other nodes. Both sides prove who they are before anything else is sent.
+
+The check of whether a node is still alive is an exception: it has a connection of its own, and needs no proof.
+"""
 
 import threading
 from collections.abc import Callable

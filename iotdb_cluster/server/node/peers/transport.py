@@ -134,7 +134,11 @@ class PeerTransport:
             return idle.pop() if idle else None
 
     def _give_back(self, place: Place, connection: PeerConnection) -> None:
-        """Keep the connection for the next call, and close those that were idle for too long."""
+        """Keep the connection for the next call, and close those that were idle for too long.
+
+        At most `IDLE_MAX_COUNT` are kept for one port of a node. If the transport is closed, the connection is closed
+        too.
+        """
         connection.allow_progress_until(inf)
         connection.idle_since_ms = now_ms = self._connector.now_ms()
         surplus = []

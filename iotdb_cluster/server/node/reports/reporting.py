@@ -409,8 +409,8 @@ def _group_report(
 def _stopped_since(found_at_ms: Mapping[NodeId, int], reachability: Reachability) -> set[NodeId]:
     """Return the peers that have not responded since a leader found their logs faulty, and told them to stop.
 
-    `found_at_ms` has the time of each finding. Before format 5, such a peer keeps running and may catch up, and is then
-    not returned.
+    `found_at_ms` has the time of each finding. A response within `_STOP_MS` after it does not count, because a peer
+    may need that long to stop. Before format 5, such a peer keeps running and may catch up, and is then not returned.
     """
     return {peer for peer, at_ms in found_at_ms.items() if not reachability.has_heard(peer, at_ms + _STOP_MS)}
 

@@ -157,7 +157,7 @@ def stored_aggregator(
 
 
 class SequentialAggregator:
-    """Runs several aggregators one after the other, so that only one holds memory."""
+    """Runs several aggregators one after the other, to limit the memory that they use at once."""
 
     def __init__(self, aggregators: Sequence[Aggregator]) -> None:
         self._aggregators = aggregators

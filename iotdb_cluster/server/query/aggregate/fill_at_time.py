@@ -25,7 +25,10 @@ from iotdb_cluster.types.schema import DataType
 
 
 async def filled_row(series: Sequence[KnownSeries], fill: Fill, sources: Sources) -> Rows:
-    """Return the row of the given series at the time that FILL names, with missing values filled in."""
+    """Return the row of the given series at the time that FILL names, with missing values filled in.
+
+    A value stays null if its rule finds no suitable points within the allowed distance.
+    """
     at, rules = fill.at, {rule.data_type: rule for rule in fill.rules}
     columns: dict[str, Column] = {}
     for data_type in dict.fromkeys(each.data_type for each in series):

@@ -92,7 +92,10 @@ async def results_of(
     rules: Rules,
     found: Mapping[int, SeriesAggregates],
 ) -> list[Column]:
-    """Return a result column for each aggregate call of a plan, computed from the partial aggregates in `found`."""
+    """Return a result column for each aggregate call of a plan, computed from the partial aggregates in `found`.
+
+    If a maximum or extreme is NaN and the rules prefer numbers, the points are aggregated again without NaN.
+    """
 
     async def of_numbers(call: StoredCall) -> Column:
         """Compute a call again, leaving out NaN values.

@@ -94,8 +94,8 @@ class _Panes:
     """The rows of one response (page) of a device scan, mapped to the windows of the query.
 
     Each row has the partial aggregates of one group of devices in one *pane*, which is a window of the scan. Panes
-    follow each other without gaps. If the windows of the query overlap or leave gaps, each of them consists of several
-    panes. Otherwise a pane is a whole window.
+    follow each other without gaps. If the windows of the query overlap or leave gaps, each of them consists of one or
+    more panes. Otherwise a pane is a whole window.
     """
 
     def __init__(self, page: DevicePage, groups: Positions, grid: Grid) -> None:

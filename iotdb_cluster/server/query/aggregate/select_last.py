@@ -150,7 +150,7 @@ def steps_of_few(
 ) -> Iterator[Step]:
     """Yield async functions that compute the rows of SELECT LAST one series at a time, which suits few series.
 
-    Each series of the plan that has a point gets a row.
+    Each series of the plan gets a row if it has a point that meets the condition.
     """
 
     async def rows_of(numbers: range) -> Rows:
@@ -184,7 +184,7 @@ async def _rows_of_few(
 def steps_of_many(sources: Sources, series: LastSeries, condition: Predicate | None) -> Iterator[Step]:
     """Yield async functions that compute the rows of SELECT LAST a column at a time, which suits many series.
 
-    Each series that has a point gets a row. The condition may only concern the time.
+    Each series gets a row if it has a point that meets the condition. The condition may only concern the time.
     """
 
     async def rows_of(numbers: range) -> Rows:

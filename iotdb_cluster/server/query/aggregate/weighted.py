@@ -5,7 +5,8 @@ changes the steps around it. So the points come from scans of devices, which mer
 devices that need no merge are read without the copy that a scan makes.
 
 A *cell* is the interval between two neighbouring borders of windows (`functions/cells.py`). A *table* holds the state
-of all calls that differ only in their series, with a row for each series. The *range* is the time that the cells cover.
+of the calls of one batch that differ only in their series, with a row for each series. The *range* is the time that the
+cells cover.
 """
 
 from collections.abc import Iterator, Sequence
@@ -98,7 +99,7 @@ class WeightedAggregator:
 
 
 class _Table(NamedTuple):
-    """The running state of all time-weighted calls that have the same formula, and so differ only in their series.
+    """The running state of a batch's time-weighted calls that have the same formula, and so differ only in series.
 
     `calls` has, for each row of `values`, the position of its call in the batch.
     """

@@ -42,7 +42,7 @@ class OpenRows(RemoteReader):
     def next_page(self, max_rows: int, max_bytes: int, deadline: Deadline) -> tuple[Rows, bool]:
         """Return the next rows, and whether they are the last.
 
-        Raises if the reader was closed or the deadline has passed.
+        Raises if the reader was closed. It may also raise if the deadline passes while more rows are read.
         """
         with self._using:
             if self._closing:

@@ -162,7 +162,7 @@ class Fragments:
         return found
 
     async def extent(self, request: calls.ExtentRequest) -> calls.ExtentAnswer:
-        """Return how many files and rows the requested series have in their time ranges, for EXPLAIN."""
+        """Estimate how many files and rows must be read for the requested series and time ranges, for EXPLAIN."""
         for path, _, _ in request.reads:
             paths.check_series(path)
         member = await self._level(request, self._deadline(request.timeout_ms))
@@ -257,7 +257,7 @@ class Fragments:
 
 
 def extent_of_reads(store: GroupStore, reads: Sequence[calls.Read]) -> calls.ExtentAnswer:
-    """Return how many files and rows the given reads would find in a store."""
+    """Estimate how many files and rows of a store the given reads must process."""
     found = reduce(Extent.with_more, [store.reads.extent(*read) for read in reads], Extent())
     return calls.ExtentAnswer(len(found.files), found.rows_in_files, found.rows_in_memory)
 

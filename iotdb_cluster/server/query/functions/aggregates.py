@@ -1,4 +1,7 @@
-"""All aggregate functions over groups of rows. Rows arrive batch by batch, and most functions keep none of them."""
+"""The aggregate functions over groups of rows. Rows arrive batch by batch, and most functions keep none of them.
+
+The time-weighted aggregates only get their result type here. `held_values.py` computes them.
+"""
 
 from collections.abc import Callable, Hashable, Iterator, Mapping, Sequence
 from typing import Protocol
@@ -113,7 +116,10 @@ def _check_merged_types(call: Call, known: Mapping[Expression, SqlType]) -> None
 
 
 def prefers_nan(name: str, data_type: DataType) -> bool:
-    """Tell whether a single NaN value makes the result NaN. Partial aggregates treat NaN as the greatest value."""
+    """Tell whether a function picks NaN over any number, because partial aggregates treat NaN as the greatest value.
+
+    That is so for `max_value` and `extreme` of FLOAT or DOUBLE values.
+    """
     return data_type in DECIMALS and name in (Function.MAX_VALUE, Function.EXTREME)
 
 

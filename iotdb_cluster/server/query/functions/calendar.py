@@ -49,7 +49,10 @@ class Calendar:
         return self._start + self._shift, self._end - 1 + self._shift
 
     def grids(self, numbers: range) -> Iterator[Grid]:
-        """Yield the windows with these numbers in order, as grids of equally long windows."""
+        """Yield the windows with these numbers in order, as grids of equally long windows.
+
+        A window without any duration, on a day that the time zone has skipped, is left out.
+        """
         if self.is_regular:
             if numbers:
                 start = self._start_of(numbers.start)

@@ -28,7 +28,9 @@ _GREATEST_FLOAT = float(np.finfo(np.float32).max)
 def with_typed_constants(call: Call, kinds: Mapping[Expression, SqlType], rules: Rules) -> Call:
     """Return a comparison with its constants converted to the type of the value that they are compared with.
 
-    The call's function must be in `COMPARING`. Raises an SQL error (401) if a constant cannot be converted.
+    Unless the rules say `converts_constants` and the value is a series, only two kinds of constants may be converted:
+    dates, and numbers that are compared with a floating-point value. The call's function must be in `COMPARING`. Raises
+    an SQL error (401) if a constant cannot be converted.
     """
     if call.name in SCALARS:
         kind_of(call, kinds)

@@ -63,7 +63,10 @@ class Layout:
 
 
 def constant_value(expression: Expression) -> Value:
-    """Evaluate an expression that contains no series. Integers stay integers."""
+    """Evaluate an expression that contains no series.
+
+    Integers stay integers, except in a division, an overflow or `% 0`.
+    """
     kind_of(expression, {})
     found = Batch(Rows(np.zeros(1, TIME), ()), Layout((), {})).computed(expression)
     known: Value = (found if isinstance(found, pa.Scalar) else found[0]).as_py()
@@ -73,7 +76,7 @@ def constant_value(expression: Expression) -> Value:
 class Batch:
     """A batch of rows in which expressions can be evaluated.
 
-    A subexpression that occurs several times is computed once.
+    A subexpression that occurs several times is computed once, unless an overflow or `% 0` splits the batch.
 
     If the rows are those of several devices, `ends` says where each one ends. No function looks beyond these borders.
     """

@@ -2,9 +2,10 @@
 
 In a time-weighted aggregate, each value is *held* until the next point, but for at most `max_gap`. A *step* leads from
 one point to the next. Its *amount* is the value multiplied by the time for which it is held, or the rise if the series
-is a counter. The difficulty is that steps cross the borders of windows, and that windows may overlap. So time is
-divided into *cells*, the intervals between all borders (see `cells.py`). For each series and cell, only the first
-point, the last point and two sums are kept.
+is a counter. With the method 'linear', the value instead follows a straight line to the next point, if that is within
+`max_gap`. The difficulty is that steps cross the borders of windows, and that windows may overlap. So time is divided
+into *cells*, the intervals between all borders (see `cells.py`). For each series and cell, only the first point, the
+last point and two sums are kept.
 
 The steps between the points of one cell are added up while the points are read. The steps across the edges of cells
 follow at the end, from the first and the last point of each cell. So a step is split exactly at the borders of windows,
@@ -232,7 +233,8 @@ class HeldValues:
     def _note_long_tails(self, held: Amounts) -> None:
         """Record `OPEN_END` for each series whose last point lies long before the end of the range.
 
-        A sensor that still reports has its last point close to the end, and needs no warning.
+        Only a last point that lies in the range and has a value counts. A sensor that still reports has its last point
+        close to the end, and needs no warning.
         """
         (rows,) = self._last.has_value[:, -2].nonzero()
         times = self._last.times[rows, -2]

@@ -1,4 +1,4 @@
-"""Arithmetic on arrays of any type, which keeps all digits of large integers."""
+"""Arithmetic on arrays of any type, which compares and subtracts large integers before any rounding."""
 
 import numpy as np
 from numpy.typing import NDArray
