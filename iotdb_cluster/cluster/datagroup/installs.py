@@ -9,7 +9,8 @@ invariant: it can serve the files of each install in its log. Three rules protec
   others, and the meta log may not know the move.
 - No files are merged while the log holds an install.
 - The log drops an install as soon as the data files cover it, because the store may delete its files from then on.
-  A follower without the entry then gets a snapshot.
+  A follower without the entry then gets a snapshot. Raft always keeps the log's last entry, though, and those that it
+  has not committed again since the start.
 """
 
 import hashlib

@@ -46,7 +46,8 @@ class LogKeeper:
     - The core sends all that its log has. So the log drops the first entry that an absent follower lacks, as soon as
       the missed ones are large. `WayChooser` is then asked at the return.
     - The archive gives way long before the disk is low. Without room, the log awaits a follower as far as it can.
-    - Neither keeps an install that the files cover (`installs.py`). So the archive never prevents a merge.
+    - Neither keeps an install that the files cover, unless the core still needs that entry (`installs.py`). So the
+      archive never prevents a merge.
 
     All methods are called in a turn.
     """

@@ -311,7 +311,8 @@ class DataGroupMember(RaftMember):
     def entries_saved(self, entries: Sequence[Entry]) -> None:
         """Record the install entries of slot moves among newly saved entries, and the format that the entries need.
 
-        The entries continue this member's log, so the files of an unfinished snapshot are discarded.
+        The entries continue this member's log, so the files of an unfinished snapshot are discarded, unless they are
+        still being pulled.
         """
         self._hooks.receiver.discard_pulled(self)
         self.installs.add(entries)
@@ -325,7 +326,9 @@ class DataGroupMember(RaftMember):
 
     @property
     def cannot_catch_up(self) -> bool:
-        """True while this replica refuses inserts, or its last copy has failed."""
+        """True while this replica may refuse inserts, because less than half of the disk reserve is free or its flushes
+        are stuck. Also True if its last copy has failed or waits for disk space.
+        """
         copy = self._hooks.receiver.reports().get(NodeId(self.group))
         has_failed_copy = copy is not None and (copy.has_failed or copy.lacks_room)
         return has_failed_copy or self.room.spare_bytes() < 0 or self.flushing.is_stuck
@@ -349,7 +352,7 @@ class DataGroupMember(RaftMember):
         """Replace the store's content by a snapshot, or by one of its steps. The member is suspended meanwhile.
 
         If the snapshot ends at or before the commit index, `installed` succeeds without any change. It fails at once if
-        the install cannot begin, such as during a flush.
+        the member is closed, or if the install cannot begin, such as during a flush.
         """
         if self.is_closed:
             installed.fail(UnknownGroup("this node left the group"))

@@ -43,7 +43,8 @@ class Member(snapshots.Member, Protocol):
 class GroupMoveState:
     """Applies the steps of moves at one member, and keeps what they need besides the slot states in the log.
 
-    - A leader refuses plans for slots that it does not serve, and flushes as soon as it applies a fence.
+    - A leader refuses plans for slots that it does not serve. It flushes as soon as it applies a fence, if the group
+      has a database in the fenced slots.
     - A follower refuses an install until it has the files (`installs.py`).
     - The offers of a source end with the last step of their move.
 
@@ -200,7 +201,10 @@ class GroupMoveState:
         return self._fences.get(move, self._member.store.covered.index)
 
     def offer(self, move: Move, snapshot: StoreSnapshot, history: OfferedHistory | None) -> Offer:
-        """Offer the files of a move until it is over. Raise `Busy` if it is over already. For any thread."""
+        """Offer the files of a move, at most until it is over. Raise `Busy` if it is over already. For any thread.
+
+        Like any offer, it ends earlier if its files are not read for a while.
+        """
         offer = self._sender.offer(self._member, snapshot, history)
         self._offers.setdefault(move.number, []).append(offer)
         if self._slots.states.lowest_rank(move) >= (move.number, LAST_RANK):

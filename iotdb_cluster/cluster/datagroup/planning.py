@@ -116,8 +116,9 @@ class PlannedBlock:
 class Prepared:
     """The payloads of the log entries for a batch of plans. No payload is larger than `entry_max_bytes`.
 
-    `results[i]` is the position of the payload for plan i, or the error that refused it. `databases` are those
-    that this batch creates, with their generations. Later plans of the batch may use them.
+    `results[i]` is the position of the payload for plan i, the error that refused it, or a `PlannedBlock` if the plan
+    is a single block. `databases` are those that this batch creates, with their generations. Later plans of the batch
+    may use them.
     """
 
     entry_max_bytes: int

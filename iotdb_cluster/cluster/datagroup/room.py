@@ -2,7 +2,8 @@
 
 A leader with less free space than `disk_reserve_mb` refuses writes and hands over to a member with more. Members report
 to their leader when they have less. The leader refuses writes if the members with enough space are no quorum. Below
-half of the reserve, a follower refuses even inserts from its leader, and jobs that need more space must wait.
+half of the reserve, a follower refuses even inserts from its leader (`DiskRoom.refuses` has the exceptions), and jobs
+that need more space must wait.
 
 The lower half of the reserve is for the way out: for deletions, and for the jobs that free their space.
 """
@@ -149,7 +150,9 @@ class DiskRoom:
         return self._context.clock.now_ms() < self._full_until_ms.get(peer, 0)
 
     def note_full(self, peer: NodeId) -> None:
-        """Record that another member has reported less free space than its reserve. For any thread."""
+        """Record that another member has reported less free space than its reserve, or stuck flushes. For any
+        thread.
+        """
         self._full_until_ms[peer] = self._context.clock.now_ms() + REPORT_VALID_MS
 
     def note_leader_commit(self, index: LogIndex, now_ms: int) -> None:

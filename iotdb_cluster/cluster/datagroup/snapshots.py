@@ -158,7 +158,10 @@ def file_snapshots(
 
 @dataclass(frozen=True, slots=True)
 class Refusal:
-    """The record that a follower has refused the last `count` snapshots. The next one is sent after `retry_at_ms`."""
+    """The record that the last `count` snapshots for a follower have failed. The next one is sent after `retry_at_ms`.
+
+    The follower may have refused them or not responded, or this replica could not offer its files.
+    """
 
     reason: str
     count: int
@@ -241,7 +244,7 @@ class SnapshotSender:
         self._context.peers.send_snapshot(to, member.group, encode_data_snapshot(image), done, on_progress)
 
     def _note_outcome(self, group: GroupId, to: Node, error: Exception | None) -> None:
-        """Record that a follower has taken or refused a snapshot, and when to retry. A refusal is logged unless it
+        """Record whether a snapshot for a follower has succeeded, and when to retry. A failure is logged unless it
         repeats the reason of the one before.
         """
         last = self._refusals.pop((group, to), None)

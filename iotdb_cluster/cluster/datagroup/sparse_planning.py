@@ -1,7 +1,7 @@
 """Prepares a sparse block, which lists its values one by one, for the log. The rules are those of `block_planning`.
 
-Python code runs only for each new series and each refusal. A loop over the measurements would cost as much as one over
-the values, because such a block often has about as many of each.
+Python code runs only for each new series, each refusal, and each large integer that a conversion may round. A loop over
+the measurements would cost as much as one over the values, because such a block often has about as many of each.
 """
 
 from dataclasses import replace

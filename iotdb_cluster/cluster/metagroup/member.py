@@ -107,7 +107,7 @@ class MetaGroupMember(RaftMember):
     async def execute(self, plans: Sequence[bytes], deadline: Deadline) -> list[Outcome]:
         """Propose encoded changes of the cluster's metadata, and return the outcome of each.
 
-        Raises `NotLeader` if this member does not lead.
+        Raises `NotLeader` if this member does not lead, unless it has refused all plans as invalid.
         """
         payloads: list[Payload] = []
         positions: list[int | RequestError] = []  # for each plan: the position of its payload, or why it is refused

@@ -5,7 +5,8 @@ deletion of a dropped database's data in its data groups.
 
 A DROP ends a generation and records a purge. Each data group that owns slots of the database deletes its share of the
 data, and reports that. The record is removed when all of these groups have reported. Until then the path cannot be
-created again, and its slots stay where they are. So no group ever has to keep two generations of a path apart.
+created again, and its slots stay where they are, unless their move had already reached the state *copied*. So no group
+ever has to keep two generations of a path apart.
 """
 
 from collections.abc import Iterable, Mapping

@@ -30,6 +30,8 @@ Each such path keeps its slots in the partition table, even after its database i
 class Spread(NamedTuple):
     """A log entry that spreads (shards) a database over at most `limit` data groups.
 
+    If `limit` is `AUTO_GROUPS`, the cluster chooses the number of groups.
+
     With `is_for_new`, the entry precedes the creation of the database, and has an effect only if that database does not
     exist yet and can be created.
     """

@@ -2,8 +2,9 @@
 
 Expiry deletes points for good, so a clock that is suddenly years ahead must not empty the database. The meta leader
 therefore records the clock regularly as a `TimeBase`. Whatever the clock gains beyond the cluster's *running time* is a
-*jump*. Expiry ignores a jump for a day of running time, and then catches up with it gradually. For example, after a
-jump of 10 days it stays 10 days behind for a day, and needs another day to catch up.
+*jump*, if it exceeds `TOLERANCE_MS`. Expiry ignores a jump for a day of running time, and then catches up with it
+gradually. For example, after a jump of 10 days it stays 10 days behind for a day, and needs another day to catch up.
+Only after a clock that was never set does expiry catch up all at once.
 
 A cluster cannot tell a clock that is wrong at its start from a time without power, nor a step of the clock from a time
 asleep. So all of these cases count as a jump.
@@ -56,7 +57,8 @@ class Jump(NamedTuple):
     def is_unusual(self) -> bool:
         """True if the jump is longer than a week, so that a person should check the clock.
 
-        This only affects reports: expiry treats all jumps alike.
+        Expiry treats all jumps alike. But an unusual one is reported, may make a DELETE with now() fail, and may delay
+        the results of continuous queries for empty windows.
         """
         return self.length_ms > USUAL_JUMP_MS
 
@@ -118,7 +120,8 @@ class TimeBase:
 
     @property
     def is_in_doubt(self) -> bool:
-        """True if the clock is over a day behind the trusted time, or has recently jumped ahead by over a week.
+        """True if the clock is over a day behind the trusted time, or is ahead of it and has recently jumped ahead by
+        over a week.
 
         A jump is recent until the cluster has run for a day since.
         """

@@ -273,9 +273,9 @@ class ContinuousQueries:
     def after_refill(self, change: RangesChanged) -> "ContinuousQueries":
         """Return the state after `restore --merge` has brought back the points of lost files.
 
-        The queries compute the restored time ranges again. Their loss records for these ranges are removed, and the new
-        computation lists again those that are still true. A loss record stays if its points may have expired, because
-        no computation could find that loss again.
+        The queries compute the restored time ranges again. Their `POINTS_MISSING` loss records for these ranges are
+        removed, and the new computation lists again those that are still true. A loss record stays if its points may
+        have expired, because no computation could find that loss again.
         """
         after = self._with_mended(
             change.database, change.refilled, lambda record: record.is_lost_file and record.id not in change.also_lost

@@ -55,7 +55,10 @@ class SeriesTimes:
 
 @dataclass(frozen=True)
 class IncompleteRecord:
-    """The time ranges of a database that lack points because of one lost file or one merged backup."""
+    """The time ranges of a database that lack points because of one lost file or one merged backup.
+
+    The record may also stand for several merged backups, if `with_record` has joined their records.
+    """
 
     database: Annotated[str, 1]
     id: Annotated[bytes, 2]

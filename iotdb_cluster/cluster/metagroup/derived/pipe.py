@@ -183,7 +183,7 @@ class Pipe(NamedTuple):
     def held_devices(self) -> frozenset[str]:
         """The full paths of the devices with a series that the centre cannot take.
 
-        The edge does not delete their expired points, because it has the only copy.
+        The edge has the only copy, so it does not delete their expired points unless a disk is low.
         """
         return frozenset(self.options.database + series.device for series in self.notes.left_out or ())
 
@@ -198,7 +198,9 @@ class Pipe(NamedTuple):
         return self.held_devices.intersection(rules)
 
     def with_deletes(self, spans: Sequence[MarkedSpan]) -> "Pipe":
-        """Return the pipe with these deleted time ranges or dropped series added to the deletes that it must replicate.
+        """Return the pipe with these deleted time ranges or dropped series added to its `deletes`.
+
+        A dropped series is not replicated: its record keeps the pipe from deleting the centre's points of that series.
 
         The time ranges of DELETEs that were pending before format 9 may have been joined into wider ones, so they do
         not count as exact.

@@ -30,11 +30,13 @@ class Protection(NamedTuple):
     """The values and labels (tags, attributes, aliases) in the receiving cluster that a pipe must not overwrite.
 
     That cluster, the centre, already had them when the pipe was created, or when the pipe adopted its target
-    database.
+    database. The centre's values are also protected in the time ranges in which the edge has lost files.
     """
 
     uncompared: tuple[MarkedSpan, ...] = ()
-    """The time ranges that were not compared since the pipe was created or adopted. All values are protected there."""
+    """The time ranges that were not compared since the pipe was created or adopted, or since the edge lost files
+    there. All values are protected in these ranges.
+    """
     values: SeriesRanges = SeriesRanges()
     """The series and time ranges in which the comparison has found different values at the centre."""
     labels: SeriesRanges = SeriesRanges()
@@ -94,8 +96,8 @@ class CentreExpiry(NamedTuple):
 class PipeNotes(NamedTuple):
     """What a pipe's sender has found out about the centre: protected values, series left out, and expired times.
 
-    In a `Pipe`, a field is None until a sender has stored it. In a `PipeAdvanced` entry, None means that the field
-    stays as it is.
+    In a `Pipe`, a field is None until a sender has stored it, and again once it is outdated. A report of lost files at
+    the edge also sets `protection`. In a `PipeAdvanced` entry, None means that the field stays as it is.
     """
 
     protection: Protection | None = None
