@@ -25,12 +25,15 @@ class OwnNode(Protocol):
         """Draw a new random identifier from `among`, unless other nodes may already know the present one."""
 
     async def take_new_identifier(self, among: range) -> None:
-        """As a joining node, draw a new identifier: the present one is in use, or gives a bad place on the ring."""
+        """As a joining node, draw a new identifier: the present one is in use, or gives a bad place on the ring.
+
+        It does nothing once the node knows its cluster or has received log entries.
+        """
 
     async def begin_joining(self) -> None:
         """Switch to joining: never bootstrap from now on, and accept the entries of an existing cluster.
 
-        It is safe to call this method again.
+        It is safe to call this method again. Raises `StartRefused` if this directory has begun to bootstrap a cluster.
         """
 
     def set_obstacle(self, obstacle: str | None) -> None:

@@ -46,12 +46,17 @@ class MetaReports:
         self._unsent: list[Payload] = []
 
     def report(self, key: object, payload: Payload, now_ms: int) -> None:
-        """Queue a report for the next `send`, unless a report with the same key was queued recently."""
+        """Queue a report for the next `send`, unless a report with the same key was queued recently, or this node has
+        no member of the meta group.
+        """
         if self._cluster.member is not None and self._repeats.allows(key, now_ms):
             self._unsent.append(payload)
 
     def send(self) -> None:
-        """Send the queued reports to the leader of the meta group in one call, or drop them if no leader is known."""
+        """Send the queued reports to the leader of the meta group in one call, or drop them if no leader is known.
+
+        If this node is the leader, it proposes each report itself.
+        """
         meta, payloads = self._cluster.member, self._unsent
         if meta is None or not payloads:
             return

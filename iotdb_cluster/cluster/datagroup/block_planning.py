@@ -55,7 +55,7 @@ class PreparedBlock:
         """Return the outcome for the original block: the refusals from its preparation, plus those in `applied`.
 
         `applied` is the outcome of the block's log entry. Its row numbers are translated to those of the original
-        block.
+        block. If `applied` is an error for the whole block, it is returned alone.
         """
         if not self.refusals or (applied is not None and not isinstance(applied, RowsNotWritten)):
             return applied

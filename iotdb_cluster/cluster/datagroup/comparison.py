@@ -7,8 +7,9 @@ points all the while, including at the entry at which the peer looked. In those 
 
 The first pass compares the saved checksums of whole *periods*, which are sets of files with overlapping time ranges. It
 *skips* a range that has rows in memory, a damaged file or no saved checksum. In a partition that is being written, the
-periods of both replicas form one chain up to the rows in memory, so the second pass reads each skipped range up to its
-first row in memory. The rest is left to a later comparison.
+periods of both replicas form one chain up to the rows in memory, so the second pass, in a format with
+`Feature.DISPUTE_VERDICTS`, reads the skipped ranges up to their first row in memory, within limits on time and size.
+The rest is left to a later comparison.
 
 A difference is reported only after both replicas have saved its time range as *disputed*, which protects their files
 from being dropped by a copy. `tests/models/disputes.py` searches these rules.
@@ -251,7 +252,10 @@ async def _exact_checksums(
 
 
 def _exact_checksum(member: DataGroupMember, present: PresentDatabase, span: MarkedSpan) -> Checksum | None:
-    """Return the checksum of a range, or None if it has rows in memory, a damaged file, or too much to read now."""
+    """Return the checksum of a range, or None if it has rows in memory, a damaged file, or too much to read now.
+
+    The result is also None if the range's files were replaced meanwhile, or if the replica is closed during the read.
+    """
     history, path = member.store.history, present.owner.path
     if present.has_rows_in_memory(span.first, span.last):
         return None

@@ -344,9 +344,11 @@ class CopyAttempt:
         return space_limit
 
     def _keep_replaced(self, own: Manifest, plan: CopyPlan, space_limit: SpaceLimit) -> None:
-        """Link files that are disputed, or may have the only copy of some rows, into the directory `damaged`.
+        """Link the disputed files that the copy replaces, and files that may have the only copy of some rows, into the
+        directory `damaged`.
 
-        Also write a note for `status` about each dispute whose files the copy replaces.
+        Also write a note for `status` about each dispute whose files the copy replaces without a person's choice, if
+        the format allows.
 
         This comes last, because a peer may name a dispute while the files are being fetched.
         """
@@ -413,6 +415,8 @@ class CopyAttempt:
     def _disputed_files(self, own: Manifest, after: Manifest) -> Iterator[DataFile]:
         """Yield the files that the copy replaces in disputed time ranges, or in a set of overlapping files that reaches
         into one.
+
+        The files of a database that `after` no longer has are left out.
         """
         kept = {file.directory_path for file in after.files}
         remaining_databases = {database.path for database in after.databases}
@@ -424,7 +428,7 @@ class CopyAttempt:
                 yield from (file for file in period.files if file.directory_path not in kept)
 
     def _last_copies(self, own: Manifest, plan: CopyPlan) -> Iterator[DataFile]:
-        """Yield the files that may have the only copy of some rows.
+        """Yield the files that may have the only copy of some rows, in the databases that remain after the copy.
 
         These are the replaced files that are damaged, or whose times the source has only in invalid files. Files with
         times that the source has lost count even if they stay in use, because a change of nodes would drop them.

@@ -83,7 +83,7 @@ class FileOffers:
     def offer_install(self, install: GroupStep, *, is_paged: bool = False) -> OfferedMove:
         """Let another member read the files of a move's install entry in this member's log. Any thread may call it.
 
-        The result and `is_paged` are as in `offer_move`.
+        The result and `is_paged` are as in `offer_move`, but `is_paged` is ignored if the entry names its files.
         """
         content = staged_content(self._member.store, install)
         return self._offer_staged(install.move, content, is_paged=is_paged and not install.names_files)

@@ -287,7 +287,7 @@ class Flusher:
         return self._is_fence_up() or member.store.history.is_copying or member.room.has_no_spare_now()
 
     def request(self) -> None:
-        """Flush after this turn, even if no limit is reached."""
+        """Ask for a flush, even if no limit is reached. It begins after this turn, or as soon as one is possible."""
         self._flushes.is_requested = True
 
     async def flush_up_to(self, index: LogIndex, deadline: Deadline) -> None:

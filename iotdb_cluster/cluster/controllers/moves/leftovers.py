@@ -46,7 +46,10 @@ class MoveLeftovers:
         self._moves_of(member).setdefault(move, None)
 
     async def delete(self, book: MoveBook) -> None:
-        """Schedule the deletion of the staged files of every move that has ended for this node's replica."""
+        """Schedule the deletion of the staged files of ended moves, once the replica can no longer need them.
+
+        A replica that lacks disk space for a snapshot may delete them at once.
+        """
         self._staged = {member: self._moves_of(member) for member in self._groups}
         now_ms = self._context.clock.now_ms()
         may_ask = now_ms >= self._ask_at_ms
@@ -65,7 +68,10 @@ class MoveLeftovers:
                         self._context.runtime.call_soon(partial(member.end_move, move))
 
     async def _give_up(self, member: DataGroupMember, move: int) -> bool:
-        """Delete the staged files of a move, unless the replica has its install entry. Return True if they are gone."""
+        """Delete the staged files of a move, and return True if they are gone.
+
+        They stay if the replica is closed, has the move's install entry in its log, or has applied a step of the move.
+        """
         runtime = self._context.runtime
         if not await runtime.run_in_turn(partial(member.moves.begin_giving_up, move)):
             return False

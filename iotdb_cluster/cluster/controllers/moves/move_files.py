@@ -59,7 +59,8 @@ class Fetch:
 
 
 class MoveCopier:
-    """Fetches a move's files: it hard-links those of this node's own source replica if it can, and pulls all others.
+    """Fetches a move's files: it hard-links those of this node's own source replica if it can, and those that the plan
+    reuses from an earlier node in this directory. It pulls the other missing files.
 
     The store reads each file once, as soon as it is here. So an offer costs only the files that are new in it.
 

@@ -73,7 +73,8 @@ class SourceChooser:
     - A member stays with the node that gave it the bulk, for as long as that node is likely to serve.
     - Before format 9, an install names one set of files. Then all members ask the same nodes in the same order.
 
-    Each `for_...` method returns an offer, or raises the refusal of the last node that it has asked.
+    Each `for_...` method returns an offer, or raises a `RequestError`, which is usually the refusal of the last node
+    that it has asked.
     """
 
     def __init__(

@@ -37,8 +37,8 @@ class ComparisonRounds:
     The verdict lists the time ranges in which the replica differs from each peer, and those in which a majority is
     against it.
 
-    A difference stays in the verdict until a comparison with the same peer finds that time range equal, or until that
-    peer leaves the group.
+    A difference stays in the verdict until a comparison with the same peer finds that time range equal, that peer
+    leaves the group, or the group no longer has the database.
     """
 
     def __init__(self, member: DataGroupMember) -> None:

@@ -192,7 +192,10 @@ class RepairController:
         return choice.outcome
 
     def unavailable_ranges(self) -> tuple[UnavailableReport, ...]:
-        """Return the damaged ranges that no other member serves. For any thread."""
+        """Return the damaged ranges that no other member serves, up to `REPORTED_RANGES` per replica.
+
+        Any thread may call it.
+        """
         return tuple(report for damaged in self._damaged.copy().values() for report in damaged.search.reports)
 
     def _other_voters(self, membership: Membership | None) -> list[NodeId]:
@@ -448,8 +451,9 @@ class RepairController:
         search: RangeSearch,
         accepted: UnknownCause | None,
     ) -> RangeOfferMaker:
-        """Check that `source` has lost no committed entries, and return the object that finds the time ranges which it
-        can repair.
+        """Return the object that finds the time ranges which `source` can repair.
+
+        If the format allows, it first checks that `source` has not committed other entries than this replica.
 
         Ranges that `source` itself marks as unreliable are taken only if their cause is the `accepted` one.
         """
@@ -471,6 +475,8 @@ class RepairController:
     ) -> None:
         """Fetch and test the other replica's files for the ranges that it serves, install them, and put the replica
         into use again.
+
+        If `offers` has plans to write single damaged files again, only these are carried out in this attempt.
         """
         group, store = member.group, member.store
         check = partial(self._check_fetched, store, search, takes_invalid=takes_invalid)

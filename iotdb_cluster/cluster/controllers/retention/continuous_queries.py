@@ -190,7 +190,8 @@ class ContinuousQueryController:
                 return  # The database moves, or was dropped.
 
     async def _report_lost_files(self, member: DataGroupMember, path: str) -> None:
-        """Report the time ranges of a database's lost files to the meta group.
+        """Report the time ranges of a database's lost files to the meta group, unless it knows them already or the
+        cluster's format cannot record them.
 
         The meta group records them as possibly incomplete. A later DELETE of such a range clears that record, so the
         record must be there before the DELETE is reported among the changes.

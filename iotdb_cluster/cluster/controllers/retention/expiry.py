@@ -4,7 +4,8 @@ Only the leader of a group looks at the time. It proposes entries that say up to
 expired, so all members drop the same points. Expired points never return, even if the time to live is extended. So the
 leader does not rely on its own clock alone: it asks the other nodes for the time, and leaves out recent jumps.
 
-A database that continuous queries or pipes read expires by `requests/continuous/guarded_expiry.py` instead.
+In a format with `Feature.WAITING_EXPIRY`, a database that continuous queries or pipes read expires by
+`requests/continuous/guarded_expiry.py` instead.
 """
 
 from collections.abc import Mapping

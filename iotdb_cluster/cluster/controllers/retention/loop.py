@@ -21,9 +21,9 @@ async def run_retention(
 ) -> None:
     """Run the time keeper, continuous queries and expiry whenever they are due, until `end` is done.
 
-    `queries` also expires the databases that continuous queries read, and `expiry` all others. A step of a query or a
-    round of expiry may wait until its timeout, so `time_keeper` and `expiry` also run between these steps. Neither
-    `queries` nor `expiry` runs before `time_keeper` is ready.
+    `queries` also expires the databases whose expiry must wait for continuous queries or pipes, and `expiry` all
+    others. A step of a query or a round of expiry may wait until its timeout, so `time_keeper` and `expiry` also run
+    between these steps. Neither `queries` nor `expiry` runs before `time_keeper` is ready.
     """
 
     async def between_steps() -> None:

@@ -259,9 +259,7 @@ def log_of(recovered: RecoveredGroup) -> RaftLog:
 
 
 def committed_in(recovered: RecoveredGroup) -> CommittedHistory:
-    """Return the commit index and the terms of the committed entries of a replica that is not open, from its recovered
-    log.
-    """
+    """Return the commit index and the terms of the committed entries of a replica, from its saved log."""
     index = max(recovered.commit_index, recovered.snapshot.index)
     return CommittedHistory(history_up_to(log_of(recovered).history, index), index)
 

@@ -77,8 +77,9 @@ class Joiner:
         """Ask to be added until the node is on the ring, is registered as a member's replacement, or is removed, or
         until `end` is done.
 
-        Raises `StartRefused` if a seed node refuses it and no other one that responds may add it, if it finds no node
-        to ask, or if `JoinGuard` finds two clusters.
+        Raises `StartRefused` if `JoinGuard` finds two clusters, or if this directory has begun to bootstrap a cluster.
+        Until the node has applied the cluster's bootstrap entry, it also does so if a seed node refuses it and no other
+        one that responds may add it, or if it finds no node to ask.
         """
         await self._ask_in_rounds(end)
         self._node.set_obstacle(None)

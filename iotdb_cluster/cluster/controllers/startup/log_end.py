@@ -39,7 +39,10 @@ def check_log_end(
 
 
 def _covered_entries(disk: Disk, manifests: Mapping[str, Manifest]) -> dict[str, tuple[LogIndex, Membership]]:
-    """Return the last log index that each store and the meta snapshot cover, with the membership at that index."""
+    """Return the last log index that each store and the meta snapshot cover, with the membership at that index.
+
+    A store whose manifest records no membership is left out, and so is a missing or damaged snapshot.
+    """
     covered = {
         directory: (manifest.covered.index, Membership.decode(manifest.context)[0])
         for directory, manifest in manifests.items()
