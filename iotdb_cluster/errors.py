@@ -1,6 +1,7 @@
 """The errors that the layers of this project share. Some modules define additional errors of their own.
 
-A `RequestError` concerns one request: the node answers it and continues. A `Fault` stops the node.
+A `RequestError` concerns one request: the node answers it and continues. A `Fault` stops the node, unless the code that
+meets it has a remedy, as for a damaged data file.
 """
 
 import errno
@@ -94,7 +95,7 @@ class RequestError(ClusterError):
 
 
 class MalformedInput(RequestError):
-    """Bytes from a socket, a peer or a file do not have the expected layout."""
+    """Bytes from a socket, a peer or a file do not have the expected layout, or hold an invalid value."""
 
 
 class UnknownVersion(MalformedInput):
@@ -136,7 +137,10 @@ class StorageGroupExists(PathExists):
 
 
 class MetadataRefused(RequestError):
-    """A schema change that contradicts the existing schema."""
+    """A request about metadata that is invalid, or that contradicts the present state.
+
+    The metadata may be the schema, a TTL, a job, a pipe or the list of nodes, for example.
+    """
 
     code = StatusCode.METADATA_ERROR
 
@@ -154,7 +158,7 @@ class StorageGroupUnknown(RequestError):
 
 
 class BlockMustBeSplit(StorageGroupUnknown):
-    """A block (a batch of rows) for several databases cannot be written in one step.
+    """A block (a batch of rows) for several databases, or a list of blocks, cannot be written in one step.
 
     The call had no effect; send a block for each database.
     """
@@ -163,7 +167,10 @@ class BlockMustBeSplit(StorageGroupUnknown):
 
 
 class ValueRefused(RequestError):
-    """A value that cannot be converted to the type of its series."""
+    """A value that is not accepted, such as one that cannot be converted to the type of its series.
+
+    Other examples are a timestamp in the wrong unit, and an invalid argument of a scan.
+    """
 
 
 class NeedsQuotes(ValueRefused):
@@ -173,7 +180,7 @@ class NeedsQuotes(ValueRefused):
 
 
 class WrongType(ValueRefused):
-    """A typed value that does not convert to the type of its series."""
+    """A value that does not convert to the type of its series. Unlike `ValueRefused`, it has the code 303."""
 
     code = StatusCode.METADATA_ERROR
 
@@ -222,25 +229,34 @@ class SqlTreeRefused(SqlError):
 
 
 class NotAuthenticated(RequestError):
-    """The caller has not proved who it is."""
+    """The caller, or the node that was called, has not proved who it is, or is not the expected node."""
 
     code = StatusCode.NO_PERMISSION_ERROR
 
 
 class NotReady(RequestError):
-    """The node does not know the partition table yet, or has not heard from a leader since it started."""
+    """The node cannot serve the request yet.
+
+    For example, it does not know the partition table, or a member has not applied an upgrade.
+    """
 
     code = StatusCode.PARTITION_NOT_READY
 
 
 class NoLeader(RequestError):
-    """No leader of the group could be reached. The call had no effect."""
+    """The call could not be served now, and had no effect.
+
+    Typically, no leader of the group could be reached. Other causes include a node that stops or waits for its disk.
+    """
 
     code = StatusCode.NO_LEADER
 
 
 class Unreachable(NoLeader):
-    """A node could not be connected to. Nothing was sent."""
+    """A node has not begun the call, so it had no effect.
+
+    For example, the node could not be connected to, did not take the whole request, or is stopping.
+    """
 
 
 class LookUpFailed(Unreachable):
@@ -264,7 +280,7 @@ NO_EFFECT_CODES = frozenset({NotReady.code, NoLeader.code, ReadOnly.code, Status
 class SlotMoving(NoLeader):
     """The slot (the unit of data that a data group owns) is not served where the request was sent.
 
-    The slot is moving to another group, has moved, or has no replicas yet.
+    For example, the slot is moving to another group, has moved, or has no replicas yet.
 
     The call had no effect. `GroupClient.retry_while_moving` routes it again. Subclasses name the other reasons for
     which a route is out of date. Another node learns only the `ErrorKind`, so it gets each subclass as this class.
@@ -284,13 +300,19 @@ class ChangeRunning(RequestError):
 
 
 class OutcomeUnknown(RequestError):
-    """The call was not answered in time. It may still take effect, at most once."""
+    """The call may have taken effect, wholly or in part, or may still do so, at most once.
+
+    Typically, it was not answered in time. Other causes include a broken connection, and a failure after a first part.
+    """
 
     code = StatusCode.TIME_OUT
 
 
 class DiskNearlyFull(RequestError):
-    """Less than `disk_reserve_mb` is free. Writes are refused; reads and deletes continue."""
+    """A disk lacks the room for a write, or for other work such as a flush, a copy or a move.
+
+    If less than `disk_reserve_mb` is free, writes are refused; reads and deletes continue.
+    """
 
     code = StatusCode.DISK_SPACE_INSUFFICIENT_ERROR
 
@@ -310,7 +332,10 @@ class TooManySeries(RequestError):
 
 
 class Busy(RequestError):
-    """A limit is reached. The call had no effect and may be repeated."""
+    """The call cannot be served now, for example because a limit is reached or other work is in its way.
+
+    It had no effect and may be repeated.
+    """
 
     code = StatusCode.NO_LEADER
 
@@ -334,7 +359,7 @@ class Overloaded(Busy, NoLeader):
 
 
 class FileDamaged(RequestError):
-    """A read needs a file that is damaged on this node."""
+    """A read or a copy needs data that is damaged or incomplete, on this node or at the source of the copy."""
 
     code = StatusCode.STORAGE_ENGINE_ERROR
 
@@ -346,7 +371,7 @@ class JobFailed(RequestError):
 
 
 class UnknownGroup(RequestError):
-    """This node is not a member of the requested data group.
+    """This node cannot serve the request for a data group, typically because it is not a member of that group.
 
     A request names a data group by its header, which is the group's first node.
     """
@@ -368,7 +393,7 @@ class WrongGroup(UnknownGroup):
 
 
 class Unsupported(RequestError):
-    """The server does not know this method or field value."""
+    """The server does not know this method or field value, or does not support the request in this case."""
 
     code = StatusCode.UNSUPPORTED_OPERATION
 
@@ -429,7 +454,11 @@ class RowsNotWritten(RequestError):
 
 
 class Fault(ClusterError):
-    """An error of this node itself. The node stops or refuses to start, and its message says what to do."""
+    """An error of this node itself.
+
+    Unless a caller handles it, as for a damaged data file, the node stops or refuses to start, and its message says
+    what to do.
+    """
 
 
 class AddressMissing(Fault):
@@ -514,7 +543,7 @@ class EntriesContradicted(UnfitReplica):
 
 
 class StartRefused(ClusterError):
-    """The user must fix something before the node can start, such as a bad setting or a port in use."""
+    """The user must fix something before a node or other program can start, such as a bad setting or a port in use."""
 
 
 class DirectoryUnfit(Fault, StartRefused):

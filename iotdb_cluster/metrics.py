@@ -54,7 +54,7 @@ class Metrics:
         return self._calls.get((service, method)) or self._calls.setdefault((service, method), Durations())
 
     def round_trips(self, peer: str) -> Durations:
-        """Return the histogram of how long another node takes to respond."""
+        """Return the histogram of how long another node takes to respond to a heartbeat."""
         return self._round_trips.get(peer) or self._round_trips.setdefault(peer, Durations())
 
     def refused(self, service: str, method: str, code: int) -> None:

@@ -283,7 +283,8 @@ async def while_advancing(
 def backoff_ms(attempt: int, first_ms: int, longest_ms: int) -> int:
     """Return the pause after attempt 0, 1, 2 and so on, which doubles each time up to `longest_ms`.
 
-    Without the pause, the waiting callers would flood the cluster with retries during a failover.
+    It is never shorter than `first_ms`. Without the pause, the waiting callers would flood the cluster with retries
+    during a failover.
     """
     return min(first_ms << min(attempt, 16), max(first_ms, longest_ms))
 

@@ -57,7 +57,10 @@ class Link:
         self._is_up = True
 
     def fail_after(self, count: int | None) -> None:
-        """Make the link fail once, after `count` more bytes have passed in both directions together."""
+        """Make one connection fail, after `count` more bytes have passed the link in both directions together.
+
+        None cancels a failure that has not happened yet.
+        """
         self._fails_after_bytes = count
 
     def _end_connections(self) -> None:

@@ -29,7 +29,7 @@ again.
 
 
 def load_and_lose(cluster: LocalCluster, data: Path, plot: Path, console: Console) -> bool:
-    """Run the scene on a cluster that is not started yet. Return True if nothing is missing or different."""
+    """Run the scene on a cluster that is not started yet. Return True if all points and SQL results are right."""
     sites = load_sites(data)
     line = TimeLine(console)
     with line.step(f"{NODE_COUNT} nodes are started"):

@@ -1,4 +1,7 @@
-"""The steps of scenes in which nodes join and leave. Each raises `CommandRefused` if it fails."""
+"""The steps of scenes in which nodes join and leave.
+
+A step that fails raises a `ClusterError`, usually `CommandRefused`.
+"""
 
 import time
 from contextlib import closing
@@ -75,7 +78,10 @@ def call_remove_node(cluster: LocalCluster, leaving: LocalNode, line: TimeLine) 
 
 
 def _result_of_removal(meta: Any, node: Any, line: TimeLine, guard: StallGuard) -> int:
-    """Call `removeNode` and return its code, retrying while another change runs or the meta group elects a leader."""
+    """Call `removeNode` and return its code, retrying after `ASK_AGAIN` and after any error that the node sends.
+
+    The node sends one, for example, while another change runs or the meta group elects a leader.
+    """
     while True:
         try:
             code: int = meta.removeNode(node)

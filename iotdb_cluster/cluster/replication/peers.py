@@ -42,7 +42,8 @@ class Peers(Protocol):
 
     Methods with `on_done` return at once. They call it exactly once, in any thread.
 
-    A timeout limits silence: a call goes on while its bytes move. Only heartbeats, votes and probes have a fixed time.
+    For most calls, a timeout limits silence: the call goes on while its bytes move. Control calls, such as heartbeats,
+    votes and probes, have a fixed time.
     """
 
     def send_message(

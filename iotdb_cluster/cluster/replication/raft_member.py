@@ -53,8 +53,8 @@ class RaftMember(ABC):
     """Base class of the members of the meta group and of data groups.
 
     The Thrift service `RaftService` reaches a member through its handler, `services.peers.raft.RaftService`. Coroutines
-    may run in any thread. Everything else runs in a turn, which is an iteration of the node's event loop
-    (`runtime.py`).
+    may run in any thread, and any thread may read some values, such as `leader`. The Raft core is stepped only in a
+    turn, which is an iteration of the node's event loop (`runtime.py`).
     """
 
     def __init__(self, context: Context, group: GroupId, header: Node | None, raft: Raft) -> None:
@@ -111,7 +111,7 @@ class RaftMember(ABC):
         """React after all committed entries of a step were applied. The default does nothing."""
 
     def after_turn(self, now_ms: int) -> None:  # noqa: B027 - as above
-        """Flush the state and compact the log if they have grown too large."""
+        """Do the upkeep after a turn, such as a flush or a compaction of the log. The default does nothing."""
 
     def entries_saved(self, entries: Sequence[Entry]) -> None:  # noqa: B027 - as above
         """React to entries that were added to the log, whether committed or not. The default does nothing."""
@@ -382,8 +382,8 @@ class RaftMember(ABC):
     async def outcomes_of(self, proposal: Proposal, deadline: Deadline) -> list[Outcome]:
         """Wait until a proposal is applied, and return its outcomes.
 
-        The deadline is extended as long as the term stays the same, and the leader makes progress in sending its
-        uncommitted entries to a quorum.
+        A deadline from `Deadline.after_silence` is extended as long as the term stays the same, and the leader makes
+        progress in sending its uncommitted entries to a quorum.
         """
         raft, term = self.raft, self.raft.term
 

@@ -49,7 +49,10 @@ class Steppable(Protocol):
 
     @property
     def should_batch(self) -> bool:
-        """True while an append call runs. New proposals could not be sent yet, so they should gather in a batch."""
+        """True while appends are in flight and no voter can take another one.
+
+        New proposals could not be sent yet, so they should gather in a batch.
+        """
 
     def step_all(self, events: Sequence[Event], now_ms: int) -> None:
         """Pass events to the Raft core, and carry out its effects.
@@ -95,7 +98,10 @@ class Runtime:
     # ---- any thread ----
 
     def post(self, group: GroupId, event: Event) -> None:
-        """Queue an event for a group's member in the next turn. If the group is gone by then, the event is refused."""
+        """Queue an event for a group's member. If the group is gone when the event is taken, the event is refused.
+
+        The next turn takes it, unless `turn_max_events` items wait before it.
+        """
         self._inbox.append((group, event))
         self._wake()
 
@@ -116,12 +122,15 @@ class Runtime:
             self._wake()
 
     def call_soon(self, work: Callable[[], object]) -> None:
-        """Run `work` in the next turn, before the events that are posted after it."""
+        """Run `work` in a turn, before the events that are posted after it.
+
+        That is the next turn, unless `turn_max_events` items wait before it.
+        """
         self._inbox.append(work)
         self._wake()
 
     def run_in_turn(self, work: Callable[[], T]) -> Pending[T]:
-        """Run `work` in the next turn, and return a `Pending` with its result or its `RequestError`."""
+        """Run `work` in a turn like `call_soon`, and return a `Pending` with its result or its `RequestError`."""
         result: Pending[T] = Pending()
 
         def run() -> None:
@@ -135,7 +144,10 @@ class Runtime:
 
     @property
     def backlog(self) -> bool:
-        """True if something waits for the next turn."""
+        """True if something needs another turn at once.
+
+        Batches that are not due, and events of `post_late` that nobody awaits, do not count.
+        """
         if self._inbox or self._batcher.is_due:
             return True
         return bool(self._late) and any(is_awaited() for _, _, is_awaited in tuple(self._late))

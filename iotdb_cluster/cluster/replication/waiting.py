@@ -14,7 +14,10 @@ Outcome = RequestError | None
 
 
 class NotLeader(NoLeader):
-    """This member does not lead its group, so the call had no effect. `leader` is the presumed leader."""
+    """The call had no effect, because the asked node does not lead the group, or because no leader was reached.
+
+    `leader` is the presumed leader, if one is known.
+    """
 
     def __init__(self, message: str, leader: NodeId | None) -> None:
         super().__init__(message)

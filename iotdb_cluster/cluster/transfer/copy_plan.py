@@ -6,12 +6,13 @@ period on neither side. Each such range is kept or fetched whole, because a sing
 overwritten value. The local candidates are called *holdings*: the store's files, and files that were fetched earlier or
 left by an earlier node.
 
-The result has exactly the visible points of the offer, whatever the receiver held before, because files are kept only
-if the checksum of their points, or their key (a digest of the files and their deletions), equals the source's. So the
-plan need not know what has happened to the points meanwhile, nor which replica is ahead. Snapshots, repairs, moves and
-backups all use it.
+In each time range, the result has exactly the visible points of that range's source, whatever the receiver held before.
+The reason is that files are kept only with a proof, such as that the checksum of their points, or their key (a digest
+of the files and their deletions), equals the source's. So the plan need not know what has happened to the points
+meanwhile, nor which replica is ahead. Snapshots, repairs, moves and backups all use it.
 
-The source of a time range is the offer itself, unless `range_sources.py` has chosen another one for it.
+The source of a time range is the offer itself, unless `range_sources.py` has chosen another one for it. That may be the
+receiver, which keeps its own points in a disputed range if it can.
 """
 
 import hashlib

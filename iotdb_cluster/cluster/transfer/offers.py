@@ -108,7 +108,8 @@ class OfferedFiles:
     def read(self, path: str, offset: int, length: int) -> bytes:
         """At most `length` bytes from `offset`; empty after the end.
 
-        Raise `PathNotFound` if no offer has the file, and `FileDamaged` if these bytes are damaged.
+        Raise `PathNotFound` if no offer has the file, and `FileDamaged` if the file is found to be damaged. Only the
+        checksum blocks that lie wholly within these bytes are verified, and only for a known data file.
         """
         self.expire()
         offer = self._acquire(lambda each: path in each.paths, reads_files=True)

@@ -4,7 +4,7 @@ One offer fixes the log index, the schema and the slots of a copy. But its repli
 time ranges, which the offer names as *unknown*. For these, the receiver asks *helpers*: its own store, and the other
 members. A helper is usually at another log index, so it may serve a range only with a proof that it has the points that
 the offer should have there. The proof is the same entry, a record that no entry in between has changed the range, or an
-equal saved checksum.
+equal saved checksum. A slot move needs no such proof (see `RangeSources`).
 
 For example, the leader offers entry 900 with Monday damaged, and a helper is at entry 950. If entries 901 to 950 only
 wrote to Friday, the helper serves Monday.

@@ -24,7 +24,10 @@ Messages and the check of certificates keep using the original host name.
 
 
 def redirect(hosts: Mapping[str, str]) -> None:
-    """Make this process connect to these hosts from now on, in place of the addresses that are their keys."""
+    """Make this process connect to these hosts from now on, in place of the addresses that are their keys.
+
+    An entry for the same address in the environment variable `CONNECT_TO_VARIABLE` takes precedence.
+    """
     _redirects.update(hosts)
 
 

@@ -56,7 +56,7 @@ def own_redirects(settings: Settings) -> dict[str, str]:
     """Return the host at which each port of this machine's node listens, for `dialer.redirect`.
 
     `local_ip` is for other machines. Behind NAT, or without a name server, it does not lead a machine to itself. The
-    result is empty if the node is reached at `local_ip` anyway.
+    result is empty if that host is `local_ip` itself.
     """
     host = host_to_reach(settings.bind_address)
     if host == settings.local_ip:

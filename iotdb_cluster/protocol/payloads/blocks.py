@@ -2,7 +2,7 @@
 
 A block holds rows of many devices. One part of it, the *layout*, names its devices and columns. The *heads* are its
 part about the columns. Many clients repeat the layout in every interval, and nearly all repeat the heads. So both are
-cached, and decoded only once.
+cached unless they are very large, and are not decoded again while they stay in the cache.
 """
 
 import struct
