@@ -50,7 +50,7 @@ def packed_rows(rows: Rows, data_types: DataTypes) -> PackedRows:
 
 
 def _is_matrix(rows: Rows, data_types: DataTypes) -> bool:
-    """Tell whether the rows are many short numeric columns of one type without nulls.
+    """Tell whether the rows are many short columns of one type other than TEXT, without nulls.
 
     Such columns can all be packed in a single conversion.
     """
@@ -92,7 +92,10 @@ def packed_column(rows: Rows, data_type: DataType) -> tuple[bytes, bytes]:
 
 
 def rows_that_fit(rows: Rows, max_bytes: int) -> tuple[int, int]:
-    """Return how many of the first rows fit into `max_bytes` when packed, and their approximate size."""
+    """Estimate how many of the first rows fit into `max_bytes` when packed, and return that number and their size.
+
+    The estimate counts null cells like values, and one byte per row for the bitmaps of all columns.
+    """
     arrays = [column.values for column in rows.columns]
     texts = [values for values in arrays if values.dtype.hasobject]
     width = (

@@ -1,6 +1,7 @@
 """The scalar functions of SQL, as a table from names to functions over Arrow arrays.
 
-Functions with `is_whole` need other rows, such as the previous one. They get the points of all rows of a query at once.
+Functions with `is_whole` need other rows, such as the previous one. They get the points of all rows at once, but
+with ALIGN BY DEVICE only those of one device.
 """
 
 import math
@@ -168,7 +169,10 @@ def _with_case(call: Call, array: Array) -> Array:
 
 
 def _compared(one: str, other: str) -> int:
-    """Compare strings as Java does: return the difference of the first unequal characters, or else of the lengths."""
+    """Compare strings: return the difference of the first unequal characters, or else of the lengths.
+
+    Java does the same, but with UTF-16 code units instead of code points.
+    """
     return next((ord(a) - ord(b) for a, b in zip(one, other, strict=False) if a != b), len(one) - len(other))
 
 

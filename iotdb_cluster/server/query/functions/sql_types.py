@@ -39,13 +39,13 @@ def stored_as(kind: SqlType) -> DataType:
 
 
 def stored_type(expression: Expression, known: Mapping[Expression, SqlType]) -> DataType:
-    """Return the type in which values of an expression are stored, or TEXT if the expression is always null."""
+    """Return the type in which values of an expression are stored, or TEXT if it has no type, like NULL."""
     kind = kind_of(expression, known)
     return DataType.TEXT if kind is None else stored_as(kind)
 
 
 def kind_of(expression: Expression, known: Mapping[Expression, SqlType]) -> SqlType | None:
-    """Return the type of an expression, given the types of its columns, or None if it is always null."""
+    """Return the type of an expression, given the types of its columns, or None if it has no type, like NULL."""
     if expression in known:
         return known[expression]
     match expression:

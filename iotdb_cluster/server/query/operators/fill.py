@@ -96,7 +96,7 @@ def _between_values(column: Column, rows: RowsByDevice, interpolate: Callable[[C
 class _Interpolated:
     """A stream that fills nulls by linear interpolation.
 
-    A batch is held back while it ends with a gap whose next value has not been read.
+    A batch is held back while it ends with a gap that follows a value, and whose next value has not been read.
     """
 
     def __init__(self, stream: RowStream, columns: Mapping[int, OutputColumn], guard: Guard) -> None:

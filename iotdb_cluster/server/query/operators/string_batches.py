@@ -15,7 +15,8 @@ def fitting_steps(guard: Guard, count: int, rows_of: Callable[[range], Awaitable
     """Yield async functions (steps) that together compute the rows of `count` windows or series, in order.
 
     Run each step before you take the next one. The first step tries all windows or series at once. A step whose strings
-    grow too long gives no rows, and is followed by steps that each compute a share of its range.
+    grow too long gives no rows, and is followed by steps that each compute a share of its range. A step for a
+    single window or series cannot be divided, so it raises `QueryTooLarge` if its strings exceed the memory limit.
     """
     waiting = [range(count)]
 

@@ -48,7 +48,7 @@ from iotdb_cluster.types.paths import split_series
 from iotdb_cluster.types.schema import DataType
 
 _NULL_IF_NULL = ARITHMETIC | {"negative", "abs", "cast"}
-"""The functions whose result is null if any argument is null."""
+"""Some of the functions whose result is null if any argument is null."""
 
 _CELLS_TOGETHER = 131_072
 """The maximum number of windows times columns when several scopes, such as devices, are aggregated at once.
@@ -309,7 +309,10 @@ def _divided_feeds(scope: Scope, feeds: Sequence[_Feed]) -> Iterator[tuple[list[
 
 
 def _ignores_other_rows(arguments: Sequence[Expression]) -> bool:
-    """Tell whether a call ignores the rows in which its own series have no value. The last argument decides this."""
+    """Tell whether a call is known to ignore the rows in which its own series have no value.
+
+    The last argument decides this: it must have a series, and no functions other than those in `_NULL_IF_NULL`.
+    """
     parts = list(parts_of(arguments[-1]))
     is_strict = all(part.name in _NULL_IF_NULL for part in parts if isinstance(part, Call))
     return is_strict and any(isinstance(part, Path) for part in parts)

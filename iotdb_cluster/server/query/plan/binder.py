@@ -138,7 +138,11 @@ class Binder:
         return [series_path(device, path) for path in dict.fromkeys(paths) for device in devices]
 
     def bind(self, catalog: Catalog) -> BoundQuery:
-        """Bind the query to the series in `catalog`. If there are none, the result has no scopes."""
+        """Bind the query to the series in `catalog`.
+
+        If there are none, the result has no scopes, except that SELECT LAST has one scope without series. Rules with
+        `needs_match` refuse such a query instead.
+        """
         if self._known is not None and self._known.catalog == catalog:
             found = self._known.bound
         else:

@@ -77,7 +77,8 @@ class DeviceBatches:
     async def edge_time(self, limit: RowLimit) -> int | None:
         """Return the timestamp of the `limit.count`-th newest or oldest stored row among all devices.
 
-        Only rows within the time range of the query's scans count. Returns None if there are fewer rows.
+        Only rows within the time range of the query's scans count. If there is only one scan, the rows must also meet
+        its condition on values. Returns None if there are fewer rows.
         """
         scans = self._source.scans
         scan = replace(
@@ -116,7 +117,7 @@ class DeviceBatches:
     def _answer(self, scope: Scope, rows: RowsByDevice) -> RowsByDevice:
         """Turn the rows of devices that share one scope into rows of the result, except for the column `Device`.
 
-        This applies HAVING, computes the outputs, and sorts and fills the rows of each device.
+        This applies HAVING, computes the outputs, and passes the rows to `_sorted_and_filled`.
         """
         self._finder.context.check()
         if scope.having is not None and len(rows):
@@ -134,6 +135,7 @@ class DeviceBatches:
         """Apply ORDER BY and FILL to the rows of each device.
 
         Linear FILL needs the order of time, so it runs before the sort. Previous FILL runs after the sort.
+        Except with previous FILL, the rows are not sorted here if the rows of all devices are sorted together later.
         """
         fill, order = self._bound.query.fill, self._order
         if fill is not None and fill.method is FillMethod.PREVIOUS:

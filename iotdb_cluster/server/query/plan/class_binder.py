@@ -89,8 +89,9 @@ class ClassBinder:
         self._caches.of(FewMatches).put((self._patterns, self._rules), is_few, len(self._patterns))
 
     async def bound(self, grants: frozenset[str] | None, seen: Callable[[Catalog], Catalog]) -> BoundQuery | None:
-        """Bind the statement to one sample of each class of similar devices, or return None if it needs all series.
+        """Bind the statement to one sample of each class of similar devices, or return None.
 
+        None means that the caller must bind all series, for example because the statement needs them or they are few.
         `seen` converts the matches of the patterns to what the user's statement sees, for example by removing
         unreadable series.
         """

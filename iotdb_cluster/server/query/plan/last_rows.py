@@ -58,6 +58,7 @@ class LastRows:
 
         The interval is measured only in the first call, in which `time` is `GREATEST_TIME`, because the backward scan
         needs it only then. That call also finds the last points of the following `scopes`, for later calls.
+        Conditions on values are not tested, so the last row that meets WHERE may be earlier.
         """
         if time < GREATEST_TIME:
             points = (await self._last_points([scope], time))[scope]
@@ -75,7 +76,10 @@ class LastRows:
         return LastRow(newest.time, step // row_count)
 
     async def _last_points(self, scopes: Sequence[Scope], until: int) -> dict[Scope, list[_LastPoint]]:
-        """Return the last point of each series up to `until`, by scope. Many scopes take about as long as one."""
+        """Return the last point of each series up to `until`, by scope. Many scopes take about as long as one.
+
+        Only the time range that spans the conditions of all `scopes` is searched. Series without a point are left out.
+        """
         firsts, lasts = zip(*map(self._bounds, scopes), strict=True)
         series = [each for scope in scopes for each in scope.series]
         points = iter(await self._last_of_each(series, min(firsts), min(until, max(lasts))))

@@ -132,7 +132,10 @@ def _comparison(
 
 
 def _value(data_type: DataType, value: object) -> Value | None:
-    """Convert a constant to a value of the series' type, or return None if that type cannot represent it exactly."""
+    """Convert a constant to a value of the series' type, or return None if that type cannot represent it exactly.
+
+    For FLOAT and DOUBLE, the constant must already be a float. For FLOAT, finite numbers beyond ±1e38 give None, too.
+    """
     match data_type, value:
         case DataType.BOOLEAN, bool():
             return value

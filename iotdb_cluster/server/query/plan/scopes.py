@@ -164,7 +164,7 @@ class Scope:
     def scanned(self) -> int | None:
         """Return n if the result has a row exactly where one of the first n series has a value and WHERE is true.
 
-        Returns None if some rows must be left out later.
+        Returns None if the plan cannot be sure of that, so that some rows may have to be left out later.
         """
         if self.pushed[1] is not None or self.is_sparse:
             return None
@@ -249,8 +249,8 @@ class BoundQuery:
     """A query that is bound to its series.
 
     `columns` are the selected columns, which may repeat. Rows have each column of `distinct` once. The first columns
-    hold the labels of the scopes, such as device names or tag values. `times` is the part of WHERE that only limits the
-    time, and the scopes have the rest.
+    hold the labels of the scopes, such as device names or tag values. `times` has the simple conditions on time that
+    `without_times` has split off from WHERE. The scopes have the rest, which may also limit the time.
     """
 
     query: Query

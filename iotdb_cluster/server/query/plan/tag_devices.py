@@ -54,10 +54,10 @@ def needs_devices_apart(query: Query) -> bool:
 def calls_by_device(calls: Sequence[Call]) -> dict[str, list[Call]]:
     """Return a copy of all aggregate calls for each device, restricted to the series of the device's machine.
 
-    A machine is the prefix of a device's path that FROM and wildcards have matched. A call has no series for a device
-    that lacks one of them. A call such as `avg(outlet.t - inlet.t)` belongs to the devices of its first path. In
-    `avg(*.t - hall.t)`, the paths do not match the same machines, so each of these devices gets all series of the
-    second path.
+    A machine is the prefix of a device's path that FROM and wildcards have matched. If a device lacks the series of
+    one path of a call, that path has no series in the device's copy. A call such as `avg(outlet.t - inlet.t)` belongs
+    to the devices of its first path. In `avg(*.t - hall.t)`, the paths do not match the same machines, so each of these
+    devices gets all series of the second path.
     """
     merged = dict.fromkeys(series for call in calls for series in merged_in(call))
     parts = {series: _DevicePart.of(series.name) for series in merged}

@@ -172,7 +172,11 @@ class RunningQuery:
 
 
 class FragmentCalls(Protocol):
-    """The calls to a member on another node. They change no data, so another member may be tried after a failure."""
+    """The calls to a member on another node.
+
+    They change no data, so a `ReadRequest` may be sent to another member after a failure. The other calls concern the
+    state of one node, such as an open reader.
+    """
 
     async def find_series(self, at: Node, request: SeriesRequest) -> SeriesAnswer:
         """Find the series that match the request's patterns, or list the schema as it asks. Raises `SlotMoving`."""

@@ -9,7 +9,7 @@ Each page uses the cheapest source that gives a correct result. A search from th
 last values. *Summaries*, which are precomputed hourly aggregates, cover long ranges. Otherwise the page is computed
 from the *parts* of the data files, each of which has the rows of one device in one row group. The measurements of a
 device may be stored in separate files, called *bands*. Bands without a wanted measurement are read only to learn
-whether a window has any row.
+whether a window has any row, unless the request has functions of whole rows, such as their count.
 """
 
 from collections.abc import Mapping, Sequence
@@ -162,7 +162,7 @@ class _PageAggregator:
     def _tables(self, functions: ColumnFunctions, bins: Bins, limits: PageLimits) -> dict[ColumnKey, GroupTable]:
         """Create an empty `GroupTable`, which collects partial aggregates, for each column.
 
-        The tables raise `TextsTooLong` once their strings exceed the limit of the page.
+        The tables raise `TextsTooLong` once their strings exceed the limit of the page, if the page can shrink.
         """
         strings = PageStrings(limits, len(bins), len(bins) * self._row_cells)
         return {key: GroupTable(key, wanted, bins, count_strings=strings.count) for key, wanted in functions.items()}

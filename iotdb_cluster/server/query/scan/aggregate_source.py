@@ -66,5 +66,8 @@ def without_end_values(functions: ColumnFunctions) -> ColumnFunctions:
 
 
 def _windows_suit_hours(width: int, origin: int, hour: int) -> bool:
-    """Tell whether most hours lie within one window. A `width` of 0 stands for one window over all time."""
+    """Tell whether the windows are aligned to whole hours, or are at least `_LEAST_UNALIGNED_HOURS` hours long.
+
+    Most hours then lie within one window. A `width` of 0 stands for one window over all time.
+    """
     return not width or not (width % hour or origin % hour) or width >= _LEAST_UNALIGNED_HOURS * hour
