@@ -1,7 +1,7 @@
 """Entries about nodes, their starts and groups, and the roster (members, partition table and groups) in a meta
 snapshot.
 
-All iteration is sorted, so that equal values have equal bytes on every node.
+Sets are written in sorted order, so that equal values have equal bytes on every node.
 """
 
 from iotdb_cluster.errors import MalformedInput

@@ -89,7 +89,10 @@ class ThriftClient(Channel):
         return BegunCall(method, seqid, self.begin_send(message), begun_at_s)
 
     def end_call(self, begun: BegunCall, timeout_ms: int, waited_ms: int = 0) -> Any:
-        """Wait for the answer to a call. `waited_ms` of the timeout have passed already."""
+        """Send the rest of a call, if there is any, and wait for the answer.
+
+        `waited_ms` of the timeout have passed already. They count only if the whole call had been sent.
+        """
         if not begun.unsent:
             return self.receive(begun.method, begun.seqid, timeout_ms, waited_ms)
         self.end_send(begun.unsent, timeout_ms)

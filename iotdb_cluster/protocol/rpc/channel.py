@@ -35,11 +35,12 @@ _SPEAKS_HTTP = "speaks HTTP, as the console's port does. Use a Thrift port of th
 class Channel:
     """A connected socket, used by one thread at a time. Any error closes it.
 
-    A call fails on silence, never on its size: its timeout begins again whenever its bytes move, or the other side
-    sends a progress note. Only `allow_progress_until` limits the whole call. `on_progress` gets the bytes that the
-    present call has moved so far.
+    A call fails on silence, never on its size: its timeout begins again whenever another `PROGRESS_BYTES` have moved,
+    or the other side sends a progress note. `allow_progress_until` limits the whole call. `on_progress` gets the bytes
+    that the present call has moved so far, and can end the wait by returning false.
 
-    `Unreachable` means that no complete message was sent, so the call had no effect. Later errors are `OutcomeUnknown`.
+    `Unreachable` means that the call had no effect: no complete message was sent, or the other side has refused the TLS
+    connection. Other errors after the call was sent are `OutcomeUnknown`.
 
     A machine without power or network does not end its connections. So `is_alive` is called now and then while an
     answer is missing, with the IP address of the other side (see `liveness_at`). If it returns false, nobody waits

@@ -110,8 +110,9 @@ class Service:
     def begin(self, call: Call, connection: Any, on_refusal: OnRefusal = lambda method, error: None) -> Any:
         """Run the handler of a call. Returns its result, or a coroutine.
 
-        If the method has no answer for errors (`Method.refused`), they are raised. Otherwise an error becomes that
-        answer, and `on_refusal` is called with it, unless an async handler has raised `UncountedRefusal`.
+        If the method has no answer for errors (`Method.refused`), they are raised. Otherwise a `RequestError` becomes
+        that answer, and `on_refusal` is called with it, unless an async handler has raised `UncountedRefusal`. Other
+        exceptions, such as a `Fault`, are always raised.
         """
         method = self.methods[call.method]
         if method.refused is None:

@@ -54,7 +54,10 @@ class TransportLimits:
 
 
 class MessageRefused(ClusterError):
-    """The bytes are no valid message, so the connection must end. `head` is the beginning of the message."""
+    """A message cannot be received, for example because its bytes are invalid. `head` is the beginning of the message.
+
+    The connection must end, except after a `MessageNotAdmitted` whose message was skipped.
+    """
 
     def __init__(self, message: str, head: bytes = b"") -> None:
         super().__init__(message)

@@ -43,7 +43,10 @@ class Patience:
         return monotonic() >= self.ends_at_s
 
     def restart(self) -> None:
-        """Restart the timeout, because the other side has a good reason for its silence."""
+        """Restart the timeout, because the other side has a good reason for its silence.
+
+        Like any progress, this never moves the end beyond `latest_s`.
+        """
         self.count(PROGRESS_BYTES)
 
     def count(self, moved_bytes: int) -> None:

@@ -67,7 +67,7 @@ class Stream:
 
     def tune(self) -> None:
         """Set the socket to send small messages immediately, and to notice within two minutes if the other machine is
-        gone while the connection is idle.
+        gone while the connection is idle. That can take longer on systems that lack some of the keepalive options.
         """
         self.socket.settimeout(None)
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)

@@ -2,7 +2,8 @@
 
 They read structs as all generated clients write them: fields in the order of their ids, required ones present, none
 unknown. For anything else, and for maps, they raise one of `GAVE_UP`. Then `BinaryWalk` reads the message again, and
-either accepts it or reports the mistake.
+either accepts it or reports the mistake. Only a list whose size is negative or exceeds the message's budget of elements
+raises `MalformedInput` at once.
 """
 
 import struct
@@ -21,7 +22,10 @@ Reader = Callable[[bytes, int, Budget], tuple[Any, int]]
 
 
 class NotCanonical(Exception):
-    """The bytes differ from what generated clients write. Never leaves this package."""
+    """A fast reader gives up, for example because the bytes differ from what generated clients write.
+
+    The readers that services register with `Codec.try_reader_first` raise it, too. `Codec` then uses a slower reader.
+    """
 
 
 GAVE_UP = (NotCanonical, struct.error, IndexError, UnicodeDecodeError)

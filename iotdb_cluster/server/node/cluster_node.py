@@ -348,6 +348,7 @@ class ClusterNode:
         """Bootstrap or join the cluster, record this start in the meta log, then monitor this node's membership.
 
         Returns when the node is removed, or after `end`. Raises `StartRefused` if it has no place in the cluster.
+        A node that was removed before this start only waits for `end`.
         """
         if self._stays_out:
             await self._end
@@ -429,9 +430,9 @@ class ClusterNode:
         self._controllers.membership.wake()
 
     async def hand_over(self) -> None:
-        """Transfer the leadership of this node's groups to other nodes, before a planned stop.
+        """Try to transfer the leadership of this node's groups to other nodes, before a planned stop.
 
-        The node serves meanwhile.
+        This waits at most `HAND_OVER_MS`. The node serves meanwhile.
         """
         await self._controllers.loop.stop.hand_over()
 

@@ -28,7 +28,7 @@ def init_mark(zone: str) -> str:
 def is_default_in(file: Path, zone: str) -> bool:
     """Tell whether the `time_zone` in a configuration file may have been written by a program instead of a user.
 
-    In a file from an old `init`, a user's later change of the value cannot be detected, so the result is True there.
+    If an old `init` wrote the setting, a user's later change of the value cannot be detected, so the result is True.
     """
     text = file.read_bytes().decode(errors="replace")
     setting = re.search(rf"(?m)^{re.escape(_OLD_COMMENT)}\r?\ntime_zone *:", text)

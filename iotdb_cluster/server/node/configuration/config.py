@@ -1,7 +1,8 @@
 """Reads the configuration of a node: a file in its configuration directory, and the variables that override it.
 
-The file is `iotdb-cluster.yaml`, or the `iotdb-cluster.properties` of IoTDB 0.10. Any mistake raises `StartRefused`,
-with one line that names the file or the variable, the key and the value.
+The file is `iotdb-cluster.yaml`, or the `iotdb-cluster.properties` of IoTDB 0.10. A mistake raises `StartRefused`,
+with one line that names the file or the variable, and usually the key and the value. Some mistakes cause only a notice,
+such as an unknown variable beside a file.
 """
 
 import ipaddress
@@ -321,7 +322,7 @@ def _find(place: Path) -> Path:
 
 
 def client_addresses(settings: Settings) -> list[str]:
-    """Return the `host:port` addresses that a node's child processes connect to: this node's, then the others'."""
+    """Return the `host:port` addresses for the HTTP gateway or a local client: this node's, then the others'."""
     own = address_text((settings.local_ip, settings.local_client_port))
     # The other machines usually have the same client port.
     members = [address_text((member.ip, settings.local_client_port)) for member in known_members(settings)]

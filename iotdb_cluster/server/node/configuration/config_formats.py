@@ -145,7 +145,7 @@ def _plain(name: str, value: str) -> str:
 
 
 class _StringLoader(yaml.SafeLoader):
-    """Reads every scalar but null as a string, and rejects a duplicate key, which YAML libraries silently drop."""
+    """Reads untagged scalars but null as strings, and rejects a duplicate key, which YAML libraries silently drop."""
 
     yaml_implicit_resolvers: ClassVar[dict[str, list[tuple[str, re.Pattern[str]]]]] = {  # type: ignore[misc]
         first: [(tag, pattern) for tag, pattern in resolvers if tag.endswith(":null")]
@@ -161,7 +161,11 @@ class _StringLoader(yaml.SafeLoader):
 
 
 def _properties(text: str) -> Iterator[tuple[str, str]]:
-    """Keys and values as `java.util.Properties.load` reads them: the last line of a key counts."""
+    """Yield the keys and values of a properties file in order, much as `java.util.Properties.load` reads them.
+
+    A repeated key is yielded each time, and the caller keeps the last value. Unlike Java, this drops the spaces at the
+    end of a value, and a backslash at the end of a comment joins the next line to that comment.
+    """
     logical = re.sub(r"(?m)(?<!\\)((?:\\\\)*)\\\n[ \t\f]*", r"\1", text.replace("\r\n", "\n").replace("\r", "\n"))
     for line in logical.split("\n"):
         stripped = line.strip(" \t\f")

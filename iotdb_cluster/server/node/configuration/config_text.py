@@ -48,7 +48,8 @@ def as_yaml(chosen: Mapping[str, object] | None = None, *, has_default_zone: boo
 def with_settings(file: Path, changes: Mapping[str, str]) -> bytes:
     """The content of a configuration file with some settings changed. Its other lines and its comments stay.
 
-    Raises `CommandRefused` if the file does not have one setting a line.
+    Raises `CommandRefused` if the new content does not read back as the old settings with these changes. That can
+    happen if the file is invalid, is saved as UTF-16, or does not have one setting a line.
     """
     before = data = file.read_bytes()
     for name, value in changes.items():

@@ -1,7 +1,8 @@
 """Resolves the relative paths in a configuration (docs/configuration.md, "Configuration").
 
-They start at the directory that the user named, also if that directory or its file is a symbolic link. Releases up to
-0.6.0 followed those links first. A node that has its data or its certificates at that earlier place keeps them.
+Paths of files start at the configuration directory that the user named, and `data_dir` at its parent, also if that
+directory or its file is a symbolic link. Releases up to 0.6.0 followed those links first. A node that has its data or
+its certificates at that earlier place keeps them.
 """
 
 import os
