@@ -48,7 +48,8 @@ class DeviceClasses:
 
     The devices of a class have the same matching series, the same grants, and the same values at the merged levels or
     tags. So a statement that is bound to one *sample* device of each class has the same columns and errors that it
-    would have with all devices. Queries in several threads may share this object.
+    would have with all devices. With `ClassCriteria.ignores_series`, the series may differ within a class. Queries in
+    several threads may share this object.
     """
 
     def __init__(self, criteria: ClassCriteria, matches: Mapping[str, DeviceMatches], tag_keys: TagKeys) -> None:

@@ -119,7 +119,9 @@ def _parents_among(devices: Sequence[str]) -> set[str]:
 async def find_matches(
     finder: RouteFinder, pattern: str, tags: Sequence[str] = (), *, matches_below: bool
 ) -> DeviceMatches:
-    """Return the matches of a pattern in the order of creation.
+    """Return the matches of a pattern, one database after the other, and within each in the order of creation.
+
+    In a sharded database, the devices are sorted by path instead.
 
     Only the named `tags` are kept, so that more devices have equal measurements and can share them.
     """

@@ -7,8 +7,9 @@ deletions.
 
 No write and no job has to notify this cache. Instead, each cached page records what it was computed from: its
 *dependencies*, which are files and deletions, and a digest of the rows in memory for each window. Each reader compares
-this record with what it sees now, and computes only the windows that differ, called *gaps*. So a late row causes its
-window to be recomputed once.
+this record with what it sees now, and computes the windows that differ, called *gaps*. So a late row causes its window
+to be recomputed, and a new file does the same for all windows that it overlaps. If a page has very many gaps, some
+unchanged windows between them are recomputed, too.
 """
 
 from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence

@@ -85,7 +85,8 @@ class RunFinder:
     async def has_many(self) -> bool:
         """Tell whether the patterns match more than `FEW_SERIES` series, and can be listed.
 
-        If they had few matches the last time, this returns False without counting.
+        A series counts once for each pattern that matches it. If the patterns had few matches the last time, this
+        returns False without counting.
         """
         if self._small.get((self._patterns, self._rules)):
             return False
@@ -104,7 +105,11 @@ class RunFinder:
         return self._small.put((self._patterns, self._rules), matches <= FEW_SERIES, len(self._patterns))
 
     async def runs(self, pattern: str, may_read: Callable[[str], bool] | None) -> Iterator[SeriesRun]:
-        """Return the readable matches of a pattern. The schema is searched lazily, while the caller iterates."""
+        """Return the readable matches of a pattern.
+
+        The schema of a local data group is searched lazily, while the caller iterates. The matches on other nodes are
+        fetched before this returns.
+        """
         rules = self._rules
         listing = Listing(
             pattern, rules.matches_below, Kind.SERIES, rules.in_creation_order, in_runs=True, joins_devices=True

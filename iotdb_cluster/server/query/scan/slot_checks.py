@@ -31,6 +31,8 @@ async def check_readable(
 
     The replica must have caught up with its leader. A slot that is fenced, because it is about to move and takes no
     more writes here, can be read until the meta group has assigned it to the other group.
+
+    Raises a plain `RequestError` instead if the group's data stems from another point in time than the meta log.
     """
     if member.slots.disagreement is not None or node.cluster.state.unknown_databases.found:
         _check_same_time(node.cluster.state, member, set(slots))

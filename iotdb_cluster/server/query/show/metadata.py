@@ -41,13 +41,13 @@ class MetadataQueries:
             raise MetadataRefused(refusal.message) from refusal
 
     async def paths(self, pattern: str | None) -> list[str]:
-        """Return the full paths that a prefix or pattern matches."""
+        """Return the full paths that a prefix or pattern matches, and that the user may see."""
         if pattern is None:
             raise MetadataRefused("ALL_COLUMNS needs a columnPath")
         return [path_text(series.path) for series in await self._matching(stored_path(pattern))]
 
     async def as_json(self) -> str:
-        """Return the tree of all series and databases as JSON, after a heading line."""
+        """Return the tree of the series and databases that the user may see as JSON, after a heading line."""
         state = await self._catalog.sync_meta()
         tree: dict[str, Any] = {ROOT: {}}
         for database in filter(self._sees, state.databases):

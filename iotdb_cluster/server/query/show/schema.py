@@ -311,7 +311,7 @@ class SchemaListing:
     # ---- nodes of the tree
 
     async def _tree(self, listing: Listing) -> dict[tuple[str, ...], str]:
-        """Return the node type of each listed node, and of all databases and their parents.
+        """Return the node type of each listed node, and of all databases that the user may see and their parents.
 
         The nodes are those of the path tree, each given as a tuple of names. A type is a word such as DEVICE or
         DATABASE.

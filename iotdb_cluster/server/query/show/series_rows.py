@@ -44,7 +44,8 @@ class SeriesRows:
     def of_runs(self, headings: Sequence[Heading], runs: Sequence[Listed]) -> Rows:
         """Return the rows of all series in `runs`, each of which is a device with a list of its measurements.
 
-        Devices with the same measurements differ only in their paths and tags, so the other cells are computed once.
+        Devices of one database with the same measurements differ only in their paths and tags, so the other cells are
+        computed once.
         """
         shared: list[Row] = []
         names: list[bytes] = []

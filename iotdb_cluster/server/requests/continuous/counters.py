@@ -121,7 +121,7 @@ class RunCounters:
         return [MarkedSpan(min(distant), max(distant))]
 
     def losses(self, cluster_format: int) -> Iterator[Loss]:
-        """Yield a loss record for each guess about a counter, such as a restart, and for unknown increases.
+        """Yield a loss record for each kind of guess about a counter, such as a restart, and for unknown increases.
 
         A loss record says that some results may be wrong or missing. Call this after all source series of the run were
         computed. Causes that `cluster_format` cannot store are left out.
@@ -173,7 +173,8 @@ class RunCounters:
 
         `reading` is the time of that reading, and `old_result` is the time of the last result stored up to the expiry
         time. Nothing is lost if the counter is new, or if a stored result already includes the increase, unless the gap
-        since the previous reading was too long for the query.
+        since the previous reading was too long for the query. But if the query has HAVING, or results have expired, a
+        counter without an old result may only seem new. A missing result at the reading then gives `FIRST_READING`.
         """
         is_new = not self._has_result(target, reading)
         if old_result is None:

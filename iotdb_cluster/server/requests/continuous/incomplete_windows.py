@@ -68,7 +68,7 @@ class IncompleteWindows:
         return found
 
     async def _reached_until(self, spans: Mapping[str, Sequence[MarkedSpan]]) -> dict[tuple[str, int], int]:
-        """Return the start of the last window that each time range with missing points can affect.
+        """Return, for each time range with missing points, the latest time at which an affected window may begin.
 
         `spans` has these ranges by source series. The result is keyed by the source's path and the end of the range.
 

@@ -1,8 +1,8 @@
 """Divides the source series of a continuous query into parts that are bound and computed independently.
 
 A `Source` is a set of series that must be computed together: one series, those of one device, or all. A `Part` is a
-batch of such sets. With parts, the number of source series has no limit, each output series can have its own data type,
-and a series that causes an error loses only its own results.
+batch of such sets. If a query can be divided, the number of its source series has no limit, each output series can have
+its own data type, and a series whose expression is refused costs only the results of its own `Source`.
 """
 
 from collections.abc import Hashable, Iterator, Sequence

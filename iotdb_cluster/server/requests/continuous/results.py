@@ -2,9 +2,9 @@
 
 Each decision concerns one *target*, which is an output series, and one *run*, which computes some consecutive windows.
 
-A result must never be replaced by one from fewer points. So a stored result is *frozen* once its window has lost
-points: by expiry, with a damaged file, or before the backup that it was merged from. Later changes in such a window
-cannot be applied, and are reported as a loss.
+A result must never be replaced by one from fewer points, unless a DELETE has removed those points. So a stored result
+is *frozen* once its window has lost points: by expiry, with a damaged file, or before the backup that it was merged
+from. Later changes in such a window cannot be applied, and are reported as a loss.
 
 With time-weighted aggregates, the points of a window include the earlier one whose value holds in it.
 """

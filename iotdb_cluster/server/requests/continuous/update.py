@@ -3,9 +3,10 @@
 The source series are computed in batches, called *parts*. A *target* is a series that gets results.
 
 A window may be computed many times, because points arrive late or are deleted. Meanwhile, its raw points may expire.
-The invariant is that a stored result is never replaced by one from fewer points. So for each part of the query,
-`WindowUpdate` computes the results, reads the stored ones, and only then asks how far the sources have expired.
-`results.ResultRules` decides from that what to write and what to remove. These terms are used:
+The invariant is that a stored result is never replaced by one from fewer points, unless a DELETE has removed those
+points. So for each part of the query, `WindowUpdate` computes the results, reads the stored ones, and only then asks
+how far the sources have expired. `results.ResultRules` decides from that what to write and what to remove. These terms
+are used:
 
 - The *reach* of a query is how far a point counts outside its own window. Only time-weighted aggregates have one.
 - The *cut* of a target is the last time at which a window may begin that has lost points by expiry.
@@ -115,8 +116,8 @@ class WindowUpdate:
     async def compute(self, part: BoundPart) -> list[BoundPart]:
         """Compute and store the results for one batch of source series (a part), and return an empty list.
 
-        If the values cannot be computed, return the halves of the batch, which the caller must compute instead. A batch
-        of one source is left out, and a query that cannot be divided raises the error.
+        If computing the values raises `ExpressionRefused`, return the halves of the batch, which the caller must
+        compute instead. A batch of one source is left out, and a query that cannot be divided raises the error.
         """
         if not part.copies:
             return []

@@ -1,4 +1,6 @@
-"""Aggregates long ranges from summaries, without opening data files (docs/internals/reads.md, "Long ranges").
+"""Aggregates long ranges from summaries where possible (docs/internals/reads.md, "Long ranges").
+
+Data files are opened only for the time ranges that no summary can serve.
 
 A *summary* is a file with precomputed aggregates of each series in a time range. A *run* is one of its records: the
 aggregates of one series over one hour, or over the whole summary. A *table* collects the partial aggregates of one

@@ -1,6 +1,7 @@
-"""Computes summaries, by the same aggregation as a query with windows of one hour.
+"""Computes summaries, by the same aggregation as a query.
 
-So only the points for which the files have no statistics are decoded, and an overwritten point counts once.
+So only the points for which the files have no statistics are decoded, and an overwritten point counts once. The windows
+are one hour long, or there is a single window if hourly statistics are ruled out in advance, for example by their size.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence

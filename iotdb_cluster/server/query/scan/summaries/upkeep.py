@@ -28,7 +28,8 @@ def write_next_summary(
     """Compute one summary that is missing or outdated. Return False if there is none, or no disk space for it.
 
     This does not run as a job of the store, so flushes and compactions go on meanwhile. `check` may stop the work by
-    raising an exception. Time ranges that contain a `postponed` file are left for later.
+    raising an exception. Time ranges that contain a `postponed` or damaged file are left for later, so the result is
+    also False if only such ranges need a summary.
     """
     databases = store.schema.databases()
     store.summaries.keep_only(databases)
