@@ -1,8 +1,8 @@
 """Computes the checksum of the visible points of data files, in bounded memory.
 
 A point is *visible* if it is neither deleted nor overwritten. This module checks the results of merges, so it shares
-only the reader of row groups and the conversion of widened series with them. `memory/visible_points.py` decides which
-points are visible.
+only basic code with them, such as the reader of row groups, the conversion of widened series, and the search for the
+devices that a deletion affects. `memory/visible_points.py` decides which points are visible.
 """
 
 from bisect import bisect_left

@@ -62,17 +62,17 @@ class Deletion:
         return clean < self.number and self.since <= last and first <= self.until
 
     def is_expiry(self, expiry_times: Container[int]) -> bool:
-        """Tell whether this deletion comes from a TTL, which will repeat it with a later end.
+        """Tell whether this deletion seems to come from a TTL, which will repeat it with a later end.
 
         `expiry_times` are the timestamps up to which the database's TTLs have deleted points
-        (`DeviceExpiry.all_times`).
+        (`DeviceExpiry.all_times`). Only the time range is compared, so a DELETE with the same range counts, too.
         """
         return self.since == LEAST_TIME and self.until in expiry_times
 
     def covers(self, other: "Deletion") -> bool:
         """Return True if this deletion includes every timestamp, bucket and device of `other`.
 
-        Paths are not compared.
+        Paths are not compared. Exceptions are compared as texts, so `other` must list each of this deletion's.
         """
         has_buckets = self.buckets is None or (other.buckets is not None and other.buckets <= self.buckets)
         has_devices = self.exceptions <= other.exceptions

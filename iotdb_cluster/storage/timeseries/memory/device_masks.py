@@ -46,8 +46,9 @@ def fixed_nodes(pattern: Pattern) -> tuple[str, ...]:
 def _matching_devices(devices: tuple[str, ...], pattern: Pattern) -> Iterator[tuple[Mask, str]]:
     """Yield masks of the sorted devices that match a pattern, each with the matching measurement or `WILDCARD`.
 
-    Only devices at and below the pattern's path before its first wildcard can match. If nothing but one or two `*`
-    follows that path, a binary search is enough, and no device is tested.
+    Only devices at and below the pattern's path before its first wildcard can match, and the parent of that path if the
+    pattern has no wildcard, because it may then name a series. If nothing but one or two `*` follows that path, a
+    binary search is enough, and no device is tested.
     """
     fixed = fixed_nodes(pattern)
     path, rest = ".".join(fixed), pattern.nodes[len(fixed) :]

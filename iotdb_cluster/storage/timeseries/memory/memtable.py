@@ -355,7 +355,7 @@ class MemoryTable:
         )
 
     def open_parts(self) -> list[MemoryBlock | WaitingRows]:
-        """Return the blocks and the waiting single rows, oldest first. It is quick enough to call under the lock."""
+        """Return the blocks, oldest first, then the waiting single rows. It is quick enough to call under the lock."""
         return [*self.blocks, WaitingRows(tuple(self.rows), self.clean)] if self.rows else [*self.blocks]
 
     def parts(self) -> list[tuple[DeviceRows, int]]:

@@ -188,7 +188,10 @@ class _Blocks:
         return _Points(rows[~is_deleted], numbers[~is_deleted], hashes[~is_deleted])
 
     def _are_deleted(self, name: str, rows: Positions) -> Mask | None:
-        """Return a mask of the `rows` in which a measurement is deleted, or None if no deletion affects it."""
+        """Return a mask of the `rows` in which deletions of the measurement `name` hide it, or None if there are none.
+
+        Deletions of all measurements of a device count only if `name` is `WILDCARD`.
+        """
         if name not in self._deleted_rows:
             return None
         is_deleted: Mask = (self._deleted_rows[name][rows >> 3] >> (rows & 7) & 1).astype(np.bool_)

@@ -99,7 +99,8 @@ class OrderingJob(CompactionJob):
     def _first_devices_of_other_tiles(self) -> list[str]:
         """Return the first device of each tile (file sorted by series) in this time range that the job leaves alone.
 
-        They are in ascending order. No new tile may reach across one of these devices.
+        They are in ascending order, without those that lie in the device range of an input tile. No new tile may reach
+        across one of the returned devices.
 
         Late points may touch tiles that are far apart, and a new range of series should not include the tiles between
         them.

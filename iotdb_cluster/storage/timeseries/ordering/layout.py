@@ -3,8 +3,8 @@
 The layout affects the cost of a query, never its result.
 
 A tile has neighbouring devices with similar columns, with all their measurements. There are two exceptions. A wide or
-sparse device is cut into *bands* of measurements, and a device or band that is too large for one tile is cut by
-time.
+sparse device with enough points is cut into *bands* of measurements, and a device or band that is too large for one
+tile is cut by time.
 """
 
 from collections.abc import Iterator, Sequence
@@ -71,7 +71,8 @@ class DeviceLoad(NamedTuple):
 class TileShape(NamedTuple):
     """The series and the row group length of one tile, a data file with few series over a long time.
 
-    If `slices` is more than 1, these series are cut by time into that many tiles with about the same number of rows.
+    If `slices` is more than 1, these series are cut by time into at most that many tiles, with about the same number of
+    rows of the largest device.
     """
 
     signature: Signature

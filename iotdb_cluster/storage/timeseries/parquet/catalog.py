@@ -116,7 +116,7 @@ class Catalog:
         return replace(self, file_sets={**self.file_sets, database: files})
 
     def needed_deletions(self) -> tuple[Deletion, ...]:
-        """The deletions that still affect one of the files."""
+        """The deletions that may still affect one of the files."""
         return tuple(
             deletion
             for deletion in self.root.deletions

@@ -1,6 +1,6 @@
-"""Tracks the damage that this process has found in the catalog of a store: its manifest and its schema file.
+"""Tracks the damage that this process has found in the catalog of a store: its manifest, pages and schema file.
 
-The store has both in memory, so its next flush writes them anew.
+The store has their content in memory, so its next flush writes them anew.
 """
 
 from collections.abc import Iterable

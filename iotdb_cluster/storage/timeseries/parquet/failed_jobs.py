@@ -81,7 +81,7 @@ class FailedJobs:
         self._due_at_ms = 0
 
     def forget(self, inputs: Iterable[str]) -> None:
-        """Forget the failures of inputs that are gone, because a job has succeeded or their points were deleted."""
+        """Forget the failures of these inputs, for example because a job has succeeded or their points were deleted."""
         if self.by_input:
             gone = set(inputs)
             self.by_input = {path: job for path, job in self.by_input.items() if path not in gone}

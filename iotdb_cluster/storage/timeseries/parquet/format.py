@@ -118,7 +118,7 @@ class DevicePart(NamedTuple):
 class Parts:
     """The parts of a file (each the rows of one device in one row group), in the order of their rows.
 
-    It has an array for each field of `DevicePart`.
+    It has an array for each field of `DevicePart` except `number`, which is the position in these arrays.
     """
 
     row_group: CompactInts

@@ -99,7 +99,7 @@ class DataFile:
     def with_clean(self, clean: int) -> "DataFile":
         """Return the entry with another `clean`, the number of the last deletion that was applied to the file.
 
-        This serves the renumbering of deletions. If the number is the same, no copy is made.
+        This is needed, for example, when deletions are renumbered. If the number is the same, no copy is made.
         """
         return self if self.clean == clean else replace(self, clean=clean)
 
@@ -112,8 +112,8 @@ OLDEST_FIRST = attrgetter("version", "name")
 class DatabaseContent:
     """One database: files sorted by version and name, and series in the order of creation.
 
-    The series are here only if the content is sent to another node; on disk they are in the schema file. Points up to
-    `expired` have expired: existing ones are deleted, and new ones are refused.
+    The series are here only if the manifest names no schema file, as in a backup or in content that is sent to another
+    node. Points up to `expired` have expired: existing ones are deleted, and new ones are refused.
     """
 
     path: str
@@ -277,7 +277,7 @@ def unframed(data: bytes) -> tuple[int, bytes]:
 
 @contextmanager
 def decoding_json(offset: int = 0) -> Iterator[None]:
-    """Turn each error that JSON of the wrong shape causes into `MalformedInput`."""
+    """Turn the usual errors that JSON of the wrong shape causes into `MalformedInput`."""
     try:
         yield
     except (ValueError, KeyError, TypeError, IndexError, RecursionError, RequestError) as error:
@@ -440,7 +440,7 @@ def _deletion(entry: list[Any], version: int) -> Deletion:
 
 
 def file_from_json(database: str, entry: list[Any], facts: FileFacts | None = None) -> DataFile:
-    """Decode the entry of a data file from the JSON of a manifest. Raise `ValueError` if it is invalid.
+    """Decode the entry of a data file from the JSON of a manifest. Raise `ValueError` or `TypeError` if it is invalid.
 
     A node's start runs this for each file, so it tests the types of all numbers at once.
     """

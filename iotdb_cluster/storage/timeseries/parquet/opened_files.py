@@ -169,17 +169,23 @@ class OpenedFiles:
         return frozenset(self._health.damaged)
 
     def note_checked(self, path: str) -> None:
-        """Record that all bytes of a file were read and are right. From now on, the file is mapped to memory."""
+        """Record that all bytes of a file were read and match their checksums.
+
+        From now on, the file is mapped to memory, unless it is recorded as damaged.
+        """
         self._health.unchecked.discard(path)
         self.forget(path)
 
     def note_damage(self, path: str, damage: Corruption) -> None:
-        """Record that a file is damaged. From now on, it is not mapped to memory."""
+        """Record that a file is damaged. Whenever it is opened again for a borrower, it is not mapped to memory."""
         self._health.damaged[path] = damage
         self.forget(path)
 
     def forget(self, path: str) -> None:
-        """Close a file that will be removed. The disk keeps its content while it is open."""
+        """Close a file wherever no thread has borrowed it, for example because it will be removed.
+
+        The disk keeps the content of a removed file while it is open.
+        """
         self._idle.forget((self._owner, path))
 
     def close(self) -> None:

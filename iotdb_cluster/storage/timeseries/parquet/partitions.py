@@ -196,8 +196,9 @@ def _divided(span: Span, own: _Loads, earlier: _Loads, settings: StoreSettings) 
 def _is_stored_by_kind(own: _Loads, crossing_cells: int, settings: StoreSettings) -> bool:
     """Tell whether a time range is filled by long files with different columns, so that it need not be halved.
 
-    The files of each set of columns must fit into one merge. `crossing_cells` are the cells of the files that cross the
-    middle of the range. Halving such a range would only cause these files to be written again.
+    The files of each set of columns must fit into one merge, and all files into `KINDS_MAX` merges. `crossing_cells`
+    are the cells of the files that cross the middle of the range. Halving such a range would only cause these files to
+    be written again.
     """
     limit = settings.partition_cells
     if crossing_cells <= limit or own.cells > KINDS_MAX * limit:

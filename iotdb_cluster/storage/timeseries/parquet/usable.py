@@ -69,9 +69,9 @@ class Miswritten(Corruption):
 
 
 def costs_rows(damage: Corruption) -> bool:
-    """Tell whether some rows of a damaged file are unreadable.
+    """Tell whether some rows of a damaged file may be unreadable.
 
-    A file whose rows can all be read must not be given up.
+    Only a `Miswritten` file with `has_rows` is known to have all its rows. Such a file must not be given up.
     """
     return not (isinstance(damage, Miswritten) and damage.has_rows)
 
