@@ -191,6 +191,12 @@ def test_a_bad_line_of_properties_is_named(tmp_path, text, expected):
     assert expected in refusal(tmp_path, text, "iotdb-cluster.properties")
 
 
+def test_a_backslash_continues_a_property_but_not_a_comment(tmp_path):
+    text = "# data in C:\\iotdb\\\nREPLICA_NUM=1\nCLUSTER_NAME=hall\\\n  #2\n"
+    settings = load(written(tmp_path, text, "iotdb-cluster.properties")).settings
+    assert (1, "hall#2") == (settings.replica_num, settings.cluster_name)
+
+
 def test_a_directory_without_or_with_two_configurations_is_refused(tmp_path):
     with pytest.raises(StartRefused, match="has neither"):
         load(tmp_path)

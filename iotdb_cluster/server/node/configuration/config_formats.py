@@ -164,16 +164,30 @@ def _properties(text: str) -> Iterator[tuple[str, str]]:
     """Yield the keys and values of a properties file in order, much as `java.util.Properties.load` reads them.
 
     A repeated key is yielded each time, and the caller keeps the last value. Unlike Java, this drops the spaces at the
-    end of a value, and a backslash at the end of a comment joins the next line to that comment.
+    end of a value.
     """
-    logical = re.sub(r"(?m)(?<!\\)((?:\\\\)*)\\\n[ \t\f]*", r"\1", text.replace("\r\n", "\n").replace("\r", "\n"))
-    for line in logical.split("\n"):
-        stripped = line.strip(" \t\f")
-        if stripped and stripped[0] not in "#!":
+    for line in _logical_lines(text):
+        if stripped := line.strip(" \t\f"):
             match = re.match(r"((?:\\.|[^\\=: \t\f])+)[ \t\f]*(?:[=:][ \t\f]*)?(.*)", stripped, re.DOTALL)
             if match is None:
                 raise StartRefused(f"{stripped}: is not KEY=VALUE")
             yield _unescaped(match[1]), _unescaped(match[2])
+
+
+def _logical_lines(text: str) -> Iterator[str]:
+    """Yield the lines of a properties file without its comments. A backslash continues any line but a comment."""
+    begun = ""
+    for line in re.split(r"\r\n|\r|\n", text):
+        content = line.lstrip(" \t\f")
+        if not begun and content.startswith(("#", "!")):
+            continue
+        backslashes = len(content) - len(content.rstrip("\\"))
+        if backslashes % 2:
+            begun += content[:-1]
+        else:
+            yield begun + content
+            begun = ""
+    yield begun
 
 
 def _unescaped(text: str) -> str:
