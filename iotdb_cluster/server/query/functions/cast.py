@@ -68,7 +68,7 @@ def _from_text(array: Any, to_type: DataType) -> Any:
     if to_type is DataType.BOOLEAN:
         lowered = pc.utf8_lower(texts)
         known = pc.is_in(lowered, value_set=pa.array(["true", "false", None]))
-        if not (known.as_py() if isinstance(known, pa.Scalar) else pc.all(known).as_py()):
+        if not (known.as_py() if isinstance(known, pa.Scalar) else pc.all(known, min_count=0).as_py()):
             raise pa.ArrowInvalid("a text is neither true nor false")
         return pc.equal(lowered, "true")
     return pc.cast(texts, ARROW_TYPES[to_type])
