@@ -66,7 +66,7 @@ MAY_WRITE = re.compile(r"\bINTO\b", re.IGNORECASE)
 _NO_MATCH = "matches no time series"
 """The words with which the 2020 dialect refuses a path without a match. That error has no code of its own."""
 
-_FIRST_WORDS = re.compile(r"(?:\s++|--[^\n]*+|/\*.*?\*/)*+(\w*)\s*(\w*)", re.DOTALL)
+_FIRST_WORDS = re.compile(2 * r"(?:\s++|--[^\n]*+|/\*.*?\*/)*+(\w*)", re.DOTALL)
 
 Time = int | datetime
 """A number since 1970 UTC in the unit of the cluster, usually milliseconds, or a datetime. Without a zone it is in the
@@ -748,9 +748,9 @@ class Session:
 
 
 def first_words(sql: str) -> tuple[str, str]:
-    """Return the first two words of a statement after any leading comments, in capitals.
+    """Return the first two words of a statement in capitals, skipping comments.
 
-    A missing word is empty. So is the second one if anything but white space, such as a comment, comes before it.
+    A word is empty if the statement ends before it, or has a symbol in its place.
     """
     found = _FIRST_WORDS.match(sql)
     assert found is not None, "all its parts are optional"
