@@ -2,8 +2,11 @@
 
 import itertools
 import time
+from decimal import Decimal
 from pathlib import Path
 
+import pyarrow as pa
+import pyarrow.parquet as pq
 import pytest
 from typer.testing import CliRunner
 
@@ -122,6 +125,23 @@ def test_verify_does_not_call_a_rounded_value_equal(run, sql, form, kind, kept, 
     sql("DROP DATABASE root.digits")
     example = f"root.digits.m.x at 2024-01-01T00:00:01.000Z: rounded to {stored} in the cluster"
     assert (1, [example, "2 points: 1 equal, 0 missing, 0 different, 1 rounded"]) == said(done)
+
+
+@pytest.mark.parametrize(
+    "values",
+    [
+        pa.array([2**64 - 1, 2**63, 7], pa.uint64()),
+        pa.array(map(Decimal, ["0.12345678901234567891", "0.1", "7"])),
+    ],
+    ids=["unsigned", "decimal"],
+)
+def test_verify_does_not_call_a_rounded_number_of_parquet_equal(run, sql, values):
+    pq.write_table(pa.table({"time": pa.array([T, T + 1, T + 2], pa.timestamp("s", "UTC")), "x": values}), "in.parquet")
+    command = "import", "in.parquet", "--prefix", "root.typed.d", "--types", "x=DOUBLE"
+    assert 0 == run(*command).exit_code
+    exit_code, lines = said(run(*command, "--verify"))
+    sql("DROP DATABASE root.typed")
+    assert (1, "3 points: 2 equal, 0 missing, 0 different, 1 rounded") == (exit_code, lines[-1])
 
 
 def test_verify_exits_with_2_if_it_cannot_compare(run):
