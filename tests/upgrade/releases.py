@@ -117,7 +117,7 @@ class Machine:
     def address(self):
         return f"{self.host}:{self.client_port}"
 
-    def start(self, release, seeds, *, joins=False, is_auto=False, **settings):
+    def start(self, release, seeds, *, joins=False, is_auto=False, replaces=None, **settings):
         settings.setdefault("replica_num", min(3, len(seeds)))
         settings.setdefault("disk_reserve_mb", 16)
         settings |= {
@@ -134,8 +134,9 @@ class Machine:
         (self.directory / "iotdb-cluster.yaml").write_text(json.dumps(settings))
         with (self.directory / "output.txt").open("a") as output:
             mode = "--auto" if is_auto else "-a" if joins else "-s"
+            replacement = () if replaces is None else (f"--replaces={replaces}", "--then-remove")
             self.process = release.python(
-                "-m", "iotdb_cluster", mode, "-c", self.directory, stdout=output, stderr=output
+                "-m", "iotdb_cluster", mode, *replacement, "-c", self.directory, stdout=output, stderr=output
             )
 
     def stop(self, number=signal.SIGTERM):

@@ -1,4 +1,4 @@
-"""Release 0.9.0 has the present format. So it shares a cluster with this release, and reads all that this one saves."""
+"""While a cluster has format 10, the releases 0.9.x work beside this one, and read all that this one saves."""
 
 import json
 import signal
@@ -10,7 +10,7 @@ from iotdb_cluster.apps.backup.archive import open_archive
 from iotdb_cluster.cluster.replication.optional_jobs import OPTIONAL_WORK
 from iotdb_cluster.cluster.replication.unfinished_jobs import UnfinishedJob, save_unfinished_jobs
 from iotdb_cluster.storage.logstore.disk import RealDisk
-from iotdb_cluster.types.formats import FORMAT_10
+from iotdb_cluster.types.formats import FORMAT_10, NEWEST_FORMAT
 from iotdb_cluster.version import VERSION
 from tests.apps.backup.conftest import Server
 from tests.apps.backup.published import DAY
@@ -28,6 +28,7 @@ from tests.upgrade.releases import (
     wait_until_changed,
     wait_until_settled,
 )
+from tests.upgrade.short_partitions import HELD_FORMAT
 from tests.upgrade.test_real_releases import (
     SHORT_LOG,
     THIS,
@@ -47,13 +48,8 @@ PARTITION_CELLS = len(PUMPS) * ROWS_A_DAY
 
 
 @pytest.fixture
-def old(tmp_path):
-    return Release.unpacked(FORMAT_10, tmp_path, RELEASE_0_9_0)
-
-
-@pytest.fixture
 def machines(tmp_path):
-    machines = [Machine(tmp_path / f"n{number}", "127.0.0.1") for number in range(4)]
+    machines = [Machine(tmp_path / f"n{number}", "127.0.0.1") for number in range(5)]
     yield machines
     kill_all(machines)
 
@@ -91,10 +87,13 @@ def saved_files(dest):
         return {file.digest for file in archive.load(archive.chosen(None)).files}
 
 
-def test_release_0_9_0_opens_a_directory_and_restores_a_backup_that_has_kept_its_files(old, machines, tmp_path):
+def test_release_0_9_0_opens_a_directory_and_restores_a_backup_that_has_kept_its_files(machines, tmp_path, monkeypatch):
+    monkeypatch.setenv(HELD_FORMAT, str(FORMAT_10))
+    old = Release.unpacked(FORMAT_10, tmp_path, RELEASE_0_9_0)
     machine = machines[0]
     server = Server((machine.host, machine.client_port))
     dest = tmp_path / "backup"
+    start_alone(machine, old)
     start_alone(machine, ShortPartitions(PROJECT, THIS.format, PARTITION_CELLS, may_order=False))
     pumps = write_days(server)
     server.run("backup", dest)
@@ -139,8 +138,10 @@ def test_release_0_9_0_opens_a_directory_and_restores_a_backup_that_has_kept_its
     assert pumps == pumps_in(server, "root.by_new")
 
 
-def test_nodes_come_and_go_during_a_rolling_upgrade_from_0_9_0_while_clients_write(old, machines):
-    first, second, third, newcomer = machines
+@pytest.mark.parametrize("commit", [RELEASE_0_9_0, None], ids=["0.9.0", "0.9.1"])
+def test_nodes_are_added_removed_and_replaced_during_a_rolling_upgrade_while_clients_write(machines, tmp_path, commit):
+    old = Release.unpacked(FORMAT_10, tmp_path, commit)
+    first, second, third, newcomer, successor = machines
     members = [first, second, third]
     for machine in members:
         machine.start(old, members, log_keep_entries=SHORT_LOG)
@@ -174,13 +175,23 @@ def test_nodes_come_and_go_during_a_rolling_upgrade_from_0_9_0_while_clients_wri
         old_status = ("-m", "iotdb_cluster.cli.main", "status", "--meta", f"{first.host}:{first.meta_port}")
         wait_for(lambda: old.python(*old_status).wait(120) == 0, "the old status passes", 120)
 
-        restart(second, THIS, members)
+        lost = newcomer.report().node.identifier
+        newcomer.stop(signal.SIGKILL)
+        members.remove(newcomer)
+        successor.start(THIS, members, joins=True, replaces=lost)
+        members.append(successor)
+        wait_until_changed(members)
         points = change_and_compare(5)
+        assert (FORMAT_10, False) == upgrade_of(first)[:2]
+
+        restart(second, THIS, members)
+        wait_for(lambda: upgrade_of(first)[1], "the upgrade is complete", 120)
+        points = change_and_compare(6)
     finally:
         for writer in writers:
             writer.stop()
     wait_until_settled(members)
-    assert (FORMAT_10, True, [VERSION] * 3) == upgrade_of(first)
+    assert (NEWEST_FORMAT, True, [VERSION] * 3) == upgrade_of(first)
     for machine in members:
         assert points == plant_in_replicas_of(machine)
         assert_nothing_is_lost(machine, writers)
