@@ -93,8 +93,8 @@ class AppendFile(Protocol):
 class Disk(Protocol):
     """A directory tree. Paths are relative to the node's directory and separated by `/`.
 
-    All methods raise `StorageFailure` if the disk fails, `FileNotFoundError` for a missing file, and `MalformedInput`
-    for a path that could leave the directory.
+    Unless their docstrings say otherwise, methods raise `StorageFailure` if the disk fails, `FileNotFoundError` if a
+    file that they need is missing, and `MalformedInput` for a path that could leave the directory.
     """
 
     def list_directory(self, path: str) -> list[str]:

@@ -1,4 +1,7 @@
-"""Log entries: a position, a kind, and a body that only the state machine reads."""
+"""Log entries: a position, a kind, and a body.
+
+Most bodies are read only by the state machine. Raft itself reads those of MEMBERSHIP and TERM_START entries.
+"""
 
 from collections.abc import Iterable, Mapping
 from enum import IntEnum
@@ -132,7 +135,7 @@ class Entry:
     """One entry of a Raft log.
 
     `body` is what follows IoTDB 0.10's entry header of 33 bytes. It is stored and forwarded as it came, without being
-    decoded.
+    encoded again.
     """
 
     term: Term
@@ -146,7 +149,7 @@ class Entry:
 
 
 def format_of(entries: Iterable[Entry]) -> int:
-    """Return the oldest format that has the kinds of all these entries."""
+    """Return the oldest format, from format 2 on, that has the kinds of all these entries."""
     return max([FIRST_FORMATS.get(entry.kind, FORMAT_2) for entry in entries], default=FORMAT_2)
 
 

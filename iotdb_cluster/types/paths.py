@@ -2,10 +2,12 @@
 
 A path is `root` followed by more nodes, joined by dots. A node is one level of a path. It holds one name, and has one
 stored form. A name with a dot, an asterisk or a quote of any kind is stored in back quotes, other names as they are. A
-back quote inside a name is doubled. Clients may use other quotes, or quotes that a name does not need. `stored_path`
-and `stored_node` convert the text of a client. All other functions accept the stored form only.
+back quote inside a name is doubled. Clients may use other quotes, or quotes that a name does not need. `stored_path`,
+`stored_node` and `stored_nodes` convert the text of a client, and `node_of` converts a bare name. The other public
+functions accept the stored form only.
 
-In a pattern, the node `*` matches exactly one node. A pattern that ends above a series matches everything below it.
+In a pattern, the node `*` matches exactly one node. In the 2020 dialect, a pattern that ends above a series matches
+everything below it. `patterns.py` describes the patterns of the current dialect.
 """
 
 import re
@@ -62,7 +64,10 @@ def stored_nodes(texts: Sequence[str]) -> tuple[str, ...]:
 
 
 def stored_path(text: str) -> str:
-    """Convert a path or pattern that a client wrote. Raise `PathIllegal` if the quotes are not balanced.
+    """Convert a path or pattern that a client wrote.
+
+    Raise `PathIllegal` if a node begins with a quote, but is not exactly one non-empty name in quotes. In any other
+    node, a quote is part of the name.
 
     Dots separate nodes, except inside quotes. The result may still be invalid: call one of the checks below.
     """
@@ -149,12 +154,15 @@ def check_measurement(name: str) -> None:
 
 
 def check_pattern(path: str) -> tuple[str, ...]:
-    """Split a pattern, prefix or full path into its levels. Raise `PathIllegal` if it can match nothing."""
+    """Split a pattern, prefix or full path into its levels.
+
+    Raise `PathIllegal` if it is malformed or too long, does not begin with `root`, or has a wildcard other than `*`.
+    """
     return _checked(path, "path", least_levels=1, wildcards=True)
 
 
 def path_above(paths: Iterable[str]) -> str:
-    """Return the longest path that all of these paths are below."""
+    """Return the longest path that all of these paths are below, or `root` if there is none."""
     levels = zip(*(nodes_of(path)[:-1] for path in paths), strict=False)
     return ".".join(nodes[0] for nodes in takewhile(lambda nodes: len(set(nodes)) == 1, levels)) or ROOT
 

@@ -3,8 +3,9 @@
 `*` matches one node, `**` one or more, and `a*` a name that begins with `a`. A pattern of the current dialect must
 match the whole path. One of the 2020 dialect also matches all paths below a match.
 
-A *node* is one level of a path. Plans (logged changes) and stores (the storage of replicas) know only the patterns of
-the 2020 dialect, whose only wildcard is `*`.
+A *node* is one level of a path. The path of a logged delete, and the deletions that a replica stores, are patterns of
+the 2020 dialect, whose only wildcard is `*`. From format 9 on, a logged delete may also carry the pattern of its
+statement, with any wildcards (`NamedSeries`).
 """
 
 from collections.abc import Sequence
@@ -22,7 +23,7 @@ BELOW = f".{ANY_NODES}"
 
 @dataclass(frozen=True, slots=True)
 class Pattern:
-    """A parsed and validated path pattern."""
+    """A parsed path pattern. `parse` and `of_statement` validate it, but the constructor does not."""
 
     path: str
     nodes: tuple[str, ...]
@@ -35,7 +36,7 @@ class Pattern:
     def parse(path: str) -> "Pattern":
         """Parse a pattern whose only wildcard is `*`, and which also matches all paths below a match.
 
-        Raises `PathIllegal` if it can match nothing.
+        Raises `PathIllegal` if it can match nothing, or has another wildcard.
         """
         return Pattern(path, check_pattern(path))
 
@@ -56,7 +57,7 @@ class Pattern:
     def wide(self) -> str:
         """A pattern whose only wildcard is `*`, and which matches at least the same paths.
 
-        Logged changes and the storage layer know only such patterns.
+        The path of a logged delete, and the deletions that a replica stores, must be such patterns.
         """
         nodes: list[str] = []
         for node in self.nodes:

@@ -39,7 +39,8 @@ def sum_of(checksums: Iterable[Checksum | None]) -> Checksum | None:
 class PeriodSummary:
     """What a replica tells others about a period, which is a set of its data files with overlapping times.
 
-    `checksum` is None if the replica has not read the period yet.
+    A summary may also stand for another time range, such as one whose points are still in memory. `checksum` is None if
+    the replica cannot give one, for example because it has not read the period yet, or a file of the period is damaged.
     """
 
     first: int

@@ -35,7 +35,7 @@ class PlanKind(IntEnum):
     CLOSE_FILE = 68
     """Between nodes only, sent to a data group's leader: the body of a CLOSE_FILE entry."""
     SET_TTL = 69
-    """Meta group. `str path | i64 milliseconds`: how long a database keeps its points; -1 for ever."""
+    """Meta group. `str path | i64 milliseconds`: the time to live of a database, device or pattern; -1 removes it."""
     EXPIRE = 70
     """Data group. `str path | i64 time`: the points of a database up to this time have expired."""
     BLOCK = 71
@@ -248,7 +248,10 @@ class DeleteStorageGroupPlan:
 
 @value
 class SetTtlPlan:
-    """Meta log: points of the database expire `ttl_ms` after their time. None means never."""
+    """Meta log: the points of a database, a device or a pattern expire `ttl_ms` after their time.
+
+    None removes the time to live of `path`. That of a wider pattern may then apply.
+    """
 
     path: str
     ttl_ms: int | None
@@ -289,7 +292,7 @@ class CheckReportedPlan:
 @value
 class TakeChangesPlan:
     """Data group's log: discards the changed time ranges of a database that were reported to the meta group in `round`,
-    and starts the next round.
+    and starts the next round. It has no effect unless `round` is the current one.
     """
 
     path: str

@@ -46,7 +46,8 @@ def below_series(device: str, series: str) -> BelowSeries:
 def kind_by_wording(code: int, message: str) -> ErrorKind | None:
     """Infer the `ErrorKind` of an error that came without one, from its status code and the words of its message.
 
-    Return None if the receiver need not tell the error from others with its code.
+    Return None if the code and the words match no kind. Callers recognise some of those errors themselves, for example
+    by `QUERY_KILLED` or `BEING_RESTORED`.
     """
     match code:
         case StatusCode.NO_LEADER if message.startswith((f"{SLOT} ", f"{MOVE} ")):

@@ -93,7 +93,10 @@ class JobStatus:
             raise ValueRefused(f"a text of a job has at most {TEXT_MAX_CHARACTERS} characters")
 
     def with_safe_texts(self) -> "JobStatus":
-        """Return the status with its texts cut to their limit, and without characters that a terminal must not get."""
+        """Return the status with its name, reason and incidents escaped, so that a terminal can show them safely.
+
+        The reason and the texts of the incidents are also cut to their limit, but the name is not.
+        """
         fault, drop = (each and each._replace(text=safe_text(each.text)) for each in (self.last_fault, self.last_drop))
         return replace(self, name=printable(self.name), reason=safe_text(self.reason), last_fault=fault, last_drop=drop)
 

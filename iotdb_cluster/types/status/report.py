@@ -260,9 +260,10 @@ class FailureCause(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class FailedJobReport:
-    """The background job of a replica, such as a flush or a compaction, that has failed most often.
+    """A background job of a replica, such as a flush or a compaction, that has failed or is paused.
 
-    The error message names series, so it appears only in the node's log.
+    Among the replica's jobs of one kind, it is the one with the most attempts. The error message names series, so it
+    appears only in the node's log.
     """
 
     header: NodeId
@@ -278,7 +279,7 @@ class FailedJobReport:
 
 @dataclass(frozen=True, slots=True)
 class ProcessReport:
-    """A process beside the node that keeps failing."""
+    """A process beside the node that keeps failing, or that cannot run on this processor."""
 
     name: str
     """`gateway` or `standard_sql`."""
