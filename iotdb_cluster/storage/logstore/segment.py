@@ -1,11 +1,11 @@
-"""The layout of a log segment: a header, then batches. Each batch is the data of one sync.
+"""The layout of a log segment: a header, then batches. Each batch is the data of one write.
 
 A batch header contains its position and continues the checksum chain, so that old data is never read as new data. Old
 data follows the last batch if the segment overwrites the file of an older one.
 
-The header also says up to where the segment was durable. So each batch is a durable mark for those before it. Damage
-after the last mark is a torn tail, as a crash leaves it. Damage before it is corruption. A batch without records is
-only a mark.
+The header also says up to where the segment was durable. So each batch is a durable mark for those that were synced
+before it. In the newest segment, damage after the marked batches is a torn tail, as a crash leaves it. Other damage is
+corruption. A batch without records is only a mark.
 """
 
 import struct
@@ -89,7 +89,10 @@ class SegmentHeader:
 
 @dataclass(frozen=True, slots=True)
 class Batch:
-    """The place of an undamaged batch (the records of one write) in a segment. Its records are `data[start:end]`."""
+    """The place of a batch (the records of one write) in a segment. Its records are `data[start:end]`.
+
+    They may be damaged or cut off if only the batch's header was checked, as `_read_batch_header` does.
+    """
 
     position: int
     start: int

@@ -34,7 +34,7 @@ def _mixed(h: int) -> int:
 
 
 def _tail_word(tail: bytes) -> int:
-    """Up to eight bytes as one word. Bytes above 127 are negative, so they set all higher bits."""
+    """Up to eight bytes as one word. Bytes above 127 are negative, so each inverts all higher bits."""
     word = 0
     for position, byte in enumerate(tail):
         signed = byte - 256 if byte > 127 else byte

@@ -31,7 +31,7 @@ _EMPTY_SHARE_DIVISOR = 10
 """Each bucket's weight is raised by the mean size of its database's buckets, divided by this number."""
 
 _GAP_SHARE = Fraction(3, 4)
-"""The largest weight of a slot that moves, as a share of the difference in load between the two groups.
+"""The largest weight of a slot that moves for balance, as a share of the difference in load between the two groups.
 
 A heavier slot would only reverse the imbalance.
 """
@@ -56,8 +56,8 @@ class Placement:
 
     `limits` has the maximum number of data groups for each sharded database, or `ALL_GROUPS`, or `AUTO_GROUPS`.
     `wanted` is the plan: the intended owner of each slot that is not simply balanced by the number of slots. `due` are
-    the databases that wait for a plan, or `root` for all. `round` counts the changes of `wanted` and `due`, so that a
-    plan for an earlier state has no effect.
+    the databases that wait for a plan, or `root` for all. `round` rises whenever a plan is requested or accepted, so
+    that a plan for an earlier round has no effect.
     """
 
     limits: Mapping[str, int] = field(default_factory=dict)
@@ -189,7 +189,7 @@ class Placement:
     ) -> dict[Slot, NodeId] | None:
         """Assign a database's buckets to the set of groups, among `choices`, that already holds most of its data.
 
-        Returns the owner of each bucket, or None if a node lacks the disk space for that.
+        Returns the owner of each bucket, or None if a node lacks the disk space for that, or its space is unknown.
         """
         groups = max(choices, key=lambda groups: sum([weights[slot] for slot in weights if owners[slot] in groups]))
         planned = evened(weights, owners, groups)

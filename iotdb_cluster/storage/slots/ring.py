@@ -21,7 +21,7 @@ def ring_order(nodes: Iterable[Node]) -> tuple[Node, ...]:
 
 
 def identifiers_from(ring: Sequence[NodeId], header: NodeId, replica_num: int) -> tuple[NodeId, ...]:
-    """The first `replica_num` nodes from the header's place on. The header itself need not be on this ring."""
+    """Up to `replica_num` nodes from the header's place on. The header itself need not be on this ring."""
     first = bisect_left(ring, header)
     return tuple(ring[(first + step) % len(ring)] for step in range(min(replica_num, len(ring))))
 

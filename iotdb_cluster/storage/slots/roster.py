@@ -98,12 +98,15 @@ class Roster:
         return frozenset(identifiers_from(self.staying, header, self.table.replica_num))
 
     def is_settled_group(self, record: GroupRecord) -> bool:
-        """True if the group has the members that it should have."""
+        """True if the group has the members that it should have, or if its header is leaving and owns no slot."""
         return self.wanted_members(record.header.identifier) in (None, record.members)
 
     @cached_property
     def change_under_way(self) -> str | None:
-        """A description of the change that must end before the ring may change again, or None if there is none."""
+        """A description of the running change of the ring or of a group's members, or None if there is none.
+
+        A removal or takeover must wait for that change, unless it is urgent.
+        """
         on_ring = sorted(self.leaving & self.table.identifiers)
         if on_ring:
             return f"node {on_ring[0]} is leaving"

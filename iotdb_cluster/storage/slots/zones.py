@@ -96,8 +96,9 @@ def _rating(order: Order, replica_num: int) -> _Rating:
 def _misplaced(order: Order) -> int:
     """Count the nodes that must move before added nodes can complete the repeating pattern of zones A, B, C, A, B, C.
 
-    The count is 0 unless there are two or three zones. With three zones, only this pattern survives the loss of any
-    zone. A rating that counted only the endangered groups would lead to rings that no later node can repair.
+    The count is 0 unless there are two or three zones. With three zones and three replicas, only this pattern survives
+    the loss of any zone. A rating that counted only the endangered groups would lead to rings that no later node can
+    repair.
     """
     counts = Counter(order)
     if not 1 < len(counts) <= LEAST_REPLICAS:
@@ -246,7 +247,8 @@ def _next_move(order: Order, replica_num: int) -> tuple[int, int, Order] | None:
     """Find a node whose move to another place on the ring spreads the groups better over failure zones.
 
     Returns its position, its new position and the resulting order of zones. Returns None if all data groups already
-    survive the loss of any zone, or if no move helps.
+    survive the loss of any zone, or if no move helps. Groups are judged as if they had at least `LEAST_REPLICAS`
+    members.
     """
     present = _rating(order, replica_num)
     if not present.is_unsafe:
@@ -266,7 +268,7 @@ def nodes_to_add(zones: Sequence[str], replica_num: int) -> tuple[Counter[str], 
 
     The result has the number of nodes to add to each present zone, and a list with the size of each new zone. A zone
     may have only a minority of each group's members. So its share of all nodes must not exceed the share that such a
-    minority has of a group.
+    minority has of a group. A `replica_num` below `LEAST_REPLICAS` counts as that number.
     """
     replica_num = max(replica_num, LEAST_REPLICAS)
     minority = (replica_num - 1) // 2

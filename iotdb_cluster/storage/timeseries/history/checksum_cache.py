@@ -62,7 +62,7 @@ class ChecksumCache:
                 self._unsaved[key] = checksum
 
     def keep_only(self, keys: Collection[bytes]) -> None:
-        """Forget all checksums except those with these keys. The next `save` writes the whole file."""
+        """Forget all checksums except those with these keys. The next `save` that writes replaces the whole file."""
         with self._lock:
             self._checksums = {key: checksum for key, checksum in self._loaded().items() if key in keys}
             self._unsaved = dict(self._checksums)

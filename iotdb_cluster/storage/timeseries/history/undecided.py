@@ -66,7 +66,7 @@ class UndecidedNotes:
 
 
 def count_undecided(disk: Disk) -> int:
-    """Return the number of notes on a node that say that differing replicas were replaced without a person's choice."""
+    """Count a node's notes that differing points may have been replaced without a choice; 0 if they are unreadable."""
     return len(_notes_on(disk))
 
 

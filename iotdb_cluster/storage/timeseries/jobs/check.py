@@ -102,6 +102,8 @@ def damaged_files(
 ) -> Iterator[tuple[DataFile, Corruption]]:
     """Decode the data files of a manifest, and yield each damaged file with its damage.
 
+    Files of format 1 are not decoded, but only compared with their checksums.
+
     `only` restricts the test to the files with these paths within the node's directory.
     """
     files = [file for file in manifest.files if only is None or f"{directory}/{file.directory_path}" in only]

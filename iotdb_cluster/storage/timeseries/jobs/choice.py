@@ -75,8 +75,7 @@ class Chooser:
     The first step looks in a batch of changed, and then deferred, partitions for files to merge, or to rewrite without
     deleted rows. The second step is a *round* through all deferred partitions, from the latest to the earliest. It also
     looks for *folds*, which rewrite much data for a few late or deleted points. A round runs only while `may_fold` is
-    true, and over as many choices as it needs. After a job was stopped because it took too long, the chooser picks
-    smaller jobs.
+    true, and over as many choices as it needs. After a merge was stopped early, the chooser picks smaller merges.
     """
 
     def __init__(self, settings: StoreSettings, cached_index: Callable[[DataFile], FileIndex | None]) -> None:
@@ -244,7 +243,7 @@ class Chooser:
         self._allow_larger_merges()
 
     def note_stopped(self, choice: Choice, *, is_memory_full: bool) -> None:
-        """Record that a job was stopped early, so that the next job is smaller or comes later.
+        """Record that a job was stopped early, which may make the next job smaller or delay it.
 
         If the job was a merge, the limit on the cells of a merge is halved. If full memory has stopped a rewrite, the
         next rewrite waits for twice as many flushes as the last one did, up to `_DOUBLINGS_MAX` doublings.
@@ -316,7 +315,9 @@ def _defer(databases: Sequence[Usable], idle: Sequence[PartitionWork]) -> IndexS
 def next_split(
     databases: Sequence[Usable], splits: Mapping[str, BucketSplit], most_bytes: float
 ) -> Choice | IndexSurvey | None:
-    """Choose the latest file that must be split because its devices will move to different groups.
+    """Choose a file that must be split because its devices will move to different groups.
+
+    The databases are searched in the given order, each from its latest file.
 
     Paused files, and files larger than `most_bytes`, are not chosen. If the search first reaches a file that is not
     paused and whose buckets are not known yet, return a survey that reads its index instead.

@@ -61,7 +61,7 @@ class CompactionTask:
 
 
 class _Stopped(Exception):
-    """The job stops early, because a flush is more urgent, or because the disk lacks space."""
+    """The job stops early, for example because a flush, a move or a copy is more urgent, or the disk lacks space."""
 
 
 class CompactionJob(Job):

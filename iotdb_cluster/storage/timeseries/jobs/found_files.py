@@ -110,6 +110,8 @@ def describe_file(disk: Disk, directory: str, path: str) -> FoundFile:
 def manifest_of(found: Iterable[FoundFile], covered: EntryId) -> Manifest:
     """Build a manifest that lists these files, without deletions or a schema.
 
+    Of several files with the same digest, only the newest is listed.
+
     A crash may have left the inputs of a compaction beside its result. So each file gets a version of its own. That
     number is also the file's `clean`, the last deletion that counts as applied to it, so that a deletion can be made to
     affect all files up to any chosen one.

@@ -60,7 +60,7 @@ class EmptyDirectories:
 
     def __init__(self) -> None:
         self.lock = Lock()
-        """The lock that is held while a data file or a directory is removed, or a move is recorded."""
+        """The lock that is held while this object removes a file or a directory, or while a move is recorded."""
         self._candidates: set[str] = set()
         self._is_closed = False
 

@@ -1,8 +1,9 @@
 """Proves that the new files of a job have exactly the points that they replace (docs/internals/storage.md, "Proofs").
 
 Replicas do not protect against a bug in this program, because each of them repeats it. So no catalog names a new file
-before it was read back, and compared with its inputs by other code than that which wrote it. The comparison uses
-checksums of the *visible* points, which are neither deleted nor overwritten.
+of a flush or compaction before it was read back, and compared with its inputs by other code than that which wrote it.
+The comparison uses checksums of the *visible* points, which are neither deleted nor overwritten. The conversion from
+format 1 has no such proof.
 
 Each function raises `JobFailed`, or returns the checksum of each new file.
 """
