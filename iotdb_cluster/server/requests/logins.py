@@ -101,7 +101,8 @@ class Logins:
     async def check(self, address: str, user: str, password: str) -> Login:
         """Check a user name and password, and return the login.
 
-        A failure raises `WrongLogin`, in the same way and after the same time whether the user exists or not.
+        A failure raises `WrongLogin`, in the same way and after the same time whether the user exists or not. But if
+        this node cannot catch up with the meta log to confirm the failure, that error is raised instead.
         """
         clock, name = self._context.clock, user[:NAME_MAX_CHARACTERS]
         begun_at_ms, known = clock.now_ms(), self._address(address)

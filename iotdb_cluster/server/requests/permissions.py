@@ -108,7 +108,7 @@ class Permissions:
         return NotPermitted(f"{_REFUSED} {needed} on [{', '.join(shown)}]{remedy}")
 
     def _grant_for_writes(self, lacking: Sequence[str]) -> str:
-        """Return the end of an error message: the GRANT that would allow a refused write.
+        """Return the end of an error message: a GRANT that would allow writing to the first of the `lacking` paths.
 
         It does not suggest WRITE_DATA, which would also let a program that only collects data delete points.
         """
@@ -186,7 +186,7 @@ class Permissions:
             )
 
     def require_current_password(self) -> None:
-        """Raise `NotPermitted` if the user's password has changed since the login.
+        """Raise `NotPermitted` if the user's password has changed since the login, other than by this session.
 
         A new password is how an administrator shuts out whoever has the old one. So such a session must not set the
         password again, or make itself another account.
@@ -198,6 +198,8 @@ class Permissions:
 
     def check(self, statement: sql.Statement) -> None:
         """Raise `NotPermitted` if the user may not run this statement, which is not a query.
+
+        The statements in `_CHECKED_ELSEWHERE` always pass here, because the code that executes them checks them.
 
         A type of statement that this method does not list is refused even to the main account. So if somebody adds a
         statement and forgets its privileges, its first test fails.

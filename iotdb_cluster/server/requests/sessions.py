@@ -21,7 +21,7 @@ CHECKED_SERIES_MAX_COUNT = 10_000
 
 
 class NotLoggedIn(RequestError):
-    """The session id names no open session."""
+    """The call has no usable session: its id or its connection has no open one, or the session's user was dropped."""
 
     code = StatusCode.NOT_LOGIN_ERROR
 
@@ -54,7 +54,7 @@ class Caller(Protocol):
 
 @dataclass(slots=True)
 class Session:
-    """The state of one login to the client port. Several connections may use it."""
+    """The state of one login to the client port. Several connections may use a session of the 2020 protocol."""
 
     id: int
     login: Login

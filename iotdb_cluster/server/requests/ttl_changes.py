@@ -33,7 +33,8 @@ class TtlChanges:
     async def set(self, path: str, ttl_ms: int | None, deadline: Deadline) -> None:
         """Set or remove the time to live of a database, device or pattern.
 
-        Older points are gone afterwards, unless continuous queries or pipes have yet to read them.
+        Older points of the devices that this TTL governs are gone afterwards, unless continuous queries or pipes have
+        yet to read them. Their age is measured without the recent forward jumps of the clock.
         """
         await self._cluster.catch_up(deadline)
         before, above = self._cluster.ready_state(), path.removesuffix(BELOW)

@@ -55,7 +55,10 @@ Rows without columns are skipped.
 
 @value
 class PlacedBlock:
-    """A block (rows of many devices), and the position of each of its rows in the client's write request."""
+    """A block (rows of many devices), and the position of each of its rows in the client's write request.
+
+    In a request of the current protocol with several tablets, each row has the position of its tablet instead.
+    """
 
     block: Block
     rows: Positions

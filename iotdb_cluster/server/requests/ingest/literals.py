@@ -104,7 +104,10 @@ def _type_of_new(constants: Sequence[Constant]) -> SqlType:
 
 
 def value_of(constant: Constant, kind: SqlType, name: str) -> bool | int | float | bytes:
-    """Convert a constant to a value of the given type. Raises `MetadataRefused` (303) if it does not fit."""
+    """Convert a constant to a value of the given type. Raises `MetadataRefused` (303) if it does not fit.
+
+    `WrongType` is raised instead for an INT64 beyond 2^53 that a FLOAT or DOUBLE would round.
+    """
     value = constant.value
     match kind, value:
         case DataType.BOOLEAN, (bool() | 0 | 1):

@@ -101,7 +101,10 @@ class Router:
             raise refusal or error from error
 
     async def to_device(self, device: str, plan: bytes, deadline: Deadline, *, may_create: bool) -> None:
-        """Send a plan to the data group of its device. With `may_create`, a missing database is created for it."""
+        """Send a plan to the data group of its device.
+
+        With `may_create`, a missing database is created for it, if the settings allow that and the plan is valid.
+        """
 
         async def attempt() -> None:
             database = self._cluster.state.database_of(device)

@@ -47,7 +47,10 @@ async def blocks_of_texts(
 
 
 class _Cells(NamedTuple):
-    """The values of a row that fit their series, and the error of the first one that does not."""
+    """The values of a row that fit their series, and the error of the first one that does not.
+
+    A malformed row, such as one that names a measurement twice, has no values and only an error.
+    """
 
     columns: Sequence[RowColumn]
     values: Sequence[bytes]

@@ -87,8 +87,8 @@ async def accept_pipe(call: PipeCall, step: PipeAccepted) -> PipeView:
 async def write_schema(call: PipeCall, writes: Writes, sender: Sender, wanted: PipeSchema) -> None:
     """Update the schema of the database that a pipe writes to: add series and tag keys, set properties, widen types.
 
-    A change that is impossible is skipped, such as a new series below another series. The sender notices that when it
-    reads the schema again.
+    Some impossible changes are skipped, such as a new series below another series. The sender notices that when it
+    reads the schema again. Others raise an error, for example if the memory limit for series is reached.
     """
     await _fenced_state(call, sender)
     target = sender.target.path

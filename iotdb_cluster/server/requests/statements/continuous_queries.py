@@ -187,7 +187,9 @@ async def add_query(node: NodeParts, query: ContinuousQuery, deadline: Deadline)
     """Check a new continuous query against the existing ones, and add it to the meta log.
 
     The check runs here, and not on each replica of the meta group. The entry carries a digest of the existing queries,
-    so the replicas only have to confirm that those have not changed since the check.
+    so the replicas only have to confirm that those have not changed since the check. In a cluster format without
+    `Feature.QUERY_UPKEEP`, an older kind of entry is written instead, which has no digest and which every replica
+    checks again.
     """
     for attempts_left in reversed(range(_ATTEMPTS)):
         await node.cluster.catch_up(deadline)

@@ -78,7 +78,10 @@ class DialectComparison:
         return []
 
     def of_series(self, query: Query, series: Iterable[KnownSeries]) -> list[str]:
-        """Return a sentence that names a series which a query reads only in the 2020 dialect, if there is one."""
+        """Return a sentence that names a series which a query reads only in the 2020 dialect, if one is found.
+
+        The test compares only the number of levels and the last node of each path, so it may miss such a series.
+        """
         if not self._is_wanted:
             return []
         expressions = [item.expression for item in query.items]

@@ -69,7 +69,7 @@ class BatchResult(NamedTuple):
 class Statements:
     """Parses and executes the SQL statements of all sessions of a node. Any thread may call it.
 
-    Queries stay open until they end, are closed, or their session ends.
+    Queries stay open until they end, are closed or killed, are idle for `reader_idle_ms`, or their session ends.
     """
 
     def __init__(self, node: NodeParts, writes: Writes, sessions: Sessions) -> None:

@@ -31,6 +31,8 @@ def unit_warning(statement: SetTtl, rules: Rules) -> str | None:
 async def coverage_warning(statement: SetTtl, state: MetaState, probe: SchemaProbe, rules: Rules) -> str | None:
     """Return a warning if a TTL rule applies to no device, or not to the device that it names, and otherwise None.
 
+    A named device that has a TTL rule of its own is no reason for a warning.
+
     The result may also be None because a lookup of the schema has failed.
     """
     above = statement.database.removesuffix(BELOW)

@@ -1,4 +1,7 @@
-"""Checks and audits the statements that change something, and passes each to the module that executes it."""
+"""Checks the statements that change something, and passes each to the module that executes it.
+
+The kinds of statement in `_AUDITED` are also written to the audit log.
+"""
 
 from collections.abc import Sequence
 from contextlib import AbstractContextManager, nullcontext
@@ -129,7 +132,8 @@ class UpdateExecutor:
 
         The privileges are always checked. Only GRANT, REVOKE and CREATE TIMESERIES are also checked for other errors.
 
-        The statement is written to the audit log here only if it is refused. Otherwise that happens when it runs.
+        A statement of a kind in `_AUDITED` is written to the audit log here only if it is refused. Otherwise that
+        happens when it runs.
         """
         try:
             await self._check(part)
