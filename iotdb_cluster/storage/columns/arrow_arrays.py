@@ -70,7 +70,7 @@ def devices_to_arrow(names: Sequence[str], positions: Values) -> Any:
 
 
 def column_from_arrow(chunked: Any, data_type: DataType | None) -> Column:
-    """Convert an Arrow column that was read from a file to a `Column`. `data_type` is None for timestamps.
+    """Convert a chunked Arrow array, such as a file's column, to a `Column`. `data_type` is None for timestamps.
 
     A dictionary-encoded column is not decoded, and becomes `CodedTexts`.
     """

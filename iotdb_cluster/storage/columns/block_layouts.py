@@ -1,6 +1,6 @@
 """Layouts, which say where each value of a request belongs in a block.
 
-A layout is used again if a later request repeats the same devices and fields.
+A caller may cache a layout, and use it again if a later request repeats the same devices and fields.
 """
 
 from collections.abc import Sequence

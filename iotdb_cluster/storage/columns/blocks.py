@@ -85,7 +85,7 @@ class DeviceRows:
     """Rows of many devices. The devices are sorted and distinct; `ends` holds the end of each device's rows.
 
     If a device has several rows with one time, the last one counts. Some functions need rows that are sorted by time.
-    Arrays may be big-endian. `columns` are `SparseColumns` if most cells would be empty.
+    Arrays may be big-endian. `columns` may be `SparseColumns`, which suit rows in which most cells would be empty.
     """
 
     devices: tuple[str, ...]
@@ -182,7 +182,7 @@ def _sliced(columns: Mapping[ColumnKey, Column], low: int, high: int) -> Mapping
 
 
 def counts_of(ends: Ends) -> NDArray[np.int32]:
-    """The number of rows of each device, from the ends of their rows."""
+    """Return the lengths of consecutive ranges from their ends, such as each device's rows or each text's bytes."""
     counts = ends.copy()
     counts[1:] -= ends[:-1]
     return counts
@@ -200,7 +200,7 @@ def rows_by_device(ends: Ends, rows: Positions) -> Iterator[tuple[int, Positions
 def rows_of(block: Block, devices: tuple[str, ...] = ()) -> DeviceRows:
     """Convert a block whose columns all have a type.
 
-    The arrays share its memory, except for TEXT and BOOLEAN. The values of a sparse block may be copied, too.
+    The times and values share its memory, except for TEXT and BOOLEAN. The values of a sparse block may be copied, too.
 
     If `devices` is given, it must equal the block's devices. The result then uses these string objects in place of the
     block's own.

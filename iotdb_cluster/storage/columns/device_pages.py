@@ -35,7 +35,11 @@ class Devices:
 
 @dataclass(frozen=True, slots=True, eq=False)
 class DevicePage:
-    """The rows of the first devices of a scan: by device in the order of the request, and then by time."""
+    """The rows of some devices, by device and then by time.
+
+    In the response to a scan, the devices are in the order of the request. Other code uses the class for other lists,
+    such as the devices in one chunk of a file, or series with the last point of each.
+    """
 
     counts: NDArray[np.int32]
     """The number of rows of each device that was read, which may be 0. At least one device was read."""

@@ -208,7 +208,10 @@ def compare(op: CompareOp, values: Values, data_type: DataType, constant: Any) -
 
 
 def compare_column(op: CompareOp, column: Column, data_type: DataType, constant: Any) -> Mask:
-    """Like `compare`, for the cells of a column. A string that is repeated in a file is compared once."""
+    """Like `compare`, for the cells of a column.
+
+    For `CodedTexts` with at least as many rows as dictionary entries, each entry is compared only once.
+    """
     if isinstance(column, CodedTexts) and len(column.dictionary) <= len(column.codes):
         return compare(op, column.dictionary.entries(), data_type, constant).take(column.codes)
     return compare(op, column.values, data_type, constant)

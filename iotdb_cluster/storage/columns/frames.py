@@ -19,7 +19,10 @@ _TEXT_BYTES = 90
 
 @dataclass(frozen=True, slots=True)
 class Points:
-    """The points of a series: strictly ascending times, and native values of the same length."""
+    """Times and native values of the same length, usually the points of one series with strictly ascending times.
+
+    `between` and `last` rely on that order. It need not hold for points that were taken from rows of several devices.
+    """
 
     times: Times
     values: Values
@@ -95,21 +98,21 @@ class Column:
 
 
 def last_of_equal(times: Times) -> Mask:
-    """True for the last of each run of equal times. The times must be sorted."""
+    """True for the last of each run of equal numbers, such as times. The numbers must be sorted."""
     keep = np.ones(len(times), dtype=np.bool_)
     np.not_equal(times[1:], times[:-1], out=keep[:-1])
     return keep
 
 
 def merged_times(sources: Sequence[Times]) -> Times:
-    """All times of some ascending arrays, each once."""
+    """All numbers, such as times, of some ascending arrays, sorted and each once."""
     # `np.unique` does not use that they ascend, and takes 70 times as long.
     times = np.sort(np.concatenate(sources), kind="stable")
     return times[last_of_equal(times)]
 
 
 def selection_of_latest(times: Times) -> NDArray[np.intp] | None:
-    """Positions that sort the times and keep the last of equal ones; None if the times are ascending already."""
+    """Positions that sort the times and keep the last of equal ones; None if the times ascend strictly already."""
     if len(times) < 2 or (times[1:] > times[:-1]).all():
         return None
     order = np.argsort(times, kind="stable")

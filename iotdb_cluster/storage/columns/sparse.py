@@ -120,7 +120,7 @@ class SparseColumns(Mapping[tuple[str, DataType], Column]):
 
     @classmethod
     def of(cls, count: int, parts: Iterable[tuple[DataType, Cells]]) -> "SparseColumns":
-        """Join cells in any order. Of several values for one row and measurement, the last one counts."""
+        """Join cells in any order. Of several values for one row, measurement and type, the last one counts."""
         by_type: dict[DataType, list[Cells]] = {}
         for data_type, cells in parts:
             by_type.setdefault(data_type, []).append(cells)

@@ -1,6 +1,7 @@
 """Values of the six types: converted from text, unpacked from the wire, and as numpy arrays.
 
-Arrays are native: bool, int32, int64, float32, float64, and for TEXT objects that are `bytes`.
+A *native* array has bool, int32, int64, float32, float64, or for TEXT objects that are `bytes`. An array from
+`unpacked_column` may still have the big-endian form of the wire.
 """
 
 import math
@@ -230,7 +231,8 @@ def object_array(values: list[bytes] | tuple[bytes, ...]) -> Values:
 def fitting(numbers: Values, data_type: DataType) -> NDArray[np.bool_]:
     """Tell which numbers a type can hold.
 
-    FLOAT holds all but the largest ones, although with fewer digits. BOOLEAN holds 0 and 1.
+    FLOAT holds all but the largest ones, although with fewer digits. BOOLEAN holds 0 and 1. An integer type does not
+    take a float that is so large that it may be a rounded integer, which for a double means beyond 2^53.
     """
     fits: NDArray[np.bool_]
     if data_type not in _WHOLE:

@@ -105,7 +105,7 @@ class WidenedSeries:
         return self._classes[narrow]
 
     def convert(self, rows: DeviceRows) -> DeviceRows:
-        """Convert each value to the present type of its series. If none needs that, return the same object.
+        """Convert each value to the present type of its series. If none needs that, the result may be `rows` itself.
 
         Joined rows in memory may have a value in two types. The wider one counts, because it was written later.
         """

@@ -1,4 +1,4 @@
-"""The disk of a running node: one directory, used by one process."""
+"""Access to the files of one directory, such as that of a node or a backup. One process at a time may write to it."""
 
 import ctypes
 import errno
@@ -310,7 +310,10 @@ class RealDisk:
         return RealAppendFile(path, descriptor, witness, size, self.ballast)
 
     def reuse(self, old: str, new: str, data: Bytes) -> RealAppendFile:
-        """Durably replace the beginning of a file that nobody needs any more by `data`, and give it a new name."""
+        """Durably replace the beginning of a file by `data`, and rename the file if `new` differs from `old`.
+
+        Either nobody needs the file any more, or `data` is its own content, which is written again in place.
+        """
         with _as_storage_failure("reuse", old):
             descriptor = os.open(self._writable("reuse", old), os.O_WRONLY | os.O_CLOEXEC)
             try:
@@ -339,7 +342,7 @@ class RealDisk:
             self._sync_directory(full.parent)
 
     def rename(self, old: str, new: str) -> None:
-        """Rename a synced file and sync both directories. An existing `new` is replaced."""
+        """Rename a synced file or directory, and sync both parent directories. An existing file `new` is replaced."""
         source, target = self._writable("rename", old), self._writable("rename", new)
         with _as_storage_failure("rename", old):
             self._make_directory(target.parent)

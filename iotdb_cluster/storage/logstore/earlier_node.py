@@ -67,7 +67,8 @@ def set_node_aside(disk: Disk, earlier: NodeId | None, successor: Identity) -> s
 def _destination(disk: Disk, earlier: NodeId | None, present: Sequence[str]) -> str:
     """Choose the subdirectory for an earlier node's files: the first one in which no file would be replaced.
 
-    If an interrupted call has already put all files into a subdirectory, return that one.
+    If an interrupted call has already moved all directories into a subdirectory and copied the identity there, return
+    that one.
     """
     names = _names(earlier)
     previous, aside = None, next(names)

@@ -31,7 +31,7 @@ class LocalAddress:
 
 @dataclass(frozen=True, slots=True)
 class Tombstone:
-    """The record that the meta log entry at `meta_index` has removed this node, so it must not be started again."""
+    """The record that a meta log entry at or before `meta_index` has removed this node, so it must not start again."""
 
     why: str
     removed_at_ms: int

@@ -212,7 +212,10 @@ class Journal:
             self._new_histories.add(group)
 
     def saved(self, group: GroupId) -> RecoveredGroup:
-        """What `recover` would return for a group after the next `sync`."""
+        """Return a group's state in the form that `recover` returns, with the changes that are not synced yet.
+
+        Its commit index and history may still be missing on the disk after the next `sync`.
+        """
         return self._state.groups[group].recovered()
 
     def save_hard_state(self, group: GroupId, state: HardState) -> None:
