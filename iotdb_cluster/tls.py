@@ -136,7 +136,8 @@ class Certificates:
 class CheckedCertificates(Certificates):
     """Certificates whose files are rejected at loading if other machines would not accept them from `host`.
 
-    The check is a TLS handshake in memory, with these certificates on both sides.
+    The check is a TLS handshake in memory, with these certificates on both sides. If `host` is None, it ignores the
+    names and the dates of validity.
     """
 
     def __init__(
@@ -147,7 +148,7 @@ class CheckedCertificates(Certificates):
         self._authorities: set[object] = set()
 
     def expires_at_s(self) -> float:
-        """Return when the first certificate of the chain in use expires, in seconds since 1970."""
+        """Return the earliest time at which a certificate of the chain in use expires, in seconds since 1970."""
         self.contexts()
         return self._expires_at_s
 
@@ -191,7 +192,7 @@ def _log_event(level: int, event: str, **values: object) -> None:
 
 
 def _authorities_in(file: File | None) -> list[dict[str, Any]]:
-    """Return the intermediate certificates in the file of a chain."""
+    """Return the certificates of authorities in the file of a chain: the intermediate ones, and any root."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     try:
         context.load_verify_locations(file)

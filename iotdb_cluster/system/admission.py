@@ -17,7 +17,7 @@ from iotdb_cluster.system.frame_budget import FrameBudget, Share
 from iotdb_cluster.system.statement_cost import LONG_CPU_S, StatementCost
 
 SMALL_REQUEST_BYTES = 256 * 1024
-"""The size up to which a request needs no share of the memory budget."""
+"""The size up to which a request needs no share of the memory budget. A compressed tablet also counts unpacked."""
 
 LIGHT_CPU_S = 0.02
 """The CPU time in one request after which a statement counts as heavy."""
@@ -25,7 +25,7 @@ LIGHT_CPU_S = 0.02
 LONG_S = 30.0
 """The time after which a statement exchanges its permit to run for one from a separate pool for long statements.
 
-`LONG_CPU_S` has the same effect.
+`LONG_CPU_S` has the same effect. The statement keeps its permit until one of that pool is free.
 
 So a SELECT INTO that runs for hours blocks no dashboard. The time is longer than a client waits by default. Otherwise
 statements that are slow only because of each other would let further ones in, and become slower still.
@@ -53,7 +53,7 @@ class Admission:
     """
 
     def __init__(self, *, budget_bytes: int = 1 << 60, permit_count: int = 1 << 30, timeout_ms: int = 1 << 30) -> None:
-        """Set the limits. The defaults are so high that nothing waits."""
+        """Set the limits. The defaults are so high that no request reaches them."""
         self.budget = FrameBudget(budget_bytes)
         self.client_permits = FairSemaphore(permit_count)
         self.peer_permits = FairSemaphore(permit_count)

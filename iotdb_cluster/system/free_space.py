@@ -35,7 +35,7 @@ class FreeSpace:
 
     @property
     def is_overstated(self) -> bool:
-        """True if the file system reports more free space than it grants."""
+        """True if a refusal or a probe has shown that the file system reports more free space than it grants."""
         return self._granted_bytes is not None
 
     def reported_bytes(self) -> int:

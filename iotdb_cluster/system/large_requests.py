@@ -16,9 +16,9 @@ _NO_TURN = nullcontext()
 
 
 def turn_of(request: bytes) -> AbstractContextManager[None]:
-    """Return a context that lets only one large request run at a time.
+    """Return a context in which large requests take turns.
 
-    A request waits at most `LONGEST_WAIT_S` to enter it. Small requests never wait.
+    A request waits at most `LONGEST_WAIT_S` for its turn, and then runs beside the others. Small requests never wait.
 
     Python runs one thread at a time, but numpy lets the others run in each of its operations. Rows of many devices need
     hundreds of such operations. If several requests are at work, most of these operations cause a thread switch.

@@ -13,6 +13,7 @@ FILE_SUFFIX = "_FILE"
 def read_secret(file: Path, *, keeps_byte_order_mark: bool = False) -> str:
     """Return the content of a file without the white space around it, such as the line break that editors add.
 
+    Windows line ends become line feeds, and a byte order mark is removed unless `keeps_byte_order_mark` is set.
     Raises `ValueError` with the cause, which never quotes the content. Nobody can type a byte order mark as part of a
     password. But nodes of earlier releases take it for a part of the cluster secret, and all nodes must agree.
     """

@@ -172,7 +172,7 @@ class Block:
 
     @property
     def value_bytes(self) -> int:
-        """The size of the values in all columns."""
+        """The size of the values in all columns. For a sparse block, it is the size of the whole `CellList`."""
         columns = self.columns
         if isinstance(columns, CellList):
             return columns.size_bytes
@@ -193,7 +193,8 @@ def must_be_divided() -> BlockMustBeSplit:
     """Return the error that refuses a list of blocks, or a block for several databases, and asks the sender to split
     it.
 
-    Such a request is written whole or not at all, so the refused one had no effect.
+    Such a request is written whole or not at all, so the refused one had no effect. The same error refuses a sparse
+    block that the cluster's format does not support yet.
     """
     return BlockMustBeSplit(f"{MUST_BE_DIVIDED} by storage groups; it had no effect")
 

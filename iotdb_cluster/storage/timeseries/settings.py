@@ -128,7 +128,7 @@ class StoreSettings:
     Such flushes follow each other in time and have many rows per device, so readers gain little from the merge.
     """
     large_flush_bytes: int = 16 * MIB
-    """The size from which a flush is never merged if it is *in order* with its neighbours (see `many_device_rows`).
+    """The size from which a flush is left out of a merge whose flushes are all *in order* (see `many_device_rows`).
 
     The same holds for a flush with at least half of `compacted_max_cells`.
     """
@@ -163,7 +163,7 @@ class StoreSettings:
     The newest data files get no summary until there are more than this many of them, unless they are sorted by series.
     """
     summary_runs: int = 1 << 19
-    """The limit on hours times series in one summary file.
+    """The limit on hours times series in a summary file with hourly statistics.
 
     Its writer takes about 200 bytes of memory for each hour of each series.
     """

@@ -118,7 +118,11 @@ class StoreState:
         Expiry does not count, as its deletions replace each other.
         """
         self.removable_bytes = 0
-        """The size of the files whose points were all deleted since the last flush began. The next flush drops them."""
+        """The estimated size of the files whose points were all deleted since the last flush began.
+
+        The next flush drops them. Only drops and deletions that concern all series of a database count, and a file
+        counts again if a delete is repeated.
+        """
         self.has_dropped_files = False
         """True if a database with files was dropped since the last flush began."""
         self.has_generations = False

@@ -45,7 +45,8 @@ class GroupStore:
     `jobs`.
 
     Invariant: the files on disk hold exactly the state after the log entry `covered`. Later changes are in memory, and
-    a restart reads them from the log.
+    a restart reads them from the log. The exception is a partly copied store (see `awaited`), whose time ranges are in
+    the states of different entries.
     """
 
     def __init__(
@@ -105,7 +106,7 @@ class GroupStore:
         at_least: LogIndex = 0,
         on_read: Callable[[int], None] = lambda size: None,
     ) -> "GroupStore":
-        """Open a store that `open` has refused, for its repair. It serves only `snapshots.take` and `jobs.install`.
+        """Open a store that `open` has refused, only for the steps of its repair, such as `jobs.install`.
 
         The store has the files that its catalog lists. If the catalog is lost, this reads all data files of the
         directory, and calls `on_read` with the size of each intact one. It removes no file: open the directory again
@@ -196,7 +197,7 @@ class GroupStore:
         A database that is already here gets more data only if it is in `spread`, the sharded databases.
 
         The first manifest that covers this entry names the files. Until then, a replay of the entry finds them again.
-        Raise `Corruption` if a file is missing.
+        Raise `Corruption` if a file that was not verified before is missing or damaged.
         """
         self._state.applied = entry_id
         self.moves.install(move, content, self._state, spread, entry_id.index)

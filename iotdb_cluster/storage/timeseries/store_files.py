@@ -87,7 +87,7 @@ class StoreFiles:
 
     @property
     def next_version(self) -> int:
-        """The version number for the next file. All existing files have lower ones. Any thread may read it."""
+        """The version of the next flush's files. All files of the catalog have lower ones. Any thread may read it."""
         return self.catalog.root.next_version
 
     @property

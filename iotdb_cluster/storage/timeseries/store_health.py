@@ -38,7 +38,10 @@ class StoreHealth:
         return self._found.damaged.get(path)
 
     def note_damage(self, path: str, why: str) -> None:
-        """Record that a file is damaged, as another node has found while reading it."""
+        """Record damage that was found outside of the store, such as by another node or by a check of the content.
+
+        A path that is not a data file of the store is ignored.
+        """
         if self._files.has_file(path):
             self._files.access.opened.note_damage(path, Corruption(f"{self._directory}/{path}", 0, why, WAY_OUT))
 

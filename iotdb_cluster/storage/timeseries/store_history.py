@@ -110,8 +110,8 @@ class PresentDatabase:
 class StoreHistory:
     """Provides a store's periods, their checksums, and the time ranges in which other replicas differ from it.
 
-    A period is a set of data files with overlapping times. Any thread may call this class, but only `present` is quick
-    enough for the node's event loop.
+    A period is a set of data files with overlapping times. Any thread may call this class. `present` is quick enough
+    for the node's event loop, but computing checksums is not.
     """
 
     def __init__(self, place: StoreDirectory, state: StoreState, unpin: Callable[[Sequence[Pin]], None]) -> None:
@@ -153,8 +153,8 @@ class StoreHistory:
     def unknown_ranges(self, manifest: Manifest) -> tuple[UnknownRange, ...]:
         """Return the time ranges that other replicas must not copy from this store.
 
-        Their files are damaged, or a majority of the replicas has other points there. Every offer of a snapshot names
-        these ranges.
+        Their files are damaged, or a majority of the replicas has other points there. An offer of a snapshot names
+        these ranges if the cluster's format has `Feature.UNKNOWN_RANGES`.
         """
         outvoted = [
             UnknownRange(database.path, span.first, span.last, UnknownCause.OUTVOTED)

@@ -409,8 +409,8 @@ class StoreJobs:
         """Begin to replace the whole store by a snapshot. `staged` maps the `directory_path` of files to their paths.
 
         The other files of the snapshot are files of this store, which it keeps. Until the job is finished, the store
-        does not change and nothing may be applied. A damaged or missing file raises `MalformedInput` from `run` and
-        `finish`, and the store stays as it is.
+        does not change and nothing may be applied. A missing file, or a staged file with a damaged footer, raises
+        `MalformedInput` from `run` and `finish`, and the store stays as it is.
         """
         self.check_idle()
         task = InstallTask(received, staged, self._files.catalog, self._state.next_deletion, self._moves.ended)

@@ -145,7 +145,7 @@ def _with_facts(move: TranslatedMove, facts: Mapping[tuple[str, bytes], FileFact
 class StoreMoves:
     """Keeps, verifies and installs the files that moves bring into one store from other data groups.
 
-    Threads other than that of the node's event loop may only stage and prepare files.
+    Threads other than that of the node's event loop may only work on staged files, such as to verify or compare them.
     """
 
     def __init__(self, place: StoreDirectory) -> None:
@@ -228,7 +228,8 @@ class StoreMoves:
 
         A database that is already here gets more data only if it is in `spread`, the sharded databases.
 
-        Raise `Corruption` for a missing or damaged file, because the files had to be durable before the entry.
+        Raise `Corruption` for a missing or damaged file, because the files had to be durable before the entry. Files
+        that were verified before are not checked again.
         """
         living = _without_leftovers(content.databases, here)
         new = tuple(database for database in living if database.path in spread or database.path not in here.databases)
@@ -256,7 +257,7 @@ class StoreMoves:
         return covered
 
     def end(self, move: int) -> None:
-        """Record that the end of a move was applied. Its staged files are removed after the next manifest."""
+        """Record that the end of a move was applied. Its staged files are removed after the next flush."""
         self._facts.pop(move, None)
         self._checksums.pop(move, None)
         self._ended.add(move)

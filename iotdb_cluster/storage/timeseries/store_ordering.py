@@ -56,7 +56,7 @@ class StoreOrdering:
 
     `plan` chooses the files, `begin` returns the job that writes the tiles, and `begin_switch` the job that puts them
     into the catalog. Only the second job excludes other jobs. The methods are for the thread of the node's event loop,
-    unless they say otherwise.
+    unless they say otherwise. `due_spans` and `plan` are for other threads, because they may read files.
     """
 
     def __init__(

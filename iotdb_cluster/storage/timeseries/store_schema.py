@@ -92,7 +92,7 @@ class StoreSchema:
         return 0 if branch is None else max(0, branch.size_bytes)
 
     def crowds(self) -> list[Crowd]:
-        """Return the paths whose series take most of the schema's memory."""
+        """Return paths whose series take a large share of the schema's memory."""
         with self._state.lock:
             return crowds(self._state.schema)
 
@@ -103,7 +103,7 @@ class StoreSchema:
     def version(self) -> int:
         """A number that changes when a series is created, widened or deleted.
 
-        Replicas with the same series have the same number.
+        Replicas that have applied the same changes have the same number.
         """
         with self._state.lock:
             return self._state.schema.change_count

@@ -35,7 +35,7 @@ class StoreSpace:
 
     @property
     def flush_bytes(self) -> int:
-        """An upper bound on the bytes that a flush writes.
+        """A generous estimate of the bytes that a flush writes for points and schema. The catalog is not included.
 
         For the points in memory, a flush usually writes only a tenth of this estimate.
         """
@@ -54,7 +54,7 @@ class StoreSpace:
 
     @property
     def removable_bytes(self) -> int:
-        """The size of the files that the next flush drops whole."""
+        """The estimated size of the files that the next flush drops whole; see `StoreState.removable_bytes`."""
         return min(self._state.removable_bytes, self.file_bytes)
 
     def is_worth_flush(self, worth_bytes: int) -> bool:

@@ -34,7 +34,7 @@ Unpacking that many takes as long as a block's fixed cost.
 """
 RUNS_MAX = 1 << 26
 HOURS_MAX = 1 << 20
-"""The maximum number of hours in a summary. `RUNS_MAX` limits its series, and the records in one block.
+"""The maximum number of hours with statistics in a summary. `RUNS_MAX` limits its series, and the records in one block.
 
 No writer exceeds these limits. They bound the memory that a file with false counts can claim.
 """

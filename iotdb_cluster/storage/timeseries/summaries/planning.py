@@ -123,7 +123,7 @@ def _ordered_span_at(files: FileSet, time: int) -> Span | None:
 def with_hours(files: FileSet, span: Span, series_count: int) -> Span | None:
     """Return the leading part of `span` for which hours times series stay within the setting `summary_runs`.
 
-    The result is None if that part would have too few files.
+    If not all of `span` fits, the result may be None, such as when that part would have too few files.
     """
     settings = files.settings
     hour = hour_length(settings)
