@@ -21,7 +21,7 @@ from iotdb_cluster.storage.timeseries.parquet.format import _SHARED_MAX, _shared
 from iotdb_cluster.storage.timeseries.parquet.manifest import CHECK_BLOCK_BYTES
 from iotdb_cluster.storage.timeseries.parquet.opened_files import OpenedFiles
 from iotdb_cluster.storage.timeseries.parquet.read_caches import ReadCache
-from iotdb_cluster.storage.timeseries.parquet.reader import FileAccess, FileReader
+from iotdb_cluster.storage.timeseries.parquet.reader import FileAccess, FileReader, load_index
 from iotdb_cluster.types.formats import NEWEST_FORMAT
 from iotdb_cluster.types.identity import EntryId
 from iotdb_cluster.types.plans import DeletePlan, DeleteStorageGroupPlan, DeleteTimeseriesPlan, SetStorageGroupPlan
@@ -396,6 +396,20 @@ def test_damage_is_noticed_by_a_query_that_needs_only_the_statistics_of_a_file(
     with pytest.raises(FileDamaged, match=path):
         bench.store.reads.open_series("root.sg.d.a").next_piece().statistics(["least"])
     assert bench.store.health.damage is not None and path == bench.store.health.damage.path
+
+
+def test_a_lack_of_memory_for_the_footer_is_no_damage(bench: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+    bench.device("root.sg.d", a=D)
+    bench.write(tablet("root.sg.d", {"a": (D, [1.0])}, [1]))
+    bench.flush()
+    (file,) = bench.store.files.data_files()
+
+    def fail(*_: Any) -> None:
+        raise pa.ArrowMemoryError("malloc of size 64 failed")
+
+    monkeypatch.setattr("iotdb_cluster.storage.timeseries.parquet.reader._index_and_footer_in", fail)
+    with pytest.raises(pa.ArrowMemoryError):
+        load_index(bench.disk, "data", file)
 
 
 def test_an_error_without_damage_is_no_damage(bench: Any, monkeypatch: pytest.MonkeyPatch) -> None:

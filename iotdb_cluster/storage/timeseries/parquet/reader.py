@@ -125,6 +125,8 @@ def _load_index_and_footer(disk: Disk, directory: str, file: DataFile) -> tuple[
         raise Corruption(path, 0, "the file is missing", WAY_OUT) from error
     except UnknownVersion as error:
         raise release_too_old(f"{path} is {error.message}") from error
+    except MemoryError:
+        raise  # That of pyarrow is an `ArrowException`, too, but it says nothing about the file.
     except (pa.ArrowException, OSError, MalformedInput) as error:  # pyarrow raises OSError for bad Thrift
         raise Corruption(path, max(0, file.size - 8), str(error), WAY_OUT) from error
     return index, footer
