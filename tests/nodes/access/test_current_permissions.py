@@ -104,6 +104,12 @@ def test_the_grant_option_of_a_role_holds_below_its_path(new_user: NewUser) -> N
         assert answer.startswith(LACKING)
 
 
+def test_a_role_with_the_name_of_the_main_account_lists_only_its_own_privileges(new_user: NewUser) -> None:
+    manager = new_user("MANAGE_ROLE ON root.**")
+    assert ["ok"] == answer_of(manager, "CREATE ROLE `root`")
+    assert [] == answer_of(manager, "LIST PRIVILEGES OF ROLE `root`")[1:]
+
+
 def test_users_may_list_the_privileges_of_their_roles(new_user: NewUser) -> None:
     statement = "LIST PRIVILEGES OF ROLE miller"
     assert [f"{LACKING} MANAGE_ROLE on [root]"] == answer_of(new_user(), statement)

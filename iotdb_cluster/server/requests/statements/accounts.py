@@ -117,7 +117,7 @@ class AccountStatements:
             case account_sql.ListPrivileges(grantee, name):
                 is_user = grantee is account_sql.Grantee.USER
                 holder = self._user(accounts, name) if is_user else _role(accounts, name)
-                if name == self._node.context.settings.username:
+                if is_user and name == self._node.context.settings.username:
                     all_there = (*CURRENT_PRIVILEGES, *GRANT_OPTIONS.values())
                     holder = Account(name, grants=tuple((EVERYWHERE, privilege) for privilege in all_there))
                 holders = accounts.holders(holder) if is_user else [holder]
