@@ -1,7 +1,7 @@
 """All settings of a node: name with unit, default, meaning and allowed values.
 
 `conf/iotdb-cluster.yaml` is generated from this file by `make fix`. `Settings(...)` raises `StartRefused` for an
-invalid value, with one line that names the setting and the value.
+invalid value, with one line that names the setting and usually the value. An invalid secret is not shown.
 """
 
 import ipaddress

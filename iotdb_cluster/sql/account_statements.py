@@ -63,8 +63,9 @@ class GrantPrivileges(Statement):
 class RevokePrivileges(Statement):
     """A REVOKE of privileges on a path from a user or role. The privileges are named as in `GrantPrivileges`.
 
-    `only_held` is set for groups such as ALL and READ, where the grantee need not have each of the privileges. `is_all`
-    is set for ALL in the current dialect, which also covers the privileges of the 2020 dialect.
+    In the syntax of the current dialect, `only_held` is set for groups such as ALL and READ, where the grantee need not
+    have each of the privileges. `is_all` is set for ALL in the current dialect, which also covers the privileges of the
+    2020 dialect.
     """
 
     grantee: Grantee
@@ -101,8 +102,8 @@ class ListRoles(QueryStatement):
 class ListPrivileges(QueryStatement):
     """A statement that lists the privileges of a user or role.
 
-    It is `LIST PRIVILEGES USER name ON path`, or `LIST USER PRIVILEGES name` if `path` is None. Both forms also exist
-    with ROLE.
+    It is `LIST PRIVILEGES USER name ON path`, or, if `path` is None, `LIST USER PRIVILEGES name` or `LIST PRIVILEGES OF
+    USER name`. All forms also exist with ROLE.
     """
 
     grantee: Grantee

@@ -16,9 +16,10 @@ Value = bool | int | float | str | bytes | None
 
 @value
 class Constant:
-    """A constant, with its text as written.
+    """A constant with its text, which is usually as written. In the 2020 dialect, the text of a date is its number.
 
-    Timestamps are integers, and in the 2020 dialect a word without quotes is a string.
+    Timestamps are integers, and in the 2020 dialect a word without quotes is a string, except for `true`, `false` and
+    keywords.
     """
 
     value: Value
@@ -52,7 +53,11 @@ class Time:
 
 @value
 class Call:
-    """A function or operator with its arguments. `name` is in lower case, `written` is the name as typed."""
+    """A function or operator with its arguments.
+
+    `name` is in lower case. `written` is the name of a function for column names, usually as typed. It is empty for
+    operators.
+    """
 
     name: str
     arguments: tuple["Expression", ...]

@@ -11,8 +11,8 @@ SHOWN_CHARACTERS = 40
 class ParseError(Exception):
     """An error in the characters from `start` to `end` of a statement. `to_error` converts it for the client.
 
-    `is_semantic` is set if the statement follows the grammar, but a literal, a DELETE condition or an encoding is
-    wrong.
+    `is_semantic` is set only in the 2020 dialect, for a statement that follows the grammar but has a fault such as a
+    wrong literal, DELETE condition or encoding.
     """
 
     problem: str

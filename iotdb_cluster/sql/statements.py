@@ -1,9 +1,10 @@
-"""One frozen class for each statement, except SELECT (`tree.py`) and those about users (`account_statements.py`).
+"""One frozen class for each statement, except SELECT (`tree.py`) and those about users (`account_statements.py`) or
+continuous queries (`continuous.py`).
 
 Paths and measurements have the stored form of `types/paths.py`. Most paths begin with `root`, but those of SELECT and
-WHERE may be relative to the FROM paths. The parser checks neither the length of paths nor whether they contain control
-characters. Timestamps count from 1970 in the time unit of the cluster, and durations use the same unit. Only a TTL is
-always in milliseconds.
+WHERE may be relative to the FROM paths. The parser limits the length of a token and the number of levels, but checks
+neither the total length of a path nor whether it contains control characters. Timestamps count from 1970 in the time
+unit of the cluster, and durations use the same unit. Only a TTL is always in milliseconds.
 """
 
 from collections.abc import Iterable
@@ -18,7 +19,10 @@ from iotdb_cluster.types.schema import TimeseriesSchema
 
 @dataclass(frozen=True, slots=True)
 class Statement:
-    """The base class of all statements. Only the call `executeStatement` accepts those with `is_admin`."""
+    """The base class of all statements.
+
+    In the 2020 interface, the call `executeUpdateStatement` refuses those with `is_admin`.
+    """
 
     is_query: ClassVar[bool] = False
     is_admin: ClassVar[bool] = False
@@ -69,7 +73,8 @@ class DeleteData(Statement):
 class CreateDatabase(Statement):
     """The statement CREATE DATABASE.
 
-    The database is spread over at most `groups` data groups, and None leaves that number to the cluster.
+    The database is spread over at most `groups` data groups. `AUTO_GROUPS` means the fewest that fill all nodes evenly,
+    and None leaves the number to the cluster.
     """
 
     database: str
@@ -93,7 +98,10 @@ class DropDatabases(Statement):
 
 @dataclass(frozen=True, slots=True)
 class CreateTimeseries(Statement):
-    """The statement CREATE TIMESERIES. The parser has checked that the encoding suits the data type."""
+    """The statement CREATE TIMESERIES, or a Thrift call that creates a series.
+
+    For a statement, the parser has checked that the encoding suits the data type.
+    """
 
     schema: TimeseriesSchema
     has_dead_band: bool = field(default=False, repr=False)

@@ -43,10 +43,10 @@ _OF_LIMITED_LENGTH = frozenset({"word", "quoted", "integer", "duration"})
 
 @value
 class Token:
-    """One token of a statement. `kind` is the name of its group in the regular expression.
+    """One token of a statement. `kind` is the name of its group in the regular expression, or `invalid`.
 
-    For a path, `text` is the stored form. `key` is a word in upper case, or a sign in its usual spelling, such as `AND`
-    for `&&`. It is empty for other tokens.
+    For a path, `text` is the stored form. `key` is a word, in upper case if it is ASCII, or a sign in its usual
+    spelling, such as `AND` for `&&`. It is empty for other tokens.
     """
 
     kind: str

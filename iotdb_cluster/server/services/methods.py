@@ -1,4 +1,4 @@
-"""The table of every method of every port: its handler, who may call it, and how it reports an error."""
+"""The table of every method of every Thrift port: its handler, who may call it, and how it reports an error."""
 
 from collections.abc import Callable, Iterable
 from functools import partial

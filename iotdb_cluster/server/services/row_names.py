@@ -71,7 +71,10 @@ class RequestHead(NamedTuple):
 
 
 class RowNamesReader:
-    """Decodes the devices and measurements of insert requests, and caches them. All connections share one reader."""
+    """Decodes the devices and measurements of insert requests, and caches them.
+
+    Each of the two client interfaces has one reader, which its connections share.
+    """
 
     def __init__(self, limits: Limits) -> None:
         self._limits = limits
@@ -209,7 +212,10 @@ class RowNamesReader:
         return Shapes(list(map(bytes.decode, number_of)), name_of, np.append(0, counts.cumsum()))
 
     def _list_at(self, data: bytes, at: int, allowed: int, guess: bytes) -> tuple[bytes, tuple[str, ...]]:
-        """Decode the list of at most `allowed` measurements at an offset, and return its bytes and its names."""
+        """Decode the list of measurements at an offset, and return its bytes and its names.
+
+        A list that the cache does not have under `guess` may have at most `allowed` measurements.
+        """
         names = self._lists.get(guess)
         if names is not None:
             return guess, names

@@ -59,8 +59,8 @@ def _column(reader: Reader) -> tuple[Token, str]:
 def _time_column(reader: Reader, columns: list[Token]) -> int | None:
     """Return the position of the time column, or None if there is none.
 
-    If there is a time column, another `time` in backticks is a measurement. In the 2020 dialect, it is one even without
-    backticks.
+    If there is a time column without backticks, another `time` in backticks is a measurement. In the 2020 dialect, a
+    second `time` is always a measurement.
     """
     found = [place for place, token in enumerate(columns) if token.key in _TIMES]
     found = found or [place for place, token in enumerate(columns) if token.content.upper() in _TIMES]

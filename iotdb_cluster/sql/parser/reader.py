@@ -349,7 +349,11 @@ class Reader:
         return parts or self.refuse("a name")
 
     def _multiplies(self) -> bool:
-        """Tell whether the next token, a `*`, is a multiplication, which is the case if an operand follows it."""
+        """Tell whether the next token, a `*`, is a multiplication.
+
+        That is the case if a name, a number or `(` follows, or a `+` or `-` with no space before it. After a space, a
+        keyword such as FROM does not count as a name.
+        """
         after = self.peek(1)
         touches = after.start_pos == self.next.end_pos
         if after.kind == "word":

@@ -41,7 +41,8 @@ def parse(text: str, rules: Rules, *, zone: tzinfo, now: int, precision: Precisi
     Equal texts may return the same object, which threads can share.
 
     Raises `SqlError`, with line and column, for wrong syntax. Raises `RequestError` for statements without a valid
-    meaning, and `Unsupported` for features of Apache IoTDB that this project does not have.
+    meaning, and `Unsupported` for most features of Apache IoTDB that this project does not have. A few of those, such
+    as LOAD of a file, return `NotSupported` instead, and for clients of IoTDB 0.10 the rest are syntax errors.
     """
     if len(text) > MAX_STATEMENT_CHARACTERS:
         raise SqlError(f"the statement is longer than {MAX_STATEMENT_CHARACTERS} characters", line=1, column=1)

@@ -1,8 +1,9 @@
 """Parses the forms that have a special meaning in the 2020 dialect: items, comparisons, values, and FILL with types.
 
-In the 2020 dialect, anything that is selected or is on the left of a comparison is a path, even `1` or `"a"`. Anything
-on the right of a comparison is a value, even a word without quotes. All other forms are parsed as expressions of the
-current grammar, unless the session is strict, which means that it belongs to a client of IoTDB 0.10.
+In the 2020 dialect, a name that is selected or is on the left of a comparison is a path, even `1` or `"a"`, except for
+`time` in a comparison. On the right of a comparison stands a value, even a word without quotes. All other forms are
+parsed as expressions of the current grammar, unless the session is strict, which means that it belongs to a client of
+IoTDB 0.10.
 """
 
 import re

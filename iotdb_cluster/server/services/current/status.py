@@ -116,8 +116,9 @@ class Statuses:
     def of_error(self, error: RequestError) -> structs.TSStatus:
         """Return the Thrift status for an error.
 
-        `needRetry`, which makes clients since IoTDB 1.0 repeat the call, is set only if no leader was reached or the
-        node is not ready. Such an error is temporary, and the call certainly had no effect.
+        `needRetry`, which makes clients since IoTDB 1.0 repeat the call, is set only if the call could not be served
+        now, for example because no leader was reached, or the node is busy or not ready. Such an error is temporary,
+        and the call certainly had no effect.
         """
         is_temporary = isinstance(error, NoLeader | NotReady) or error.code is StatusCode.NO_LEADER
         return structs.TSStatus(code=self._code_of(error), message=_message(error), needRetry=is_temporary or None)

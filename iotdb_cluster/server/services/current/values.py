@@ -57,7 +57,10 @@ def first_reply(
 
 
 def nothing_found(status: structs.TSStatus, query_id: int, *, as_blocks: bool) -> structs.TSExecuteStatementResp:
-    """Build the empty response to a query of series that do not exist. It has a query id, or Go's client would fail."""
+    """Build the empty response to a query of series that do not exist, or that the user may not see.
+
+    The response has a query id, or Go's client would fail.
+    """
     return structs.TSExecuteStatementResp(
         status=status,
         queryId=query_id,

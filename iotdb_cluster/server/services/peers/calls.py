@@ -209,8 +209,8 @@ class PeerCalls:
     async def read(self, at: Node, method: str, arguments: tuple[Any, ...], timeout_ms: int) -> Any:
         """Call a method that reads from a data group on another node.
 
-        If the other node names the class of an error, the error is raised as that class, and otherwise as
-        `RemoteError`.
+        An error of the other node is raised as its own class if `typed_error` recognizes the class by its number or its
+        wording, and otherwise as `RemoteError`.
         """
         try:
             return await self.transport.call(at, Port.DATA, method, arguments, timeout_ms)

@@ -233,8 +233,8 @@ class DataService(RaftService):
     def _member_here(self, header: structs.Node) -> DataGroupMember:
         """Return this node's member of the data group that `header` names, or raise `NoReplica` if it has none.
 
-        The error lists the addresses of the group's members. The call cannot be forwarded to them, because an open
-        reader lives on one node.
+        The error lists the addresses of the group's members. The call is not forwarded to them, because it concerns
+        something that lives on one node, such as an open reader or the files of a replica.
         """
         member = self._data_member(header)
         if member is None:

@@ -265,7 +265,7 @@ class FragmentService:
 
 
 class _ReadStruct(Protocol):
-    """The fields that all requests to read a data group have."""
+    """The common fields of the requests that begin a read of a data group."""
 
     @property
     def header(self) -> structs.Node: ...

@@ -337,7 +337,11 @@ class RaftService:
         )
 
     async def _series(self, header: structs.Node | None, path: str) -> Sequence[TimeseriesSchema]:
-        """Return the schemas of the series under a path that the data group named by `header` stores, sorted."""
+        """Return the schemas of the series under a path that the data group named by `header` serves, sorted.
+
+        If the path lies in a database that is spread (sharded) over data groups, the series of all of them are
+        returned.
+        """
         paths.check_pattern(path := paths.stored_path(path))
         if isinstance(self._member(header), MetaGroupMember):
             raise UnknownGroup("the meta group has no series: ask on the data port, with a header")

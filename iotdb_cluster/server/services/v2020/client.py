@@ -332,7 +332,10 @@ class ClientService(ClientCalls[structs.TSStatus]):
     async def execute_statement(
         self, request: structs.TSExecuteStatementReq, session: Session
     ) -> structs.TSExecuteStatementResp:
-        """Run any statement or admin command. One that parses but makes no sense gets the status code 303."""
+        """Run any statement or admin command.
+
+        In the 2020 dialect, one that parses but has a bad literal or DELETE condition gets the status code 303.
+        """
         statement = self._statements.parsed(request.statement, session)
         if statement.is_query:
             return first_reply(*await self._query(statement, request, session))
