@@ -260,7 +260,10 @@ class BlockSource:
 
 @value
 class Chunk:
-    """One row group of a file or one block in memory, with the row ranges (parts) that are to be read from it."""
+    """One row group of a file or one block in memory, with the row ranges (parts) that are to be read from it.
+
+    In a result of `chunks_of` with `columns=1`, the ranges may also lie in other row groups of the same file.
+    """
 
     source: Source
     number: int

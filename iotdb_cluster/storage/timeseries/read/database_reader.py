@@ -4,9 +4,9 @@ A *source* is a data file or a block in memory. A *chunk* is what is decoded at 
 *part* is the run of one device's rows in a chunk. A read first builds a *table of parts* from the indexes alone (see
 `chunks.py`), and then decodes only the chunks that it needs.
 
-Sources are never merged. Each one is read by itself, without the points that are deleted or that a newer source
-replaces. So the invariant is that each point is visible in exactly one part, and results of parts can simply be
-combined.
+The reader merges no sources, except for the rows in memory of devices that were written out of order. Each source is
+read by itself, without the points that are deleted or that a newer source replaces. So the invariant is that each point
+is visible in exactly one part, and results of parts can simply be combined.
 
 For example, a file has the rows of a device at the times 1 to 100, and memory has a newer row at 50. That row *covers*
 the file's part, which is then no longer *whole*: its statistics cannot be used, and the values that the newer row

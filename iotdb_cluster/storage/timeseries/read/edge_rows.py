@@ -1,4 +1,4 @@
-"""Builds a device's first or last row in a row group from the file's statistics, without decoding it.
+"""Builds a device's first or last row in a row group from the file's statistics. Only text columns are decoded.
 
 A file is sorted by device. So the newest row of all devices lies in all its row groups, and reading it would decode the
 whole file.

@@ -72,7 +72,7 @@ class OrderedChunks:
 
 
 def _by_start_of_source(parts: Positions) -> Positions:
-    """Sort a table of row ranges (`parts`) by the first timestamp of the file or block in which they lie.
+    """Sort a table of row ranges (`parts`) by file or block, in the order of the earliest range of each.
 
     The order of writing would not do, because the newest file may hold old points.
     """

@@ -53,7 +53,7 @@ A page ends after the last step even if it is empty, so that no request runs int
 
 @dataclass(frozen=True, slots=True)
 class PageLimits:
-    """The limits on the size of a page of rows. A page has at least one row, even if that exceeds a limit."""
+    """The limits on the size of a page of rows. A page's first row is allowed even if it exceeds a limit."""
 
     cells: int
     """The maximum of rows times columns, including the timestamps and the empty cells."""

@@ -81,7 +81,8 @@ class RowFilter:
     def passing_rows(self, reader: DatabaseReader, chunk: Chunk) -> Positions:
         """Return the ascending positions of the rows in a row group or memory block that pass the condition.
 
-        Rows that lie between two of the wanted ranges (`chunk.parts`) may be among them.
+        Only the rows from the first to the last wanted range (`chunk.parts`) are tested. Rows that lie between two of
+        these ranges may be in the result.
         """
         low = int(chunk.parts[0, BEGIN])
         high = int(chunk.parts[-1, END])

@@ -139,9 +139,9 @@ class RowSearch:
     ) -> Iterator[Positions]:
         """Yield a table of row ranges (`parts`) in slices of time, from the newest or oldest end, as `limit` wants.
 
-        The first slice has about a page of rows, and each next one is twice as long. Ranges with cells of the same rows
-        must be merged. Without slices that would be expensive, because the files with different measurements of a wide
-        device (bands) overlap for a whole partition.
+        The first slice has about a page of rows, and each next one is at least twice as long, or has all the rest.
+        Ranges with cells of the same rows must be merged. Without slices that would be expensive, because the files
+        with different measurements of a wide device (bands) overlap for a whole partition.
         """
         length = 0
         while len(parts := narrowed(parts)):

@@ -72,8 +72,8 @@ class SeriesSegments:
     def by_file_batch(self, values: Filter | None, needed: Sequence[Span] | None = None) -> Iterator[Iterator[Segment]]:
         """Yield, for each batch of files, the series' segments in these files and in memory, sorted by first timestamp.
 
-        With `needed`, only the segments that overlap one of these ascending time ranges are included. Files are left
-        out where the database's summaries show that no point matches the filter `values`.
+        With `needed`, only the segments that overlap one of these ascending time ranges are included. Files may be
+        left out where the database's summaries show that no point matches the filter `values`.
         """
         for batch in file_batches_of(self._view, self._first, self._last, values=values):
             segments = _by_first_time(self._sources_of(batch, needed))

@@ -52,7 +52,8 @@ class UntestedBands:
     def parts_beside(self, runs: Positions, check: Callable[[], None]) -> Positions:
         """Return the row ranges of the untested measurements, narrowed to the devices and timestamps of `runs`.
 
-        `runs` is a table of the row ranges that have passed the condition, or may still pass it.
+        `runs` is a table of the row ranges that have passed the condition, or may still pass it. A range whose points
+        newer rows may replace stays in one piece, so it may also have rows at other timestamps.
         """
         if not len(self._untested) or not len(runs):
             return NO_PARTS

@@ -18,7 +18,11 @@ class RowRule:
 
     keys: Sequence[ColumnKey]
     are_all: bool
-    """True if `keys` are all series of the devices. Each stored row has a value, so no column then needs to be read."""
+    """True if `keys` are all series of the devices.
+
+    Each stored row has a value, so columns then need to be read only where deletions of single series may have left a
+    row empty.
+    """
 
 
 def visible_columns(

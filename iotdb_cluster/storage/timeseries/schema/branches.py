@@ -50,7 +50,7 @@ class Branch:
         self._kept_leaves: dict[int, SimilarLeaves] = {}
         """The stretches of childless devices with equal measurements that listings have found among the children.
 
-        They are keyed by their first position in `oldest_first`, and stay valid when a child is added.
+        They are keyed by their first position in `oldest_first`, and stay valid when a child is added at its end.
         """
         self._kept_until = 0
         """The greatest creation number of any child among the cached leaves."""

@@ -224,7 +224,7 @@ def _properties(pairs: Any) -> Properties:
 def append_changes(disk: Disk, directory: str, mark: SchemaMark, changes: Iterable[Change]) -> SchemaMark:
     """Append changes durably. They count once a manifest contains the new mark.
 
-    Raise `Corruption` if the file is missing or cut off.
+    Raise `Corruption` if there are changes, and the file is missing or cut off.
     """
     data = encode_changes(changes)
     if not data:
@@ -292,7 +292,8 @@ def encode_changes(changes: Iterable[Change]) -> bytes:
 def decoded_runs(database: str, changes: Any) -> tuple[SeriesRun, ...]:
     """Decode results of `series_change` into `SeriesRun` objects.
 
-    Raise `MalformedInput` for any other change, or if a series is created twice.
+    Raise `MalformedInput` for any other kind of change, or if two changes create the same series. A change that is
+    invalid in itself may raise other errors, such as `ValueError` if it lists a device twice.
     """
     runs: list[SeriesRun] = []
     runs_of_name: dict[str, list[int]] = {}

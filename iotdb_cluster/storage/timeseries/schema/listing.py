@@ -58,7 +58,10 @@ class Listing:
     matches_below: bool
     kind: Kind
     in_creation_order: bool = True
-    """If True, rows come in the order of creation. Otherwise they follow the tree, with children in hash order."""
+    """If True, rows come in the order of creation. Otherwise they follow the tree, with children in hash order.
+
+    A node with more than `HASH_ORDER_MAX` children does not use hash order in either case.
+    """
     summed_level: int | None = None
     """The level of the tree from which one row may just count the matches at and below its path."""
     limit: int | None = None
@@ -254,7 +257,9 @@ class _Walk:
         return chain.from_iterable(rows for _, rows in self._sources(node, children, are_merged=False))
 
     def _sources(self, node: _Node, children: Sequence[str], *, are_merged: bool) -> Iterator[_Source]:
-        """Yield streams of rows for some children, in the children's order, each with its least creation number.
+        """Yield streams of rows for some children, in the children's order.
+
+        Each stream comes with a lower bound on its creation numbers.
 
         `are_merged` says that the caller sorts the rows by creation. Most children are devices without children of
         their own. If each needs only one row for all its series, or only a count, then consecutive devices with the

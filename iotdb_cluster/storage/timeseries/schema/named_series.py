@@ -73,7 +73,8 @@ def _targets(
     """Yield the pattern to store for each match, with the buckets to which it is limited.
 
     In a sharded database, the path of a series may also be the path of a device, or lie above devices, in another
-    shard. The pattern would match both, so it is limited to the bucket of the series' own device.
+    shard. The pattern would match both, so it is limited to the bucket of the series' own device. Such a match is
+    skipped if `buckets` excludes that bucket.
     """
     for target, _, is_series, _ in matches:
         device = split_series(target)[0]

@@ -22,7 +22,8 @@ _POSITION_BYTES = 8
 def device_bytes(path: str, created: Sequence[int]) -> int:
     """Return the estimated memory of a device, without its template (the set of measurements that it shares).
 
-    Series that were created together need no creation number each, and so cost less.
+    The series cost less if `created` is a `range`, as when they were created together and in the template's order,
+    because they then need no creation number each.
     """
     return (
         _DEVICE_BYTES

@@ -46,7 +46,10 @@ class Template:
         self.size_bytes = template_bytes(len(measurements)) + content_bytes
         self.row_shapes: BoundedCache[Measurements, RowShape] = BoundedCache(_MAX_SHAPES)
         self.types = measurements
-        """The measurements, for checks of names and types only. Devices that differ only in tags share this object."""
+        """The measurements, for checks of names and types only.
+
+        Devices that have tags and differ only in them usually share this object, up to `_MOST_PLAIN` measurements.
+        """
         if len(measurements) <= _MOST_PLAIN and any(each.props for each in measurements.values()):
             self.types = _plain(
                 tuple([(name, each.data_type, _first_type(each)) for name, each in measurements.items()])

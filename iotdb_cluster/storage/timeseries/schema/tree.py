@@ -120,7 +120,7 @@ class Device:
         )
 
     def series_named(self, wanted: str, *, or_alias: bool) -> Sequence[Series]:
-        """The series with this name, or with this alias if there is none. All for a wildcard."""
+        """The series with this name, or all for a wildcard. With `or_alias`, an alias counts if no name matches."""
         names = self.template.measurements
         if wanted == WILDCARD:
             return [self.series(name) for name in names]
@@ -249,7 +249,8 @@ def _children_wanted(nodes: tuple[str, ...], depth: int, path: str, branch: Bran
 class SchemaTree:
     """The tree of a data group's databases, devices and series.
 
-    Databases do not nest, and nothing is created below a series.
+    Databases do not nest, and a request for a new device below a series is refused. Such a device may still exist if
+    another group has created it (see `is_series_and_node`).
     """
 
     def __init__(self) -> None:
@@ -319,7 +320,10 @@ class SchemaTree:
         return device_kinds([(NO_MEASUREMENTS if each is None else each.template).types for each in here])
 
     def kinds_below(self, path: str) -> Sequence[Mapping[str, Measurement]]:
-        """Return the distinct sets of series of the devices at and below a path. Very many devices are only sampled."""
+        """Return the distinct sets of series of the devices at and below a path. Very many devices are only sampled.
+
+        The result includes an empty set if a visited path is not a device.
+        """
         found: list[str] = []
         unvisited = [path]
         while unvisited and len(found) < _SAMPLE_NODES:
@@ -413,7 +417,7 @@ class SchemaTree:
             raise PathExists(f"series {path}: exists")
 
     def refusal_of(self, device: str, measurement: str) -> RequestError:
-        """The error for a missing series: it was not created, or its path is in use."""
+        """The error for a missing series: it was not created, its path is in use, or no database holds its device."""
         try:
             self._check_place(self.database_of(device), device)
             self._check_measurement("", device, measurement)
@@ -446,8 +450,8 @@ class SchemaTree:
     ) -> None:
         """Add series to a device, after the caller has checked that they may be created.
 
-        `first` is the creation number of the first series, if they come from a file. Otherwise they get the next
-        numbers.
+        `first` is the creation number of the first series, if they already have numbers, as when they come from a file
+        or a move. Otherwise they get the next numbers.
         """
         here = self.devices.get(device)
         is_new = here is None
@@ -499,7 +503,7 @@ class SchemaTree:
             raise MetadataRefused(f"{plan.path} was changed by somebody else at the same time; nothing was done")
 
     def change_properties(self, path: str, props: Properties) -> None:
-        """Replace the properties of a series that exists."""
+        """Replace the properties of a series that exists, except for those that record a widening of its type."""
         device, name = split_series(path)
         here = self.devices[device]
         series = here.template.measurements[name]
@@ -551,6 +555,8 @@ class SchemaTree:
 
     def remove_series(self, pattern: Pattern, buckets: Buckets | None = None) -> bool:
         """Remove the matching series, and the devices that lose all of them. Return False if none matched.
+
+        With `buckets`, only the series of devices in these buckets match.
 
         The matches are not listed, because deleting must work when series have filled the memory.
         """
