@@ -35,6 +35,7 @@ class PurgeUnfinished(SlotMoving):
 def named(generations: Iterable[Generation | None]) -> Named:
     """Return the generations as a logged change lists them: ascending, distinct, and without `OLD_GENERATION` or None.
 
-    None stands for a database that does not exist.
+    A generation is a number that tells a database from earlier and later ones with the same path. `OLD_GENERATION` is
+    that of all databases from before format 5. None stands for a database that does not exist.
     """
     return tuple(sorted({generation for generation in generations if generation}))

@@ -174,7 +174,11 @@ class RunningCluster:
         return parts
 
     def use_together(self, path: str, work: Callable[[list[OfferedPart]], None]) -> None:
-        """Call `work` once with the files of all data groups of a database, and again if a replica fails meanwhile."""
+        """Call `work` with the files of all data groups of a database together.
+
+        If a replica fails meanwhile, with a temporary error, an ended offer or damaged data, start again. There are at
+        most `ATTEMPTS` attempts. The error of the last attempt is raised, and any other kind of error at once.
+        """
 
         def attempt() -> None:
             parts: list[OfferedPart] = []

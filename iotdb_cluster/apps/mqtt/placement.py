@@ -1,10 +1,10 @@
-"""Finds another series for each value that its own series cannot take (docs/mqtt.md, "Second series").
+"""Tries to find another series for each value that its own series cannot take (docs/mqtt.md, "Second series").
 
 A series has one type, and a path cannot be both a series and a device, but publishers follow neither rule. If a numeric
 series receives the string "error", for example, the string goes to a *second series*: one with the same name and a
 suffix for the value's type. If a device would lie below a series, that level of its path gets the suffix `_`. A *mark*
 is a string such as `n/a`. It stands for a missing value, unless its series is TEXT, or a TEXT series exists to which
-the strings of its series are diverted.
+the strings of its series are diverted. A value that fits nowhere is reported as refused.
 
 The subscriber's account may lack the right to read the schema, so the refusals of the cluster decide. Nothing is
 remembered between batches. So several subscribers choose the same series, also after a restart, and a repair by the

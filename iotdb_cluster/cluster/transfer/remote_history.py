@@ -174,9 +174,10 @@ class RemoteHistory:
         return periods
 
     def withdrawal(self, database: str) -> PeriodsRequest:
-        """Return the request that ends the offer, so that its node releases the files.
+        """Return the request that tells the other node to stop keeping the files that it has offered for a copy.
 
-        A release before 0.9.1 lists periods instead, so the request must name a database of the offer.
+        A node older than version 0.9.1 takes it for an ordinary request to list the offered files of `database`. So
+        `database` must be one of the offered databases.
         """
         detail = Detail.KNOWN_CHECKSUMS
         return PeriodsRequest(self.number, database, GREATEST_TIME, GREATEST_TIME, detail, withdraws=True)

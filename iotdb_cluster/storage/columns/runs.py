@@ -111,9 +111,9 @@ class Runs:
         return {name: self.reduced(name, values) for name in names}
 
     def reduced(self, name: str, values: Values) -> Values:
-        """Compute one partial aggregate for each run.
+        """Compute the partial aggregate `name` of each run: a range of consecutive rows, such as one time window.
 
-        NaN is the `greatest`, but the `least` only if there is no number.
+        The `greatest` is NaN if any value of the run is NaN. The `least` is NaN only if all of its values are.
         """
         match name:
             case "sum":

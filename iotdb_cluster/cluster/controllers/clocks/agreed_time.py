@@ -1,4 +1,6 @@
-"""The time of day on which most nodes agree. Continuous queries follow it, so one wrong clock does no harm.
+"""The agreed time of day: the median of the clocks of the nodes that respond, which must be a majority.
+
+Continuous queries follow it, so one wrong clock does no harm as long as at least three nodes respond.
 
 All clocks may be wrong together. So expiry follows `guarded_time.py`, which builds on this time.
 """

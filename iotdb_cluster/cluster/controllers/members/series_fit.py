@@ -83,9 +83,11 @@ class SeriesFit:
         return member.store.schema.series_bytes <= FEW_BYTES or self._fits(roster, node)
 
     def admits_move(self, move: Move) -> bool:
-        """Return True if the receiving nodes have enough memory for a move's series, so that its last phase may begin.
+        """Tell whether the memory for series on the receiving nodes allows the last phase of a move to begin.
 
-        Figures that are still unknown after `UNKNOWN_WAIT_MS` do not prevent that.
+        On each of these nodes, the series of its groups and of all undecided moves to it must fit into
+        `TOLERATED_SHARE` times its limit. Figures that are still unknown after `UNKNOWN_WAIT_MS` do not hold the move
+        back. Nothing is checked if the move's series take at most `FEW_BYTES`, or before format 10.
         """
         roster = self._cluster.state.roster
         assert roster is not None, "a cluster with moves has a roster"

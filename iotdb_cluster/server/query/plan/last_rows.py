@@ -46,7 +46,11 @@ class _LastPoint(NamedTuple):
 
 
 class LastRows:
-    """Finds the last rows of the scopes of one query. `times` is the query's condition on time."""
+    """Finds the timestamp of the last row in each scope of one query, so that a backward scan knows where to begin.
+
+    A scope is an independently computed part of the query, such as one device. `times` is the query's condition on
+    time.
+    """
 
     def __init__(self, sources: Sources, times: Predicate | None) -> None:
         self._sources = sources

@@ -1,4 +1,8 @@
-"""Determines what the joins of a SELECT do to the rows of one of its relations."""
+"""Determines how the joins of a SELECT treat one of its relations, such as a table.
+
+It finds the conditions of WHERE and ON that can drop the relation's rows, and whether an outer join may fill the
+relation's columns with nulls. The pushdown needs both to decide which rows a scan may leave out.
+"""
 
 from collections.abc import Iterator
 from typing import NamedTuple
