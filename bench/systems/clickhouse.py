@@ -69,7 +69,7 @@ class ClickHouse(System):
         path = self.directory / "batch.arrow"
         with pa.ipc.new_file(path, points.schema) as file:
             file.write(points)
-        self._session.query("SET allow_experimental_codecs = 1, allow_suspicious_codecs = 1")
+        self._session.query("SET enable_alp_codec = 1, allow_suspicious_codecs = 1")
         self._session.query("DROP TABLE IF EXISTS sizes")
         self._session.query(f"CREATE TABLE sizes ({columns}) {engine}")
         self._session.query(f"INSERT INTO sizes SELECT * FROM file('{path}', Arrow)")
