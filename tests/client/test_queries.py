@@ -13,6 +13,7 @@ import pandas as pd
 import pyarrow as pa
 import pytest
 
+from iotdb_cluster import DataWarning
 from iotdb_cluster.client import result as results
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.client.tables.arrow import with_blob_texts
@@ -330,7 +331,8 @@ def test_another_call_may_come_between_the_pages(session: Session) -> None:
 def test_a_result_that_is_closed_early_is_forgotten_by_the_node(session: Session) -> None:
     with session.query("SELECT i FROM root.q.d", fetch_size=1) as result:
         assert (0, 0) == next(iter(result))
-    assert [] == list(result.pages())
+    with pytest.warns(DataWarning, match="closed before its end"):
+        assert [] == list(result.pages())
 
 
 @pytest.fixture
@@ -355,7 +357,8 @@ def test_a_small_result_takes_one_call(session: Session, calls: list[str]) -> No
         assert [] == list(result.pages())
     with session.query("SELECT i FROM root.q.d WHERE time < 20") as unread:
         pass
-    assert [] == list(unread)
+    with pytest.warns(DataWarning, match="closed before its end"):
+        assert [] == list(unread)
     assert ["query", "query"] == calls
 
 
