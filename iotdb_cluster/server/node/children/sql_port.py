@@ -141,7 +141,7 @@ def _is_processor_unfit() -> bool:
     """True if DuckDB crashes on this processor.
 
     Its published builds for x86 need AVX2, but a user's own build may not. So without AVX2, a child process tries to
-    import DuckDB.
+    load DuckDB.
     """
     if platform.machine() != "x86_64" or pa.runtime_info().detected_simd_level in ("avx2", "avx512"):
         return False
