@@ -32,6 +32,8 @@ class Transaction:
         self._savepoints: list[_Savepoint] = []
         self._lasting = variables.values
         """The variables as they will be after a commit, which undoes SET LOCAL."""
+        self._committed = variables.values
+        """The variables as they were when the last transaction ended. A rollback restores them."""
 
     def begin(self) -> None:
         if self.status == Status.IDLE:
@@ -39,15 +41,23 @@ class Transaction:
             self._savepoints = [_Savepoint(None, self._variables.values, self._lasting)]
 
     def fail(self) -> None:
-        """Mark an open transaction as failed after an error. From then on, it can only be rolled back."""
-        if self.status == Status.OPEN:
+        """Handle an error. A transaction without BEGIN is rolled back at once.
+
+        One that BEGIN has opened is marked as failed. From then on, it can only be rolled back.
+        """
+        if self.status == Status.IDLE:
+            self.end(commits=False)
+        else:
             self.status = Status.FAILED
 
     def end(self, *, commits: bool) -> None:
-        """End the transaction. Without BEGIN, the statements of one request are a transaction, too, but its end undoes
-        only SET LOCAL, even if `commits` is false."""
-        if self._savepoints and not commits:
-            self._lasting = self._savepoints[0].lasting
+        """End the transaction. Without BEGIN, the statements of one request are a transaction, too.
+
+        As in PostgreSQL, a transaction includes the statements that precede its BEGIN in the same request.
+        """
+        if commits:
+            self._committed = self._lasting
+        self._lasting = self._committed
         self._variables.restore(self._lasting)
         self.status, self._savepoints = Status.IDLE, []
 

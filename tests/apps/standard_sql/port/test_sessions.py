@@ -77,6 +77,23 @@ def test_a_transaction_keeps_or_undoes_its_variables(connection):
     assert "a" == name_after("START TRANSACTION READ ONLY; SET application_name = d; ROLLBACK")
 
 
+@pytest.mark.parametrize(
+    ("sql", "kept"),
+    [
+        ("SET application_name = b; SHOW nothing", "a"),
+        ("RESET ALL; SHOW nothing", "a"),
+        ("SET application_name = b; COMMIT; SET application_name = c; SHOW nothing", "b"),
+        ("SET application_name = b; BEGIN; ROLLBACK; SHOW nothing", "a"),
+        ("SET application_name = b; ROLLBACK; COMMIT; SHOW nothing", "a"),
+    ],
+)
+def test_a_failed_message_undoes_the_variables_that_it_has_not_committed(connection, sql, kept):
+    connection.execute("SET application_name = a")
+    with pytest.raises(errors.UndefinedObject):
+        connection.execute(sql)
+    assert kept == one(connection, "SHOW application_name") == connection.info.parameter_status("application_name")
+
+
 def test_set_local_outside_a_transaction_lasts_for_its_message(connection):
     notices = []
     connection.add_notice_handler(note := lambda notice: notices.append(notice.message_primary))
