@@ -1,16 +1,41 @@
 """setStorageGroup and createTimeseries on the client port."""
 
 import pytest
+from structlog.testing import capture_logs
 
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.types.schema import Compression, DataType, Encoding
-from tests.nodes.rig import LoggedIn, code, logged_in, one_node, read, said
+from tests.nodes.rig import RPC, LoggedIn, code, logged_in, one_node, read, said
 
 
 def test_a_database_may_be_made_again(session, new_name):
     name = new_name()
     assert [200, 200] == [code(session.set_storage_group(name)) for _ in range(2)]
+
+
+def test_the_creation_of_a_database_is_audited(node, new_name):
+    name = new_name()
+    with Session([node.client_address], dialect="current") as client, capture_logs() as logs:
+        client.set_storage_group(name)
+        client.set_storage_group(name)
+        with pytest.raises(RequestError):
+            client.set_storage_group(f"{name}.inner")
+    lines = [line for line in logs if line["event"] == "audit"]
+    assert ["done", "done", "refused"] == [line["outcome"] for line in lines]
+    details = f"SetStorageGroup(storage_group='{name}', groups=None)"
+    assert ("SetStorageGroup", details, "root") == (lines[0]["action"], lines[0]["details"], lines[0]["user"])
+
+
+def test_deletions_are_audited(session, database):
+    path = f"{database}.d.s"
+    session.create(path, DataType.INT32)
+    with capture_logs() as logs:
+        session.client.deleteData(RPC.TSDeleteDataReq(sessionId=session.id, paths=[path], timestamp=1))
+        session.client.deleteTimeseries(session.id, [path])
+        session.client.deleteStorageGroups(session.id, [database])
+    actions = [line["action"] for line in logs if line["event"] == "audit"]
+    assert ["DeleteData", "DeleteTimeseries", "DeleteStorageGroups"] == actions
 
 
 def test_databases_do_not_nest(session, database):

@@ -24,6 +24,7 @@ from iotdb_cluster.server.query.answer import Answer
 from iotdb_cluster.server.query.context import CONSISTENCY_STRONG
 from iotdb_cluster.server.query.rows import Rows
 from iotdb_cluster.server.query.show.metadata import MetadataQueries
+from iotdb_cluster.server.requests.audit import audited_statement
 from iotdb_cluster.server.requests.clients import Clients
 from iotdb_cluster.server.requests.ingest.layout import PlacedBlock, RowBlocks, blocks_of_plans
 from iotdb_cluster.server.requests.jobs import record_report
@@ -140,9 +141,12 @@ class ClientService(ClientCalls[structs.TSStatus]):
 
     async def set_storage_group(self, session_id: int, path: str, session: Session) -> structs.TSStatus:
         """Create a database. The call also succeeds if the database exists already."""
-        path = self._permitted(session, SET_STORAGE_GROUP, path)
-        paths.check_database(path)
-        await self._writes.of(session).databases.create(path, self._deadline())
+        path = paths.stored_path(path)
+        # The statement is only logged. Executing it would refuse an existing database in the current dialect.
+        with audited_statement(sql.CreateDatabase(path), "", session.user, session.login.address, ()):
+            Permissions(self._node, session).require(SET_STORAGE_GROUP, [path])
+            paths.check_database(path)
+            await self._writes.of(session).databases.create(path, self._deadline())
         return self._done
 
     async def create_timeseries(self, request: structs.TSCreateTimeseriesReq, session: Session) -> structs.TSStatus:
