@@ -119,8 +119,11 @@ class SqlPortSupervisor(Supervisor):
         self._link.connect(self._link_end)
         log.info("standard_sql_serves", port=self._settings.pg_port, confinement=line)
 
+    def _is_idle_exit(self, status: int, *, has_served: bool) -> bool:
+        return has_served and status == EXIT_IDLE
+
     def _on_exit(self, status: int, *, has_served: bool) -> None:
-        if has_served and status == EXIT_IDLE:
+        if self._is_idle_exit(status, has_served=has_served):
             log.info("standard_sql_idle", port=self._settings.pg_port)
             return
         log.warning("standard_sql_ended", exit_status=status, port=self._settings.pg_port, log=str(self._log_path))

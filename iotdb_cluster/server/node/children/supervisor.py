@@ -132,6 +132,10 @@ class Supervisor(ABC):
     def _on_exit(self, status: int, *, has_served: bool) -> None:
         """Called when the process has exited, unless the node is stopping."""
 
+    def _is_idle_exit(self, status: int, *, has_served: bool) -> bool:
+        """Tell whether the process has exited because it had nothing to do. Such an exit is no failure."""
+        return False
+
     def _keep_running(self, key: str) -> None:
         pause_s = FIRST_PAUSE_S
         while (launch := self._next_launch()) is not None:
@@ -171,7 +175,8 @@ class Supervisor(ABC):
             self.is_serving = False
         self._wait_for_last_lines()
         if not self._end.is_set():
-            self._history.note_exit(status, time.monotonic(), has_served=bool(line))
+            if not self._is_idle_exit(status, has_served=bool(line)):
+                self._history.note_exit(status, time.monotonic(), has_served=bool(line))
             self._on_exit(status, has_served=bool(line))
         return bool(line)
 

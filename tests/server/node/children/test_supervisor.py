@@ -1,5 +1,6 @@
 """A process beside the node that keeps failing shows in the node's report, and its log has a limit."""
 
+import socket
 import sys
 import tempfile
 
@@ -7,8 +8,11 @@ import pytest
 
 from iotdb_cluster.server.node.children import supervisor
 from iotdb_cluster.server.node.children.gateway import GatewaySupervisor
+from iotdb_cluster.server.node.children.sql_link import SqlProcessLink
+from iotdb_cluster.server.node.children.sql_port import SqlPortSupervisor
 from iotdb_cluster.server.node.children.supervisor import FAILING_WINDOW_S, ExitHistory, Launch
 from iotdb_cluster.settings import Settings
+from iotdb_cluster.types.processes.sql_process import EXIT_IDLE
 from iotdb_cluster.types.status.report import ProcessReport
 from tests.nodes.rig import wait_for
 
@@ -47,6 +51,17 @@ def test_failed_starts_are_reported_until_the_process_serves(tmp_path, monkeypat
         wait_for(lambda: gateway.failure is None, "the failure is over")
     finally:
         gateway.stop(60)
+
+
+@pytest.mark.parametrize(
+    ("line", "status", "is_failure"), [("serves", EXIT_IDLE, False), ("serves", 3, True), ("", EXIT_IDLE, True)]
+)
+def test_an_idle_exit_of_the_sql_process_is_no_failure(tmp_path, line, status, is_failure):
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        port = SqlPortSupervisor(Settings(data_dir=str(tmp_path)), listener, SqlProcessLink())
+        for exit_status in (3, 3, status):
+            port._run(Launch([sys.executable, "-S", "-c", f"print({line!r}); raise SystemExit({exit_status})"]), "key")
+    assert is_failure == (port.failure is not None)
 
 
 @pytest.mark.parametrize("kept", [0, 2])
