@@ -62,10 +62,16 @@ class OpenQuery:
             raise
         finally:
             with self._guard:
+                self.last_used_ms = self.context.clock.now_ms()
                 self._is_used = False
                 is_over = self._is_ended
             if is_over:
                 self._close()
+
+    def was_idle_before(self, time_ms: int) -> bool:
+        """Tell whether no call is using the query, and its latest call returned before `time_ms`."""
+        with self._guard:
+            return not self._is_used and self.last_used_ms < time_ms
 
     async def page(self, count: int, max_bytes: int) -> Sequence[Rows]:
         """Return the next `count` rows, or as many as fit in `max_bytes`, but at least one if any is left.
@@ -213,9 +219,9 @@ class OpenQueries:
         self._end_where(lambda query: query.session_id == session_id, "the session was closed")
 
     def expire(self) -> None:
-        """End the queries whose latest call began too long ago, even if that call is still running."""
+        """End the queries that no call has used for too long. A running call is limited by `query_timeout_ms`."""
         oldest_ms = self._clock.now_ms() - self._idle_ms
-        self._end_where(lambda query: query.last_used_ms < oldest_ms, "idle for longer than reader_idle_ms")
+        self._end_where(lambda query: query.was_idle_before(oldest_ms), "idle for longer than reader_idle_ms")
 
     def _end_where(self, unwanted: Callable[[OpenQuery], bool], why: str) -> None:
         for query in filter(unwanted, list(self._queries.values())):

@@ -31,3 +31,20 @@ def test_a_call_of_a_killed_query_ends_at_its_next_check() -> None:
         queries.find(SESSION, 1)
     with pytest.raises(NoSuchQuery):
         queries.find(SESSION, 2)
+
+
+def test_a_query_is_idle_only_between_its_calls() -> None:
+    clock = HandClock()
+    queries = OpenQueries(clock, max_count=1, idle_ms=1_000)
+    query = OpenQuery(QueryContext(1, clock, Settings(), None), SESSION, 1, "anna", RunningQuery("a", 0, 0, "SELECT s"))
+    queries.add(query)
+    with query.using():
+        clock.advance(5_000)
+        queries.expire()
+        query.context.check()
+    clock.advance(1_000)
+    queries.expire()
+    assert 1 == len(queries), "the idle time begins when the call returns"
+    clock.advance(1)
+    with pytest.raises(NoSuchQuery):
+        queries.find(SESSION, 1)
