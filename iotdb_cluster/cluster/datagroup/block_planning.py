@@ -1,8 +1,8 @@
 """Prepares a block (inserted rows of many devices) for the log: converts values to the types of their series, and
 creates missing series.
 
-The leader converts the values, because only the group knows the type of a series at this point of its log. So the log
-and all replicas contain values of the right types only.
+The leader converts the values, because only the group knows the type of a series at this point of its log. If a series
+gets another type before the entry is applied, the replicas refuse its rows.
 """
 
 from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Sequence

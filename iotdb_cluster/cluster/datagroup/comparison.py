@@ -117,7 +117,8 @@ async def compare_with(
 
     Both replicas have saved the times of each difference as disputed. The peer did so before it listed its periods, so
     no copy has destroyed the points that differ. That takes a second comparison if the difference is new.
-    `compare_whole` takes over if the saved checksums do not cover the disputed times.
+    In a format with `Feature.DISPUTE_VERDICTS`, `compare_whole` takes over if the saved checksums do not cover the
+    disputed times.
     """
     disputed = joined(_spans_of(earlier))
     known = earlier

@@ -7,8 +7,8 @@ of the way.
 
 The source is not always right, so a copy must never destroy what may be the only copy of some rows. Before it replaces
 files that are damaged, disputed, or of a time range that the source has lost, it links them into the directory
-`damaged`. If it replaces one side of a dispute without a person's choice, it also writes a note that `status` shows.
-See docs/internals/storage.md, "Copies".
+`damaged`. If it replaces one side of a dispute without a person's choice, it also writes a note that `status` shows,
+if the format allows. See docs/internals/storage.md, "Copies".
 """
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Mapping, Sequence

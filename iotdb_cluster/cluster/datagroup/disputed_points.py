@@ -1,6 +1,6 @@
 """Describes the points that one replica has in a time range, so that a person can see where replicas differ.
 
-It reads as a query does, and keeps no state between requests. Each response takes bounded time and memory.
+It reads as a query does, and keeps no state between requests. The points are read one page at a time.
 """
 
 from bisect import bisect_left

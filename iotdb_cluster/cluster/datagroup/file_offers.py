@@ -119,7 +119,7 @@ class FileOffers:
 
         A member of the target offers the files that it has pulled. A member of the source offers its data files. With
         `fenced`, they contain everything up to the fence of this move, which is the entry that stops writes to its
-        slots. Raise `Busy` if the files are not ready.
+        slots. Raise a `RequestError`, usually `Busy`, if the files are not ready.
         """
         member = self._member
         number, slots = record.move.number, record.move.slots

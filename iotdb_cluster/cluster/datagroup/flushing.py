@@ -41,7 +41,7 @@ class Flusher:
     A flush comes first, then a job that frees a low disk, then a compaction. `FlushTiming`, `SpacePolicy` and
     `CompactionTiming` say when each is due. Moves restrict them:
 
-    - While writers wait behind a fence, only the jobs run that the move needs, or that memory cannot do without.
+    - While writers wait behind a fence, only flushes begin, and the splits of files that the move needs.
     - No files are merged while the log holds an install, because a follower may still pull them.
 
     The methods are called in a turn, unless they say otherwise.

@@ -88,7 +88,10 @@ class HeldSlots:
         return {path: slot_map.buckets_in(path, wanted) for path in found}
 
     def check(self, plan: Plan, named: Sequence[Slot] = ()) -> None:
-        """Raise `SlotMoving` if a plan needs a slot that is not served. The plan then has no effect."""
+        """Raise `SlotMoving` if a plan needs a slot that is not served. The plan then has no effect.
+
+        It may also raise that error if the group has no database for the plan's path.
+        """
         if named:
             check_served(self.states, None, named)
         match plan:

@@ -116,6 +116,8 @@ class LogKeeper:
     def _tidy_archive(self, now_ms: int) -> None:
         """Remove the archived log entries that no follower needs any more, or all of them if the disk needs the
         space.
+
+        A member that no longer leads removes them all after `DEPOSED_MS`.
         """
         if not self._has_room_for(0):
             log.info("log_archive_dropped", group=self._member.group, reason="the disk needs its room")

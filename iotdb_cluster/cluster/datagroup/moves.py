@@ -104,7 +104,9 @@ class GroupMoveState:
         return None
 
     def lacks_files(self, request: AppendRequest) -> RequestError | None:
-        """Return an error if the entries would install a move whose files are not durable here yet, otherwise None."""
+        """Return an error if the entries would install a move whose files are not durable here yet, or are being given
+        up. An unreadable install entry is refused, too.
+        """
         raft = self._member.raft
         for entry in request.entries:
             if not install_in(entry.kind, entry.body) or entry.index <= raft.commit_index:

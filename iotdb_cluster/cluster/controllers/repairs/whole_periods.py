@@ -31,8 +31,8 @@ async def compare_whole_periods(
 ) -> Comparison:
     """Flush this replica and `peer` at the same log entry, and compare the checksums of their files around `spans`.
 
-    It compares each whole set of overlapping files (a period) that reaches into a span. Raise `RequestError` if that is
-    not possible now.
+    It compares each whole set of overlapping files (a period) that reaches into a span, and skips those with a damaged
+    file. Raise `RequestError` if that is not possible now.
     """
     peers, history = member.context.peers, member.store.history
     received: list[RemoteHistory] = []

@@ -2,7 +2,7 @@
 
 The leader of a data group reports the changed times of its databases to the meta group. The leader of the meta group
 computes the windows at these times. Each step may be repeated, and a backlog forgets only finished work. The median
-time of the nodes' clocks decides which windows are due, never the clock of one node.
+time of the nodes' clocks decides which windows are due.
 """
 
 from collections.abc import Awaitable, Callable
@@ -298,7 +298,7 @@ class ContinuousQueryController:
     def _awaits_expired_results(self, query: ContinuousQuery) -> bool:
         """Return True while a query that feeds this one is still computing results again that have expired.
 
-        Until it is done, these results would look lost to this query.
+        Until it is done, these results would look lost to this query. A query with an error is not waited for.
         """
         state = self._cluster.state
         queries, now = state.continuous_queries, state.precision.from_ns(self._agreed_clock.estimate_ns())

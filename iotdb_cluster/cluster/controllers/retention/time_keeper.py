@@ -32,8 +32,8 @@ A data group without a majority must not delay the expiry of the others for long
 class TimeKeeper:
     """Compares the clocks with the time that has elapsed, so that a jump of the clocks expires no points.
 
-    The meta leader records the result in the meta log. `run_retention` calls `run` regularly.
-    It works without a TTL, too, because the first SET TTL may come while the clock is wrong.
+    The meta leader records the result in the meta log, if the format has `Feature.GUARDED_TIME`. It does so without a
+    TTL, too, because the first SET TTL may come while the clock is wrong. `run_retention` calls `run` regularly.
     """
 
     def __init__(self, context: Context, cluster: ClusterView, groups: DataGroups, group_client: GroupClient) -> None:

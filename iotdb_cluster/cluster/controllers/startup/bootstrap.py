@@ -48,7 +48,7 @@ class Bootstrapper:
     async def run(self, end: Pending[None]) -> None:
         """Ask the seed nodes in rounds until the cluster is bootstrapped, or until `end` is done.
 
-        Raises `StartRefused` if this node has no place in the cluster.
+        Raises `StartRefused` if this node has no place in the cluster, or if its settings do not suit a new cluster.
         """
         own = self._context.me.meta_address
         if own not in [(seed.ip, seed.meta_port) for seed in self._seeds]:
