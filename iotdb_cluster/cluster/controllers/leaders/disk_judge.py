@@ -68,8 +68,8 @@ class DiskJudge:
     """Decides whether this node's disk is slow, by comparing its sync times with those of the other nodes.
 
     It gets the figures once per round of probes. `pause` is the time in which this node gets no leadership back. A
-    single very long sync (a stall) starts that pause, and a slow disk also lengthens it. The verdict lasts as long as
-    the pause.
+    single very long sync (a stall) starts that pause, and a slow disk also lengthens it. The verdict ends one such
+    pause after the last evidence.
     """
 
     def __init__(self, pause: LeadingPause) -> None:

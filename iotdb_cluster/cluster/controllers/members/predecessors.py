@@ -109,7 +109,7 @@ class Predecessors:
 
     @property
     def _is_current(self) -> bool:
-        """True if this node has applied the whole meta log. After a start, its state passes through earlier states."""
+        """True if this node has caught up with the meta log. After a start, its state passes through earlier ones."""
         meta = self._cluster.member
         return meta is not None and meta.is_up_to_date
 

@@ -78,7 +78,8 @@ class SeriesFit:
     def admits_replica(self, roster: Roster, member: DataGroupMember, node: NodeId) -> bool:
         """Return True if `node` has enough memory for the leader `member` to add it as a learner.
 
-        Figures that are still unknown after `UNKNOWN_WAIT_MS` do not prevent that.
+        Figures that are still unknown after `UNKNOWN_WAIT_MS` do not prevent that. Nothing is checked if the group's
+        series take at most `FEW_BYTES`, or before format 10.
         """
         return member.store.schema.series_bytes <= FEW_BYTES or self._fits(roster, node)
 

@@ -97,7 +97,7 @@ class MoveController:
         """Return True if the source group may now block writes to the moving slots.
 
         That is so once a majority of the target has the bulk (the initial copy), no other member is still copying it or
-        waiting for a split, and all members have memory for the move's series.
+        waiting for a split, and `SeriesFit` admits the move's series.
         """
         if not self._copies.is_copied(member, move.number) or not self._reachability.series_fit.admits_move(move):
             return False

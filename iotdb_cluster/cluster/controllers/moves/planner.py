@@ -76,8 +76,8 @@ class DueMoves(NamedTuple):
 class MovePlanner:
     """Plans which group should own each slot, starts the necessary moves, and aborts stuck or useless moves.
 
-    It looks only at applied entries, so a new leader of the meta group continues where the last one stopped. Without
-    `settings` it starts no move.
+    It finds the next moves from applied entries alone, so a new leader of the meta group continues where the last one
+    stopped. Without `settings` it starts no move.
     """
 
     def __init__(self, context: Context, reachability: Reachability, settings: MoveSettings | None) -> None:
@@ -99,7 +99,7 @@ class MovePlanner:
         return frozenset(map(NodeId, meta.state.moves.groups)) | self._current_plan(roster, meta.state).headers
 
     def _current_plan(self, roster: Roster, state: MetaState) -> DueMoves:
-        """Return the moves that are due.
+        """Return the moves that are due. While a new placement is awaited, none is, but all groups count as moving.
 
         Planning looks at every slot, so the plan is kept until one of its inputs changes.
         """

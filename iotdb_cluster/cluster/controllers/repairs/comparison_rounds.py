@@ -34,8 +34,8 @@ class _Reach(NamedTuple):
 class ComparisonRounds:
     """Compares one replica with the other voters of its group, and keeps its *verdict* up to date.
 
-    The verdict lists the time ranges in which the replica differs from each peer, and those in which a majority is
-    against it.
+    The verdict lists the time ranges in which the replica differs from each peer. From format 10 on, it also lists
+    those in which a majority is against the replica, and is saved on disk.
 
     A difference stays in the verdict until a comparison with the same peer finds that time range equal, that peer
     leaves the group, or the group no longer has the database.

@@ -1,8 +1,8 @@
 """Tests whether all data files of a node are usable, in passes that take hours if it has years of history.
 
 The files have a fixed order. A pass reads each of them once: from a position to the end, and then from the beginning.
-The node saves its position, so the pass after a restart begins with the files that have waited longest. Otherwise a
-node that restarts every night would never reach some of them.
+From format 9 on, the node saves its position, so the pass after a restart begins with the files that have waited
+longest. Otherwise a node that restarts every night would never reach some of them.
 
 The position is only a hint. Whatever it is, a pass reads all files.
 """

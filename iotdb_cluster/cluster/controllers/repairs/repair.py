@@ -367,7 +367,8 @@ class RepairController:
     ) -> None:
         """Repair the damaged time ranges that `source`, one of the `others`, can serve.
 
-        Ranges that `source` itself marks as unreliable are taken only if their cause is the `accepted` one.
+        Ranges that `source` itself marks as unreliable are taken only if their cause is the `accepted` one. A replica
+        that is not open copies all that differs instead.
         """
         takes_invalid = accepted is UnknownCause.INVALID
         member, search = self._groups.get(group), self._damaged[group].search
