@@ -471,8 +471,8 @@ def _with_named_series(plan: DeletePlan | DeleteTimeseriesPlan, plan_kind: int) 
 def _needs_room(plan: Plan) -> bool:
     """Return True if a plan needs disk space, so that a full disk refuses it.
 
-    Plans that free space do not. Nor does the plan without series by which expiry creates an empty database in a
-    group.
+    Plans that free space do not. Nor do those that expiry depends on: the bookkeeping of reported changes, and the plan
+    without series that creates an empty database in a group.
     """
     if isinstance(plan, CreateSeriesPlan):
         return bool(plan.measurements)

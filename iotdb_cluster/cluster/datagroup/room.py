@@ -58,8 +58,8 @@ def copy_floor_bytes(context: Context) -> int:
     """Return the free space that copies and compactions must leave on the disk.
 
     On a low disk, expiry no longer waits until continuous queries and pipes have read the points, so these lose points.
-    Work that can wait must never cause that. Once the disk is low for other reasons, only half of the reserve must stay
-    free.
+    Work that can wait must never cause that. If no expiry can wait, or the disk is already low, only half of the
+    reserve must stay free.
     """
     floors = DiskFloors.of_mb(context.settings.disk_reserve_mb)
     return floors.expiry_wait_bytes if _protects_expiry_wait(context) else floors.way_out_bytes

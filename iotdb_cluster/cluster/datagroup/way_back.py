@@ -38,7 +38,7 @@ OFFERS_MAX = 5
 
 def is_worth_a_flush(member: Member, entry_bytes: int) -> bool:
     """Tell whether a follower has missed so many bytes of entries that the leader should flush and offer a snapshot
-    first.
+    first. Always False before `Feature.DECLINED_COPIES`.
     """
     return entry_bytes > SMALL_LOG_BYTES and supports(member.cluster_format, Feature.DECLINED_COPIES)
 

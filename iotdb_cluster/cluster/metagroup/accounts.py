@@ -20,7 +20,7 @@ NAME_MIN_CHARACTERS = 4
 
 
 class AccountRefused(RequestError):
-    """Raised if a change conflicts with the existing users and roles, for example if it creates a user that exists.
+    """Raised if a change of users or roles is refused, for example because the user exists or a name is too short.
 
     Its status code is the general 400, because IoTDB 0.10 has no specific code for this error.
     """

@@ -1,7 +1,7 @@
 """What the meta log records of backups and restores: BACKUP entries, and the state that they build.
 
-A database that is being restored has a claim on its path, but is not one of the cluster's databases. So no statement
-finds it, and no client writes to it, until the restore has finished.
+A database that is being restored has a claim on its path, but is not one of the cluster's databases. So no query
+finds it, and no client writes to it, until the restore has finished. DROP DATABASE can still remove it.
 """
 
 from dataclasses import dataclass, replace

@@ -4,7 +4,7 @@ Expiry deletes points for good, so a clock that is suddenly years ahead must not
 therefore records the clock regularly as a `TimeBase`. Whatever the clock gains beyond the cluster's *running time* is a
 *jump*, if it exceeds `TOLERANCE_MS`. Expiry ignores a jump for a day of running time, and then catches up with it
 gradually. For example, after a jump of 10 days it stays 10 days behind for a day, and needs another day to catch up.
-Only after a clock that was never set does expiry catch up all at once.
+Expiry catches up all at once only after ACCEPT CLOCK, or after a clock that was never set.
 
 A cluster cannot tell a clock that is wrong at its start from a time without power, nor a step of the clock from a time
 asleep. So all of these cases count as a jump.

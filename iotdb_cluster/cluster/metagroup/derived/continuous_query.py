@@ -242,8 +242,8 @@ class WaitPause(NamedTuple):
 class GuardedExpiry(NamedTuple):
     """The limit up to which the data groups of one database may delete expired points, as set by the meta log.
 
-    A database has such a limit (is *guarded*) if a continuous query or a pipe reads it. The limit keeps its TTL from
-    deleting points that they have yet to read.
+    From format 5 on, a database gets such a limit (is *guarded*) if a continuous query or a pipe reads it. The limit
+    keeps its TTL from deleting points that they have yet to read.
     """
 
     database: str

@@ -227,8 +227,8 @@ class SeenQuery(NamedTuple):
     """The progress of a continuous query, as seen by the node that planned a deletion of expired points.
 
     The deletion removes the query's source points up to the timestamp `cut`. `round` is the round of the query's
-    backlog if the query writes to the database, because its next results must not be deleted before they are read.
-    Otherwise it is `ANY_ROUND`.
+    backlog if its results reach a query that reads the database, because they must not be deleted before they are
+    read. Otherwise it is `ANY_ROUND`.
     """
 
     name: str

@@ -116,8 +116,8 @@ class IncompleteRecord:
 class RangesChanged:
     """How a restore or a `restore --merge` changes the time ranges in which a database is known to lack raw points.
 
-    `added` are the backup's records of such ranges. `refilled` are ranges of lost files whose points the backup has
-    brought back.
+    `added` are the backup's records of such ranges, or a new record of the ranges that had expired in the backup.
+    `refilled` are ranges of lost files whose points the backup has brought back.
     """
 
     database: Annotated[str, 1]

@@ -190,8 +190,8 @@ class Pipe(NamedTuple):
     def held_rules(self, rules: Collection[str]) -> frozenset[str]:
         """Return the TTL rules (devices or patterns) among `rules` whose expired points must not be deleted yet.
 
-        These rules cover a series that the centre cannot take, so the edge has its only copy. If the list of such
-        series is full and may be cut off, all rules are returned.
+        These are the devices with a series that the centre cannot take, so that the edge has its only copy. Only if the
+        list of such series is full and may be cut off are all rules returned, including the patterns.
         """
         if len(self.notes.left_out or ()) >= LEFT_OUT_MAX:
             return frozenset(rules)

@@ -88,8 +88,8 @@ class Pipes:
     def after(self, step: PipeStep, *, keeps_notes: bool = False) -> "Pipes":
         """Return the state after a PIPE entry.
 
-        Raises `PipeRefused`, or `ChangeRunning` if the pipe has changed meanwhile, so that the sender must read its
-        state again.
+        Raises `PipeRefused`, or `ChangeRunning` if another sender holds the lease or the pipe has changed meanwhile, so
+        that the sender must read its state again.
         """
         match step:
             case PipeOpened():
