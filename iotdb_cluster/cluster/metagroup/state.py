@@ -279,7 +279,7 @@ class MetaState:
         return self.databases[first:last]
 
     def is_read(self, database: str) -> bool:
-        """Return True if a continuous query or a pipe reads the database, so that its expiry must wait for them."""
+        """Return True if a continuous query or a pipe reads the database."""
         return bool(self.continuous_queries.readers_of(database) or self.pipes.readers_of(database))
 
     def is_watched(self, database: str) -> bool:
@@ -732,7 +732,7 @@ class MetaState:
             )
 
     def database_error(self, path: str) -> RequestError | None:
-        """The error if `path` can't become a database. None if it can, or if it is one already."""
+        """The error if `path` can't become a database, or None. Being one already is not an error in itself."""
         nodes = path.split(".")
         if nodes[0] != "root" or len(nodes) < 2 or not all(nodes) or "*" in nodes:
             return PathIllegal(f"a database is a path below root without wildcards, not {path!r}")

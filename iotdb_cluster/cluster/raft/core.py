@@ -116,7 +116,8 @@ class Raft(RaftView):
     def set_needs_every_node(self, is_needed: bool) -> None:
         """Set whether other groups need every node for their majority.
 
-        While they do, a voter that has lost entries gets them again instead of being told to stop.
+        While they do, a voter that has lost entries gets them again instead of being told to stop. Neither happens
+        before the cluster's format has log checks.
         """
         self._state.needs_every_node = is_needed
 
@@ -213,7 +214,10 @@ class Raft(RaftView):
         return self._leadership
 
     def _received(self, message: Message, token: Token) -> None:
-        """Handle another member's request. Its term is checked here, so that the handlers need not check it."""
+        """Handle another member's request. A request with an outdated term is refused here.
+
+        A newer term is adopted first, except that of a vote request, about which `_vote_asked` decides.
+        """
         if message.term < self.term:
             self._reply(token, _refusal(message, Verdict.STALE_TERM, self.term))
         elif isinstance(message, VoteRequest):
@@ -309,7 +313,7 @@ class Raft(RaftView):
                 self._ask_for_votes(pre=True)
 
     def _should_let_others_go_first(self) -> bool:
-        """Return True if this member is reluctant to lead, and should wait one more timeout before it campaigns.
+        """Return True if this member should wait one more timeout before it campaigns, for a less reluctant voter.
 
         It waits only once per campaign, because it may be the only member that can win.
         """

@@ -33,12 +33,12 @@ class LeaderWatch:
         self.has_heard_leader = False
 
     def heard(self, now_ms: int) -> None:
-        """Record that a leader of the current term has called, or that this member leads with a quorum."""
+        """Record that a leader of the current term has called, or that this member has led until now."""
         self.heard_at_ms = now_ms
         self.has_heard_leader = True
 
     def lost(self, now_ms: int, grace_ms: int) -> None:
-        """Record that the last leader has stepped down, or was silent for longer than `grace_ms`."""
+        """Record that the last leader no longer counts as alive. It was lost now, or after `grace_ms` of silence."""
         if self.heard_at_ms is not None:
             self.leaderless_since_ms = min(now_ms, self.heard_at_ms + grace_ms)
             self.heard_at_ms = None
@@ -47,13 +47,16 @@ class LeaderWatch:
         return self.heard_at_ms is not None and now_ms - self.heard_at_ms < grace_ms
 
     def lost_within(self, now_ms: int, grace_ms: int, window_ms: int) -> bool:
-        """Return True if the leader was lost less than `window_ms` ago. Silence counts as a loss after `grace_ms`."""
+        """Return True if the leader was lost less than `window_ms` ago. Silence counts as a loss after `grace_ms`.
+
+        This member's start counts as a loss, too.
+        """
         since = self.leaderless_since_ms if self.heard_at_ms is None else self.heard_at_ms + grace_ms
         return since <= now_ms < since + window_ms
 
 
 def refusal_before_term(state: GroupState, watch: LeaderWatch, request: VoteRequest) -> Verdict | None:
-    """Return the refusal for a vote request whose term must not be adopted, or None for any other request.
+    """Return the refusal that a vote request gets before its term may be adopted, or None if `judge` decides.
 
     That applies while a leader is alive, except in a leadership transfer. It also applies to removed nodes, and to
     other candidates outside the group unless their log is newer than this member's. Without this rule, a removed or

@@ -12,7 +12,7 @@ from iotdb_cluster.types.identity import EntryId, LogIndex, NodeId, Term
 
 
 class Verdict(IntEnum):
-    """The result of a vote request, an append or a heartbeat.
+    """The result of a vote request, an append, a heartbeat or a `TimeoutNow`.
 
     The negative numbers are the response codes of the Thrift interface between nodes.
     """

@@ -190,7 +190,7 @@ class Progress:
         self._backoff *= 2
 
     def note_append_failed(self, message: AppendRequest, retry_at_ms: int) -> None:
-        """Record that the outcome of an append is unknown, so that its entries are sent again after a pause."""
+        """Record that an append got no response or was refused, so that its entries are sent again after a pause."""
         self.next_index = max(self.match_index, min(self.next_index - 1, message.prev.index)) + 1
         if self.flow is not Flow.SNAPSHOT:
             self._pause(retry_at_ms)

@@ -370,7 +370,7 @@ class Leadership:
             self._state.emit(PeerDiverged(peer))
 
     def call_failed(self, peer: NodeId, message: AppendRequest | Heartbeat | TimeoutNow) -> None:
-        """Handle a call that got no response: repeat an append or heartbeat later, or fail a leadership transfer.
+        """Handle a call that got no response: repeat an append or heartbeat later, or give up on a transfer's target.
 
         The peer may have processed the call all the same.
         """

@@ -57,8 +57,8 @@ class Standing:
     def may_get_entries(self) -> bool:
         """True if the leader may send the peer entries or a snapshot.
 
-        A peer gets neither before it has compared its log with the leader's, or if it has lost acknowledged entries.
-        New entries would overwrite the evidence that its disk is an old copy.
+        A peer gets neither while a requested comparison of its log with the leader's is pending, or if it has lost
+        acknowledged entries. New entries would overwrite the evidence that its disk is an old copy.
         """
         return self.is_checked and not self.has_regressed
 

@@ -22,7 +22,7 @@ class GroupState:
     """The Raft state of one member in any role: its term, vote and log, and its commit and durable indexes.
 
     Invariants: `log.snapshot.index <= commit_index <= durable_index <= log.last_index`; the term never decreases. There
-    is no `last_applied`, because the runtime applies committed entries before it sends the answers of the step.
+    is no `last_applied`, because the runtime applies the committed entries, and tracks how far it has got.
     """
 
     def __init__(

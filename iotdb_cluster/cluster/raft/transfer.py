@@ -87,7 +87,7 @@ class LeadershipTransfer:
         return self._handover is not None
 
     def backs_off_from(self, peer: NodeId) -> bool:
-        """True while `begin` ignores this peer, because a hand-over to it has failed lately."""
+        """True while `begin` ignores this peer, after a failed hand-over to it or a question about its meta log."""
         backoff = self._backoffs.get(peer)
         return backoff is not None and self._state.now_ms < backoff.until_ms
 
@@ -214,8 +214,8 @@ class LeadershipTransfer:
     def tick(self) -> None:
         """End a hand-over that takes too long.
 
-        If the target still lacks committed entries, its network link may be too poor to ever carry them. So the next
-        attempt goes to another follower.
+        If the target still lacks committed entries, its network link may be too poor to ever carry them. So `begin`
+        ignores that target for a while.
         """
         handover = self._handover
         if handover is None or self._state.now_ms < handover.deadline_ms:

@@ -18,7 +18,7 @@ Nodes = frozenset[NodeId]
 
 
 class MajorityMissing(RequestError):
-    """Raised if a change would leave a group without a live majority. Nothing was changed."""
+    """Raised if a group lacks a live majority before or after a change, or a successor is silent. Nothing changed."""
 
 
 def checked_change(
@@ -26,7 +26,8 @@ def checked_change(
 ) -> Payload:
     """Check that a node's removal or a new number of replicas leaves live majorities, and return the entry to log.
 
-    Raises `MajorityMissing` if it does not.
+    Raises `MajorityMissing` if an affected group lacks one before or after the change. The roster may refuse the
+    change, too.
 
     `live` are the nodes that answer the leader, and `stalled` are those of them that cannot catch up.
     """
@@ -63,7 +64,7 @@ def checked_takeover(
     """Check that each affected group keeps a live majority when a new node takes over from the nodes it replaces.
 
     Return the entry to log, which is marked as urgent if a replaced node is dead or cannot catch up. Raises
-    `MajorityMissing`.
+    `MajorityMissing`, also if the new node does not answer, or an error of `Successions.roster_after`.
     """
     successor = NodeId(takeover.successor)
     removed = successions.predecessors_of(successor) & roster.table.identifiers

@@ -33,7 +33,7 @@ def after_progress(
 ) -> tuple[Roster, MoveBook, Placement]:
     """Return the roster, the moves and the placement after a move of slots has advanced, completed or been aborted.
 
-    A late report has no effect.
+    A late report cannot complete an aborted move, or abort a completed one.
     """
     before = book.record(progress.move)
     match progress.step:

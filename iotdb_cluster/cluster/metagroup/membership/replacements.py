@@ -4,7 +4,7 @@ A node that starts with an empty data directory at a member's address can replac
 
 One empty directory is most likely a lost disk. A second one soon after more likely means that a wrong `data_dir` or a
 missing volume is being rolled out to all machines. If every node were replaced, all real directories would belong to
-removed nodes. So the second replacement waits until a person has confirmed the first. All of this needs
+removed nodes. So a replacement at a second address waits until a person has confirmed the first. All of this needs
 `Feature.CONFIRMED_REPLACEMENTS`.
 """
 

@@ -1,4 +1,4 @@
-"""Lets a new node replace members without ever voting beside them (docs/internals/life-cycle.md, "Replacing a node").
+"""Lets a new node replace members without voting beside them (docs/internals/life-cycle.md, "Replacing a node").
 
 The problem: C is dead, and D replaces it in the cluster A, B, C. If D simply became a fourth voter, a quorum would need
 three of the four. A failure of D would then stop the healthy A and B.
@@ -7,7 +7,8 @@ So a *successor* such as D joins as a learner, and the meta leader does not prom
 for a *takeover*. That single entry makes its *predecessors* leave, and gives the successor its place on the ring.
 
 The invariant: a successor and a predecessor never both stay on the ring. So no data group wants both of them, and the
-meta leader takes the vote from the predecessor before it gives one to the successor.
+meta leader takes the vote from the predecessor before it gives one to the successor. Only a cluster's single voter
+keeps its vote until its successor has one.
 
 All of this needs `Feature.TAKEOVERS`. `tests/models/takeovers.py` checks these rules in a model.
 """
@@ -98,7 +99,8 @@ class Successions:
     def roster_after(self, takeover: Takeover, roster: Roster, index: LogIndex, moving: str | None = None) -> Roster:
         """Apply a TAKEOVER entry to the roster. A repeated entry changes nothing.
 
-        Raises `MetadataRefused` if the replacement was cancelled, and `ChangeRunning` if another change must end first.
+        Raises `MetadataRefused` if the replacement was cancelled or would leave too few nodes. Raises `ChangeRunning`
+        if the successor is not a learner yet, or if another change must end first.
         """
         successor = NodeId(takeover.successor)
         if successor in roster.staying:

@@ -261,7 +261,7 @@ class Introductions:
     def newest_format_of(self, node: NodeId) -> int:
         """The newest format that a node can read, by its last introduction.
 
-        If that node has not introduced itself yet, the result is format 2, which all nodes can read.
+        If that node has not responded to this one yet, the result is format 2, which all nodes can read.
         """
         if node == self._me().identifier:
             return self.newest_format
