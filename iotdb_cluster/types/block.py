@@ -193,7 +193,7 @@ def must_be_divided() -> BlockMustBeSplit:
     """Return the error that refuses a list of blocks, or a block for several databases, and asks the sender to split
     it.
 
-    Such a request is written whole or not at all, so the refused one had no effect. The same error refuses a sparse
+    Such a request is written whole or not at all, so none of its rows was written. The same error refuses a sparse
     block that the cluster's format does not support yet.
     """
     return BlockMustBeSplit(f"{MUST_BE_DIVIDED} by storage groups; it had no effect")

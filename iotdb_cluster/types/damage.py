@@ -1,7 +1,7 @@
 """Reads stored files so that every kind of damage is a `Corruption`, and words the advice for it.
 
 No advice may destroy the only copy of some data. So the advice never deletes a file, and the remedy for a single node
-begins with a backup.
+begins with a backup, or sets the damaged file aside.
 """
 
 import re

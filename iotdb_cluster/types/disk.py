@@ -101,7 +101,7 @@ class Disk(Protocol):
         """Return the sorted names in a directory, or an empty list if the directory does not exist."""
 
     def exists(self, path: str) -> bool:
-        """Tell whether a file or a directory exists at this path."""
+        """Tell whether a file or a directory exists at this path. False also if the look-up fails."""
 
     def size(self, path: str) -> int:
         """Return the length of a file."""

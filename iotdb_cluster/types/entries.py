@@ -163,7 +163,7 @@ class Payload:
 
 @value
 class CloseFile:
-    """The body of a CLOSE_FILE entry, which flushes the files of a database.
+    """The body of a CLOSE_FILE entry, which names a database and requests a flush of its whole data group.
 
     `is_sequence` only matters to IoTDB 0.10, which has two kinds of files.
     """

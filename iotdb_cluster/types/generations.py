@@ -26,7 +26,7 @@ class DatabaseChanged(SlotMoving):
 
 
 class PurgeUnfinished(SlotMoving):
-    """A new database must wait until the data groups have deleted a dropped one of its name.
+    """A new database must wait until the data groups have deleted a dropped one at, above or below its path.
 
     That takes as long as one of these groups is down. The call had no effect.
     """

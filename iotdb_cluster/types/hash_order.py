@@ -1,6 +1,6 @@
 """The order in which Apache IoTDB lists names where a statement asks for none: that of Java's hash tables.
 
-Columns under a wildcard come in this order, so that SLIMIT takes the same ones.
+In the current dialect, columns under a wildcard come in this order, so that SLIMIT takes the same ones.
 """
 
 from collections.abc import Collection, Sequence

@@ -79,7 +79,7 @@ class Pattern:
     def may_match_below(self, nodes: tuple[str, ...]) -> bool:
         """Tell whether the pattern can match a path at or below the path with these levels.
 
-        The pattern must have no wildcard but `*`.
+        The pattern must have no wildcard but `*`. It also matches the paths below a match, whatever `matches_below` is.
         """
         return all(mine in (WILDCARD, theirs) for mine, theirs in zip(self.nodes, nodes, strict=False))
 

@@ -275,7 +275,7 @@ def joined(spans: Iterable[MarkedSpan]) -> tuple[MarkedSpan, ...]:
 
 
 def without_overlaps(spans: Iterable[MarkedSpan]) -> list[MarkedSpan]:
-    """Sort spans, and merge those that have the same pattern and touch each other. The covered times stay the same."""
+    """Sort spans, and merge those of the same kind and pattern that touch. The covered times stay the same."""
     return joined_if_near(sorted(spans, key=attrgetter("deleted", "first")), key=attrgetter("deleted"))
 
 

@@ -1,1 +1,1 @@
-"""Small helpers that know nothing of time series or clusters."""
+"""Small helpers for general use."""

@@ -1,7 +1,7 @@
 """The words by which released nodes and clients recognise an error. Never change them.
 
 Before format 5, errors between nodes name no `ErrorKind`. Neither do the errors of a node that has just started, until
-it has applied the meta log. Released clients never read the kind. So these messages keep their words, and the words
+it has applied the meta log. Old clients never read the kind. So these messages keep their words, and the words
 identify the error whenever an error comes without a kind.
 """
 

@@ -158,7 +158,7 @@ class ComparisonReport:
 class DatabaseReport:
     """The placement and size of a database.
 
-    Sizes count one replica. They are accurate to 10 % or 4 KB, and lag by a second.
+    Sizes count one replica. They are estimates, which may lag behind by 10 % or 4 KB in each data group.
     """
 
     group_limit: int
@@ -220,7 +220,7 @@ class JobReport:
 
 @dataclass(frozen=True, slots=True)
 class PipeReport:
-    """A pipe that reads a database of this cluster, or writes to one."""
+    """A pipe that reads a database of this cluster, or writes to one. It may have ended with a dropped source."""
 
     name: str
     is_incoming: bool
@@ -628,7 +628,7 @@ class Report:
 
     @property
     def certificate_days(self) -> float | None:
-        """The days until the certificate of the node expires; None without TLS."""
+        """The days until the certificate of the node or of its gateway expires, whichever is first; None if unknown."""
         return next((each.value for each in self.samples if each.name == CERTIFICATE_DAYS), None)
 
     @property
