@@ -160,7 +160,7 @@ class StorageGroupUnknown(RequestError):
 class BlockMustBeSplit(StorageGroupUnknown):
     """A block (a batch of rows) for several databases, or a list of blocks, cannot be written in one step.
 
-    The call had no effect; send a block for each database.
+    It also refuses a sparse block in a format that has none. The call had no effect; send a block for each database.
     """
 
     kind = ErrorKind.BLOCK_MUST_BE_SPLIT
@@ -220,7 +220,7 @@ class SqlError(RequestError):
 
 
 class SqlTreeRefused(SqlError):
-    """A statement that parses but has a bad literal, DELETE condition or encoding.
+    """A statement of the 2020 dialect that parses but has a bad literal, DELETE condition or encoding.
 
     `executeStatement` and `executeBatchStatement` answer it with 303, the calls for queries and updates with 401.
     """
@@ -290,7 +290,9 @@ class SlotMoving(NoLeader):
 
 
 class ChangeRunning(RequestError):
-    """Another change of nodes or groups is running. This one had no effect.
+    """The call had no effect, because another change is running or came first.
+
+    For example, a change of nodes is under way, or the database was dropped meanwhile.
 
     Subclasses name other reasons to ask again later. Another node learns only the code, so it gets each subclass as
     this class.
@@ -341,7 +343,7 @@ class Busy(RequestError):
 
 
 class Overloaded(Busy, NoLeader):
-    """The request was refused after it had waited too long behind other work.
+    """The request was refused under load, typically after it had waited too long behind other work.
 
     Programs that catch `NoLeader` to try again catch this, too.
 
@@ -365,7 +367,7 @@ class FileDamaged(RequestError):
 
 
 class JobFailed(RequestError):
-    """A background job would have lost or changed points. It has kept its inputs, and had no effect."""
+    """A background job would have lost or changed points, or met damage. It has kept its inputs, and had no effect."""
 
     code = StatusCode.STORAGE_ENGINE_ERROR
 
@@ -378,7 +380,7 @@ class UnknownGroup(RequestError):
 
 
 class NoReplica(UnknownGroup):
-    """This node has no replica of the group yet, or not any more. Another member may have one."""
+    """This node has no usable replica of the group yet, or not any more. Another member may have one."""
 
     kind = ErrorKind.NO_REPLICA
 
@@ -427,7 +429,7 @@ class StatusError(RequestError):
 
 
 class RowsRefused(RequestError):
-    """Some rows of a batch were not written, or their outcome is unknown. `errors` maps row positions to errors."""
+    """Some rows or statements of a batch failed, or their outcome is unknown. `errors` maps positions to errors."""
 
     def __init__(self, errors: dict[int, RequestError], row_count: int) -> None:
         first = min(errors)
@@ -504,7 +506,7 @@ class UnreadableEntry(Fault):
 
 
 class LogDiverged(Fault):
-    """A group's log contradicts committed entries: the replica is damaged or an old copy."""
+    """A group's log contradicts committed entries, or lacks some: the replica is damaged or an old copy."""
 
 
 class UnfitReplica(LogDiverged):
@@ -562,7 +564,7 @@ class CommandRefused(ClusterError):
 
 
 class NodeEnded(CommandRefused):
-    """The process of a node has ended too early; `status` is its exit status, or 1 after a signal or status 0."""
+    """The process of a node has ended too early; `status` is its exit status if that is known and positive, else 1."""
 
     def __init__(self, last_message: str, status: int) -> None:
         super().__init__(f"the node has exited: {last_message}")

@@ -1,7 +1,7 @@
 """Sends requests to the members of a Raft group, and retries them. A *plan* is an encoded write.
 
-A write is repeated only if the previous attempt certainly had no effect: it was never sent, or the member answered "not
-leader" or "busy". Otherwise a repeated write could replace a newer value.
+A write is repeated only if the previous attempt certainly had no effect, for example because it was never sent, or the
+member answered "not leader" or "busy". Otherwise a repeated write could replace a newer value.
 """
 
 from collections.abc import Awaitable, Callable, Sequence
@@ -126,8 +126,8 @@ class GroupClient:
         Use it only for calls that change nothing.
 
         `call` gets the member and its share of the time in ms.
-        Raises `SlotMoving` if the request must be routed again: the slot has moved, the group has ended, or no member
-        that answers has a replica.
+        Raises `SlotMoving` if the request must be routed again: the slot has moved, the group has ended or has no other
+        member, or a member lacks its replica while the others lack theirs, too, or are unavailable or overloaded.
         """
         context = self._context
         members = [node for node in self._members_of(group) if node.identifier != context.me.identifier]

@@ -76,7 +76,7 @@ class Peers(Protocol):
         """Tell the leader of a group that this node's disk is nearly full."""
 
     def ask_history(self, to: Node, group: GroupId, on_done: Callable[[CommittedHistory | None], object]) -> None:
-        """Ask what a node has committed in a data group. `on_done` gets None if it does not answer."""
+        """Ask what a node has committed in a data group. `on_done` gets None if the call fails."""
 
     def probe(self, to: Node, own: Links, timeout_ms: int, on_done: Callable[[Links | None], None]) -> None:
         """Check both ports of a node, and exchange reports on links, disk and memory (`own` is this node's).
@@ -94,7 +94,10 @@ class Peers(Protocol):
         """
 
     async def read_index(self, to: Node, group: GroupId, timeout_ms: int) -> LogIndex | None:
-        """Ask a node for the log index that a linearizable read must wait for. Return None if it does not lead."""
+        """Ask a node for the log index that a linearizable read must wait for.
+
+        Return None if the node cannot confirm that it leads.
+        """
 
     async def read_file(
         self, source: Node, group: GroupId, path: str, offset: int, length: int, timeout_ms: int

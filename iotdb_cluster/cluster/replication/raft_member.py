@@ -102,7 +102,10 @@ class RaftMember(ABC):
 
     @abstractmethod
     def send_snapshot(self, to: Node, at_least: LogIndex) -> None:
-        """Send a snapshot that reaches at least `at_least`, then post `SnapshotSent`."""
+        """Send a snapshot that reaches at least `at_least`, then post `SnapshotSent`.
+
+        A data group may send archived log entries instead.
+        """
 
     def role_changed(self, change: fx.RoleChanged) -> None:  # noqa: B027 - nothing to do is a good default
         """React to a change of this member's role, term or leader. The default does nothing."""
@@ -165,7 +168,7 @@ class RaftMember(ABC):
         self.context.runtime.journal.note_history(self.group, history_up_to(self.raft.log.history, upto))
 
     def _note_step_result(self) -> None:
-        """Cache the values that every turn and every read needs. Only a step can change them."""
+        """Cache the values that every turn and every read needs, after a step, `suspend` or `close`."""
         is_stepping = self._queued_events is None
         self.next_deadline_ms = self.raft.next_deadline_ms if is_stepping else NEVER_MS
         self.should_batch = is_stepping and not self.is_closed and self.raft.is_busy_appending
@@ -477,7 +480,7 @@ class RaftMember(ABC):
             return None
 
     async def local_read_index(self, deadline: Deadline) -> LogIndex:
-        """Return the read index of this member as leader, or raise `NotLeader` if it does not lead."""
+        """Return the read index of this member as leader, or raise `NotLeader` if it cannot confirm that it leads."""
         token: Pending[LogIndex] = Pending()
         self.context.runtime.post(self.group, ReadIndex(token))
         return await token.within(deadline)

@@ -67,7 +67,8 @@ class Steppable(Protocol):
 class Runtime:
     """The event loop of a node: it steps all Raft groups in turns, and syncs their log once for all of them.
 
-    Only `post`, `post_late`, `propose`, `call_soon`, `run_in_turn` and `backlog` may be used outside of a turn.
+    Of its methods, only `post`, `post_late`, `propose`, `call_soon`, `run_in_turn` and `backlog` may be used between
+    turns.
     """
 
     def __init__(

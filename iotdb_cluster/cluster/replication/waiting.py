@@ -16,6 +16,8 @@ Outcome = RequestError | None
 class NotLeader(NoLeader):
     """The call had no effect, because the asked node does not lead the group, or because no leader was reached.
 
+    A leader raises it, too, if it cannot take the call now, for example while too many entries are uncommitted.
+
     `leader` is the presumed leader, if one is known.
     """
 

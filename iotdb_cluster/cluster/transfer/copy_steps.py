@@ -75,7 +75,7 @@ class CopySteps:
     def without_deleted_files(self) -> Manifest | None:
         """Return the manifest of a step that only drops files, and fetches none. Return None if it would free nothing.
 
-        It drops the files in whose times the offer has no point. The offer decides that, and not its list of deletions:
+        It drops the files in whose times the offer has no file. The offer decides that, and not its list of deletions:
         the source forgets a deletion with its last file, and later writes may have filled its times again.
         """
         step = self._step(())
@@ -95,7 +95,7 @@ class CopySteps:
             )
 
     def _step(self, replaced: Container[_ReplacedRange]) -> Manifest:
-        """Return the manifest of a step that replaces the given ranges.
+        """Return the manifest of a step that replaces the given ranges, and all those that need no fetched file.
 
         It keeps the old log entry, but takes the offer's schema, because the old schema may lack the series of the new
         files.

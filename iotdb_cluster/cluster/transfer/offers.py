@@ -41,7 +41,8 @@ class Offer:
 class OfferedFiles:
     """Keeps the open offers of this node, and serves their files and lists of periods.
 
-    An offer ends when it is withdrawn, or after `idle_ms` without a read. Any thread may call it.
+    An offer ends when it is withdrawn, after `idle_ms` without a read, or when too many are open (`OFFER_MAX_COUNT`).
+    Any thread may call it.
     """
 
     def __init__(
