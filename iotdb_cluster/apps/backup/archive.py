@@ -281,8 +281,8 @@ def _marker(name: str, token: str) -> str:
 def open_archive(name: str, *, to_write: bool, decoded_max_mb: int = DECODED_MAX_MB) -> Iterator[Archive]:
     """Open the backup in a directory or an S3 bucket.
 
-    A backup has all points and the password hashes. So a directory that is opened for writing is restricted to its
-    owner, if the file system supports that. The permissions of a bucket are left as they are.
+    A backup has all points and the password hashes. So when a directory is opened for writing, the backup in it is
+    restricted to its owner, if the file system supports that. The permissions of a bucket are left as they are.
     """
     with open_place(name, "a backup", (FILES, GENERATIONS), to_write=to_write, is_private=True) as place:
         yield Archive(place, decoded_max_mb)

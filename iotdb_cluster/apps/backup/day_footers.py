@@ -1,7 +1,7 @@
 """Builds the footer of a published day, which tells `import` the tag keys and the original types of its series.
 
 Numbers of different types share a column, and a DATE looks like an INT32. A footer names only the series that have
-values in its file. So a new series changes no other day.
+values in its file. So a new series need not be added to the footers of other days.
 """
 
 from collections.abc import Iterable, Mapping

@@ -1,7 +1,8 @@
 """Tracks which days of a published copy depend on which device.
 
 A device determines the tags of its rows, and the columns into which its widened series go. If these change, only the
-days with rows of that device can differ. A new device changes a day only by its points.
+days with rows of that device can differ. A new device changes a day only by its points, unless it changes the
+columns of the database.
 """
 
 import hashlib

@@ -58,7 +58,8 @@ def _purges_in(log: RaftLog) -> Iterator[Dropped]:
     """Yield the dropped databases whose purge, the deletion of their data, is in a data group's log.
 
     A leader appends a purge only after the DROP is committed, so even an entry that was never applied proves the
-    DROP. Entries in a format from before database generations are ignored.
+    DROP. Only an entry with `OLD_GENERATION` may instead be a late step of an old DROP. Entries in a format from before
+    database generations are ignored.
     """
     for entry in log.entries(log.snapshot.index + 1, log.last_index):
         names_generations = supports(PLAN_FORMATS.get(entry.kind, 0), Feature.DATABASE_GENERATIONS)
@@ -69,9 +70,10 @@ def _purges_in(log: RaftLog) -> Iterator[Dropped]:
 
 
 def _has_seen_creation(state: MetaState, database: Dropped) -> bool:
-    """Tell whether the meta state is from after the creation of this database.
+    """Tell whether the meta state is known to be from after the creation of this database.
 
-    If such a state lacks the database, the database has been dropped.
+    If such a state lacks the database, the database has been dropped. The result is always False if the state's format
+    has no database generations.
     """
     return supports(state.format, Feature.DATABASE_GENERATIONS) and database.generation <= state.applied
 

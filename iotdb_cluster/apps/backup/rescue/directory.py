@@ -67,7 +67,10 @@ def _stored_groups(disk: RealDisk) -> list[GroupId]:
 
 
 def _whole_logs(disk: RealDisk, identity: Identity | None) -> dict[GroupId, RecoveredGroup]:
-    """Read the log of each replica, with the same checks as a starting node. Raises `Corruption`."""
+    """Read the log of each replica. Raises `Corruption`.
+
+    If the node's `identity` is known, the logs get the same checks as in a starting node.
+    """
     logs = {group: log.recovered() for group, log in read_journal(disk, "raft").groups.items()}
     if not logs and _stored_groups(disk):
         raise Corruption("raft", 0, "there is data, but no log")
