@@ -56,7 +56,7 @@ class DisputedRange:
 class OfferHead:
     """The first message with which a node offers a store or a move for copying.
 
-    Its size grows with the schema, but not with the history.
+    Its size grows with the schema and the deletions, but not with the number of data files.
     """
 
     number: Annotated[int, 1]

@@ -9,7 +9,7 @@ A record is a frozen dataclass whose fields name their tags:
 
 Its bytes are a Thrift struct in the binary protocol. A field with a default may be absent, and is left out if it has
 that value. So a later format can add a field, and old bytes keep their meaning. A tag is never used for anything else.
-A reader skips the tags that it does not know, so a new field needs a `Feature`, like any other new bytes.
+A reader skips the tags that it does not know, so a new field needs a `Feature` unless it may be ignored.
 """
 
 from collections.abc import Callable

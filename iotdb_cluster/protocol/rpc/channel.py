@@ -35,7 +35,7 @@ _SPEAKS_HTTP = "speaks HTTP, as the console's port does. Use a Thrift port of th
 class Channel:
     """A connected socket, used by one thread at a time. Any error closes it.
 
-    A call fails on silence, never on its size: its timeout begins again whenever another `PROGRESS_BYTES` have moved,
+    Only silence makes a call time out: its timeout begins again whenever another `PROGRESS_BYTES` have moved,
     or the other side sends a progress note. `allow_progress_until` limits the whole call. `on_progress` gets the bytes
     that the present call has moved so far, and can end the wait by returning false.
 
@@ -218,7 +218,8 @@ class Channel:
     def _first(self, patience: Patience) -> bytes:
         """Wait for the next bytes from the other side, checking now and then that it is alive.
 
-        The call may still be in transit, so its delivered bytes count as progress.
+        No check begins in the last `ASKING_MS` of the timeout. The call may still be in transit, so its delivered
+        bytes count as progress.
         """
         asked_at_s = AT_ONCE
         while True:

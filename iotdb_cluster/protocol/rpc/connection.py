@@ -97,7 +97,7 @@ class Connection:
             self._on_close.append(callback)
 
     def has_hung_up(self) -> bool:
-        """Tell whether the caller has closed the connection.
+        """Tell whether the caller has closed the connection, or `end` has shut it down.
 
         Its thread does not notice that while it answers a call.
         """

@@ -210,7 +210,7 @@ class Dispatcher:
         self._metrics.refused(self._service.name, method, error.code)
 
     def refuse(self, refusal: MessageRefused, connection: Any) -> Answer:
-        """Answer bytes that are no message, and end the connection.
+        """Answer bytes that are no message, or a message that is too large or cut off, and end the connection.
 
         The reason is logged, too, because a client of another protocol cannot read the answer.
         """
@@ -240,7 +240,10 @@ class Dispatcher:
         return reply or self.refuse_connection(message, str(error))
 
     def _status_reply(self, head: Header, error: RequestError) -> bytes | None:
-        """Encode a reply that reports an error in its status. Return None if the method has no status in its result."""
+        """Encode a reply that reports an error in its status.
+
+        Return None if the method has no `Method.refused`, or the message expects no reply.
+        """
         method = self._service.methods.get(head.method)
         if method is None or method.refused is None or head.kind is not MessageKind.CALL:
             return None

@@ -70,7 +70,10 @@ class MessageStalled(MessageRefused):
 
 
 class MessageNotAdmitted(MessageRefused):
-    """The node had no memory for a large message. If the rest of the message `is_skipped`, the connection can go on."""
+    """A large message got no memory, or lost it because it arrived too slowly or its client left.
+
+    If the rest of the message `is_skipped`, the connection can go on.
+    """
 
     def __init__(self, error: Overloaded, head: bytes, *, is_skipped: bool) -> None:
         super().__init__(error.message, head)

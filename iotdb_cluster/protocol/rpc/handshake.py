@@ -88,7 +88,10 @@ class Greeting:
         return structs.HelloRequest(nonce=self._nonce, introduction=own)
 
     def accepted(self, answer: structs.HelloAnswer) -> tuple[Introduction, bytes]:
-        """Return who answers, and our proof. Raise `NotAuthenticated` if the listener does not know the secret."""
+        """Return who answers, and our proof.
+
+        Raise `NotAuthenticated` if the listener does not know the secret, or is not the `expected` node.
+        """
         peer = nodes.introduction(answer.introduction)
         handshake = Handshake(self._secret, self._nonce, answer.nonce)
         if not handshake.is_proof(answer.proof, Side.LISTENER, peer.node):

@@ -186,7 +186,7 @@ class Stream:
             return 0
 
     def linger(self, ends_at_s: float) -> None:
-        """Stop sending, and discard what still arrives until the deadline.
+        """Stop sending, and discard what still arrives until the other side ends or the deadline passes.
 
         Closing a socket with unread bytes would discard our answer.
         """
@@ -196,7 +196,7 @@ class Stream:
                 pass
 
     def has_hung_up(self) -> bool:
-        """Tell whether the other side has closed the connection, even if some of its bytes are unread."""
+        """Tell whether either side has closed the connection, even if some received bytes are unread."""
         if (descriptor := self.socket.fileno()) < 0:
             return True
         poll = select.poll()

@@ -21,7 +21,7 @@ class Port(Enum):
 
 
 class Lane(Enum):
-    """A class of traffic. Each lane to a peer has its own connection, so that small calls never wait for large ones.
+    """A class of traffic. Each lane to a peer has its own connection, so that heartbeats never wait for large calls.
 
     CONTROL carries heartbeats, votes and probes, APPEND log entries, BULK mainly snapshots. REPORT carries notices and
     other small calls, some of which wait until the peer has applied an entry.
@@ -38,7 +38,7 @@ class Transport(Protocol):
 
     A call fails unless the other side has proved by `hello` to be the intended node.
 
-    A timeout limits silence, so a call of any size gets over any link that works. The calls of CONTROL lanes have a
+    A timeout limits silence, so even a large call gets over any link that works. The calls of CONTROL lanes have a
     fixed time instead, because they must find out quickly that a peer is of no use. A caller that awaits `call` with a
     deadline also limits the whole call.
     """
