@@ -20,7 +20,7 @@ Cell = str | int | float | None
 class Answer:
     """The result of a query: its columns as the client sees them, and its rows.
 
-    `pages` has one stream for all distinct columns. If the answer is not `aligned`, it has one for each column.
+    `pages` has one stream for all distinct columns. If the answer is not `aligned`, it has one for each of them.
     """
 
     columns: tuple[OutputColumn, ...]

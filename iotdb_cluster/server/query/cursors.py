@@ -74,9 +74,9 @@ class OpenQuery:
             return not self._is_used and self.last_used_ms < time_ms
 
     async def page(self, count: int, max_bytes: int) -> Sequence[Rows]:
-        """Return the next `count` rows, or as many as fit in `max_bytes`, but at least one if any is left.
+        """Return the next `count` rows, or as many as fit in `max_bytes`. A larger row is returned alone.
 
-        An unaligned result has a page for each column.
+        An unaligned result has a page for each distinct column.
         """
         assert self.answer is not None, "only a planned query has pages"
         self.context.check()

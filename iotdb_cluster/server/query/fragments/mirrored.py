@@ -31,7 +31,10 @@ from iotdb_cluster.types.schema import DataType, TimeseriesSchema
 
 
 class OpenSeries(RemoteReader):
-    """A series that a caller has opened for look-ups by timestamp. It is read anew for each timestamp."""
+    """A series that a caller has asked for, either to read its points or to look up values by timestamp.
+
+    For look-ups, this object is the open reader, and the series is read anew for each timestamp.
+    """
 
     opened_by = "querySingleSeriesByTimestamp"
 

@@ -225,7 +225,7 @@ class Fragments:
     def _context(self, request: calls.ReadRequest) -> QueryContext:
         """Create the query context for a request.
 
-        Callers never cancel a call, so an abandoned call ends at its deadline.
+        It does not notice a caller that has left, so an abandoned call may run until its deadline.
         """
         node = self._node.context
         context = QueryContext(0, node.clock, node.settings, request.consistency, others=node.large_queries)

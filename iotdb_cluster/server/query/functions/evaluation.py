@@ -65,7 +65,7 @@ class Layout:
 def constant_value(expression: Expression) -> Value:
     """Evaluate an expression that contains no series.
 
-    Integers stay integers, except in a division, an overflow or `% 0`.
+    In arithmetic, integers stay integers, except in a division, an overflow or `% 0`.
     """
     kind_of(expression, {})
     found = Batch(Rows(np.zeros(1, TIME), ()), Layout((), {})).computed(expression)

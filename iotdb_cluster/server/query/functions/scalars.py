@@ -32,7 +32,8 @@ DOUBLE, BOOLEAN, INT32, INT64, TEXT = (
 class Scalar:
     """The definition of a scalar function: the allowed types of its first argument, its result type, and its code.
 
-    `least` and `most` limit the number of arguments. `gives` is a type, or computes it from the first argument's type.
+    `least` and `most` limit the number of arguments. `gives` is a type, or computes it from the first argument's type
+    and the call.
     """
 
     run: Callable[..., Array]

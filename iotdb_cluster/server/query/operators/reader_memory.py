@@ -18,7 +18,7 @@ With this minimum, a query at its memory limit fails, instead of going on very s
 class ReaderMemory:
     """The memory budget for the readers of one stream of rows: what they hold, and what they may hold.
 
-    The share shrinks while other operators grow. So reading ahead never takes the memory that a sort needs.
+    The share shrinks while other operators grow, so that reading ahead leaves memory for a sort.
     """
 
     def __init__(self, guard: Guard, series_count: int, most_bytes: int | None = None) -> None:

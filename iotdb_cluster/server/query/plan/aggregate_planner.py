@@ -133,7 +133,7 @@ class AggregatePlanner:
     def _together(self, scopes: Sequence[Scope], numbers: range) -> Iterator[tuple[Scope, ...]]:
         """Divide scopes into tuples of consecutive scopes that are aggregated at once, in the windows with `numbers`.
 
-        Such a tuple takes about as long as a single scope.
+        The scopes of a tuple share the fixed costs of a read.
         """
         has_windows = self._grouping is None or self.calendar is not None
         most = min(BOUND_MATCHES, _CELLS_TOGETHER // (numbers.stop - numbers.start)) if has_windows else 0

@@ -95,7 +95,7 @@ Outputs = list[tuple[str, Expression]]
 class Binder:
     """Binds one query: replaces its path patterns with series, and checks its types.
 
-    Raises an SQL error (401) if it is invalid.
+    Raises `ExpressionRefused` if it is invalid.
 
     Clients repeat statements with other time ranges. So the conditions on time are set aside, and the binding of the
     rest is cached.
@@ -395,7 +395,7 @@ class _QueryBinder(ScopeBinder):
         def name_of(series: KnownSeries, path: Path) -> str:
             """Return the name under which GROUP BY TAGS merges a series.
 
-            Series of different measurements are never merged.
+            Series of different measurements are merged only if the query selects them by a common alias.
             """
             name = split_series(self.shown(series, path.path))[1]
             return self.rules.path_text(path.path if nodes_of(path.path)[-1] == name else name)
