@@ -166,8 +166,8 @@ def set_damaged_aside(directory: Path, findings: Sequence[Finding], given_up: Se
     that describe the loss.
 
     `findings` is the result of `check_node`. Raises `CommandRefused` if other nodes may have the points, unless
-    `given_up` names the files, and then only the named files are moved. Nothing is changed if the node would not start
-    anyway.
+    `given_up` names the files, and then only the named files are moved. Nothing is moved if some of the damage is
+    outside the data files.
     """
     damaged = {finding.path for finding in findings if finding.is_damage}
     if intact := sorted(set(given_up) - damaged):

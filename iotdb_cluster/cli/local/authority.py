@@ -120,7 +120,7 @@ def _new_key() -> ec.EllipticCurvePrivateKey:
 
 
 def _name(text: str) -> x509.Name:
-    """Build an X.509 name from `text`, cut to the 64 characters allowed. Only people read this name."""
+    """Build an X.509 name from `text`, cut to the 64 characters allowed. Hosts are not verified against it."""
     return x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, text[:64])])
 
 

@@ -92,7 +92,7 @@ class BackgroundNode:
     # -- start ---------------------------------------------------------------------------------------------------------
 
     def start(self, *, show_address: bool = False) -> int:
-        """Start the node as a seed node. Wait until it serves, or until it is known which nodes it waits for.
+        """Start the node as a seed node. Wait until it serves, or until it is known what it waits for.
 
         The wait also ends if the node knows its cluster, but still lacks leaders after `LEADER_TIMEOUT_S`. Returns the
         exit status for a script: 0, or `STILL_STARTING` after `START_TIMEOUT_S`. If the node exits, this raises
@@ -139,8 +139,8 @@ class BackgroundNode:
     def own_report(self, process: subprocess.Popen[bytes] | None = None) -> Report | None:
         """Fetch the report of this node, or return None while it does not respond.
 
-        `process` is the node's process, if the caller has started it. Raises `CommandRefused` if another node has the
-        directory or the address.
+        `process` is the node's process, if the caller has started it. The report of another node is never returned. If
+        the pid file shows that the directory and the address belong to different nodes, this raises `CommandRefused`.
         """
         pid = running_pid(self.directory) if process is None else written_pid(self.directory)
         if pid is None and process is None:
@@ -229,10 +229,11 @@ class BackgroundNode:
         return self._last_message()
 
     def _last_message(self) -> str:
-        """Return the message since the node's start that best explains its exit, with the path of the file that has it.
+        """Return the message that best explains the node's exit, with the path of the file that has it.
 
         The log file is read only if the node has printed nothing. The message is the reason in the file's last
-        `node_ends` line, or else the file's last line.
+        `node_ends` line, or else the file's last line. Lines of earlier runs are skipped only if this object has
+        started the node.
         """
         for path in self._logs():
             if lines := self._new_lines(path):
@@ -405,7 +406,7 @@ class BackgroundNode:
     def _continue_rejoin(self, identity: Identity, timeout_s: float) -> RemovalResult | None:
         """Continue an interrupted `rejoin` by starting the directory's new node, if needed, and watching it.
 
-        Return None if there is nothing to continue.
+        Return None if there is nothing to continue, or if the new node refuses to start and must be replaced, too.
         """
         report = self.cluster()
         has_met_cluster = identity.cluster_id is not None

@@ -336,7 +336,8 @@ class LocalCluster:
     ) -> None:
         """Wait until every node knows the partition table, agrees on every group's leader, and has its gateway.
 
-        Returns early if `give_up` returns True. Raises `StartRefused`, or what `on_wait` raises between two polls.
+        Returns early if `give_up` returns True. Raises `StartRefused`, `NotAuthenticated` if a node of another cluster
+        has one of the meta ports, or what `on_wait` raises between two polls.
         """
         ends_at = time.monotonic() + timeout_s
         missing = "no node has responded"

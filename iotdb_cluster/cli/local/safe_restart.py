@@ -41,9 +41,10 @@ Say = Callable[[str], None]
 
 
 def restart_node(conf: Path, timeout_s: float, say: Say) -> None:
-    """Wait for the other nodes, restart this one, and wait until it has caught up. Raises `CommandRefused`.
+    """Wait for the other nodes, restart this one, and wait until it has caught up.
 
-    A node that is down already is started without waiting for the others.
+    A node that is down already is started without waiting for the others. Raises `CommandRefused`, or `StartRefused`
+    for a bad configuration.
     """
     settings = load(conf, to_start=False).settings  # A bad configuration is refused while the node still runs.
     remember_configuration(settings)

@@ -29,7 +29,8 @@ _YEAR_2000 = datetime(2000, 1, 1, tzinfo=UTC)
 def parameter_of(number: int, data: bytes | None, kind: PgType | None, *, is_binary: bool) -> Parameter:
     """Decode the value of the parameter `number` of a Bind message, counted from 1.
 
-    `kind` is the parameter's type. Without one, the engine treats the value like a literal in quotes."""
+    `kind` is the parameter's type. Without one, the engine treats a text value like a literal in quotes, and a binary
+    value is refused."""
     arrow = None if kind is None else kind.arrow
     if data is None:
         return Parameter(None, arrow)

@@ -67,7 +67,7 @@ class SqlSession:
         """Return the columns of a statement, or None if it returns no rows.
 
         This also infers the parameter types that the client has not declared, and stores them in `prepared`. It reads
-        no data."""
+        no data, except that describing a FETCH starts its portal if that has not started yet."""
         statement = prepared.statement
         self._refuse_if_failed(statement)
         if query := query_in(statement):

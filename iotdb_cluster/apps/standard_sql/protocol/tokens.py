@@ -47,7 +47,10 @@ class Token(NamedTuple):
 
 
 def split_statements(text: str) -> list[str]:
-    """Split text at semicolons into its non-empty statements. Raises `PgError` for a quote that never ends."""
+    """Split text at semicolons into its non-empty statements.
+
+    Raises `PgError` for a quote or comment that never ends, and for an invalid escape.
+    """
     statements = []
     start, end = None, 0
     for token in tokens_of(text):
