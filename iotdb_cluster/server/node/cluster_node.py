@@ -566,9 +566,10 @@ class ClusterNode:
         self._controllers.membership.removed(meta_index)
 
     def rejoin(self) -> None:
-        """End this removed node, so that its next start joins the cluster as a new node. Raises if it was not removed.
+        """End this removed node, so that its next start joins the cluster as a new node.
 
-        Its files are moved aside in `close`, when nothing uses them any more.
+        Raises unless the node was removed before this start. Its files are moved aside in `close`, when nothing uses
+        them any more.
         """
         if not self._stays_out:
             raise RequestError(

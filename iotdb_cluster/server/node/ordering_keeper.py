@@ -91,7 +91,7 @@ class OrderingKeeper:
         """The next file version of each store when the previous round began. Only older files are sorted by series."""
 
     async def run(self) -> None:
-        """Sort old files by series whenever some are due, until `end` is resolved."""
+        """Sort old files by series whenever some are due and the format allows it, until `end` is resolved."""
         with suppress(_Stopped):
             while True:
                 await self._pause(IDLE_MS)
@@ -194,8 +194,8 @@ class OrderingKeeper:
     def _must_stop(self, member: DataGroupMember, next_bytes: int) -> bool:
         """Tell whether a running job must stop, because of `_must_wait`, or because the disk would become too full.
 
-        Writing `next_bytes` more must not take the free space below the level at which expired points are deleted
-        without waiting for continuous queries and pipes to read them.
+        Writing `next_bytes` more must not take the free space below `expiry_wait_bytes`. That keeps a margin above
+        the level at which expired points are deleted without waiting for continuous queries and pipes to read them.
         """
         free_bytes = self._context.disk.free_bytes() if next_bytes else member.room.free_bytes()
         return self._must_wait(member) or free_bytes - next_bytes < self._floors.expiry_wait_bytes

@@ -40,7 +40,8 @@ class RelativePaths:
     def data_directory(self, value: str) -> Path:
         """Resolve `data_dir`. If a node's data is where releases up to 0.6.0 would have looked, that directory is used.
 
-        Raises `StartRefused` if both that directory and today's hold a node.
+        Raises `StartRefused` if both that directory and today's hold a node, or if that directory cannot be read and
+        today's holds none.
         """
         path = _expanded("data_dir", value)
         # The links above the directory are followed once, so that changing one does not move a running node's files.
@@ -69,7 +70,8 @@ class RelativePaths:
     def file(self, name: str, value: str) -> Path:
         """Resolve the path of a file setting.
 
-        Symbolic links stay, so a renewed certificate is found behind a changed link.
+        Symbolic links stay, so a renewed certificate is found behind a changed link. But if the file exists only where
+        earlier releases looked for it, that path is used.
         """
         path = _expanded(name, value)
         named = self._directory / path

@@ -85,7 +85,7 @@ class Connector:
         return connection
 
     def is_outdated(self, connection: PeerConnection) -> bool:
-        """Tell whether the node at the other end has restarted since the connection was opened.
+        """Tell whether the node at the other end is known to have restarted since the connection was opened.
 
         A call on such a connection would have an unknown outcome.
         """

@@ -61,7 +61,7 @@ A page with more columns has fewer rows than a row group, which would then be de
 _SEARCH_GROWTH = 8
 """The factor by which the time range grows in each step of the backward search for a series' previous point.
 
-The search is needed if the function skips the last point before the query's range. Its first step covers the minute
+The search is needed if the function skips the last point before the first cell. Its first step covers the minute
 before that point.
 """
 
@@ -174,7 +174,7 @@ class _Batch:
     # ---- the points next to the range
 
     async def _find_previous(self, table: _Table) -> None:
-        """Find the last point before the query's time range for each series in `table`.
+        """Find the last point before the first cell for each series in `table`.
 
         Most series are searched only as far back as a value is held. A counter with a reading in the range needs its
         previous reading at any age, if only to report the gap between them.
@@ -185,7 +185,7 @@ class _Batch:
         await self._search_back(table, np.flatnonzero(~has_rise), held_from)
 
     async def _search_back(self, table: _Table, rows: Positions, first: int) -> None:
-        """Find the last point before the query's time range, but not before `first`, for the series at some `rows`.
+        """Find the last point before the first cell, but not before `first`, for the series at some `rows`.
 
         Points that the function skips do not count.
         """
