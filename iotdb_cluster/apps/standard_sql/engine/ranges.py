@@ -14,7 +14,7 @@ _RANGE_TEXT = re.compile(r'([\[(])"?([^",]*)"?,"?([^",]*)"?([\])])')
 
 def replace_range_tests(tree: exp.Expr) -> None:
     """Replace each test whether a `tstzrange`, `tsrange` or `daterange` contains a value with comparisons. Raises
-    `PgError` for any other use of these ranges."""
+    `PgError` for any other use of these ranges, and for an unsupported form, such as `'empty'::daterange`."""
     for node in list(tree.find_all(exp.Cast)):
         name = node.to.this.name.lower() if isinstance(node.to.this, exp.DType) else ""
         if name in _BOUND_TYPES:

@@ -80,13 +80,14 @@ def is_constant(node: exp.Expr) -> bool:
 
 
 def is_about_keys(node: exp.Expr, table: Table) -> bool:
-    """Tell whether an expression uses key columns (tags and `device`) and no others, so it has one value per device."""
+    """Tell whether an expression depends on key columns (tags and `device`) alone, so it has one value per device."""
     names = [table.column_named(each.name) for each in node.find_all(exp.Column)]
     return bool(names) and all(name in table.keys for name in names) and is_scalar(node)
 
 
 def column_in(node: exp.Expr | None, table: Table) -> str | None:
-    """Return the column's name as the table spells it if an expression is just a column of the table, or else None."""
+    """Return the column's name as the table spells it if an expression is just a column of the table, or else None.
+    The column's table qualifier is ignored."""
     node = None if node is None else without_parentheses(node)
     return table.column_named(node.name) if isinstance(node, exp.Column) else None
 
@@ -97,7 +98,8 @@ def moved_to(relation: str, node: exp.Expr) -> exp.Expr:
 
 
 def field_of(node: exp.Expr) -> str | None:
-    """Return the name of the field that a call of `extract` or `date_part` extracts, or None for other nodes."""
+    """Return the name of the field that a call of `extract` or `date_part` extracts, or None for other nodes. The name
+    is empty if `date_part` does not get it as a string constant."""
     if isinstance(node, exp.Extract):
         return node.name.lower()
     if function_name(node) == "date_part" and len(node.expressions) == 2:

@@ -1,7 +1,7 @@
 """The classes of sqlglot's syntax nodes that the pushdown knows. It leaves an expression with a node of any other class
 to DuckDB.
 
-So a new release of sqlglot, or a rare function, can make a query slower, but cannot change its result.
+So an unknown class, such as that of a rare function, can make a query slower, but cannot change its result.
 """
 
 from sqlglot import exp

@@ -45,9 +45,9 @@ def bounded_by_rows(selection: Selection, links: Sequence[Link], rows: pa.Table,
     """Narrow a table's selection to the devices and time ranges that can match `rows`, which come from the other side
     of a join.
 
-    `rows` has one column for each join condition in `links`. Rows that lie far apart in time give separate ranges. So
-    an old row for one device, such as one that has stopped writing, does not make the scan read the whole history of
-    the other devices."""
+    `rows` has one column for each join condition in `links`. If the links bound the time on both sides, rows that lie
+    far apart in time give separate ranges (see `joined_ranges`). An old row for one device, such as one that has
+    stopped writing, then does not make the scan read the whole history of the other devices."""
     table = selection.table
     firsts = np.full(len(rows), LEAST_TIME)
     lasts = np.full(len(rows), GREATEST_TIME)
@@ -81,7 +81,8 @@ def _devices_with(keys: Sequence[tuple[pa.Array, pa.Array]], members: NDArray[np
 def _between_extremes(selection: Selection, link: Link, values: pa.ChunkedArray, statement: Statement) -> Selection:
     """Narrow a selection's time range by the least and greatest of `values`, which come from the other side of a join.
 
-    This is for a join condition on an expression of the time, such as `date_trunc('hour', time)`."""
+    This is for a join condition on an expression of the time, such as `date_trunc('hour', time)`. Only integers,
+    timestamps, dates and finite floats narrow the range."""
     is_ordered = pa.types.is_integer(values.type) or pa.types.is_timestamp(values.type) or values.type == pa.date32()
     if not (is_ordered or (pa.types.is_floating(values.type) and pc.all(pc.is_finite(values)).as_py())):
         return selection

@@ -103,6 +103,6 @@ def constants_of(rows: pa.Table) -> list[exp.Expr] | None:
 
 
 def _can_be_constant(kind: pa.DataType) -> bool:
-    """Tell whether each value of this type can be written as a string and read back unchanged."""
+    """Tell whether this is one of the types whose values `constants_of` tries to write as strings with a cast."""
     is_number = pa.types.is_integer(kind) or pa.types.is_floating(kind)
     return is_number or pa.types.is_timestamp(kind) or kind in (pa.date32(), pa.string())

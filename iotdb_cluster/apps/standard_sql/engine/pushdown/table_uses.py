@@ -38,7 +38,8 @@ class TableUse:
 
     @property
     def is_plain(self) -> bool:
-        """True if the table keeps its column names, and the joins treat each of its rows independently."""
+        """True if the table keeps its column names, has no clause such as TABLESAMPLE, and the joins are known to treat
+        each of its rows independently."""
         node = self.node
         return is_plain_relation(node) and select_around(node) is not None and not is_nearest_partner(node)
 

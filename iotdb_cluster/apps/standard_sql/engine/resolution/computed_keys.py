@@ -19,7 +19,7 @@ def add_equal_keys(select: exp.Select, keys: Sequence[exp.Expr]) -> None:
 
     If the two sides may differ in type, the merged column is written as `coalesce(a.x, b.x)` to get the wider type.
     That has the same value as the plain `a.x`, so the groups stay the same. `keys` are the expressions of the GROUP
-    BY."""
+    BY. A GROUP BY with ALL, ROLLUP, CUBE or GROUPING SETS stays as it is."""
     group = select.args.get("group")
     if group is None or not has_only(group, "expressions") or find_all(group, *_SEVERAL_GROUPINGS):
         return

@@ -22,7 +22,8 @@ _WITH_OWN_RULES = ("with_", "from_", "joins", "expressions", "group", "distinct"
 
 
 def resolve_names(tree: exp.Expr, find_table: FindTable) -> bool:
-    """Resolve a tree in place. Returns False if a name is left to DuckDB. Raises `PgError` for an ambiguous one."""
+    """Resolve a tree in place. Returns False if a name is left to DuckDB. Raises `PgError` for mistakes such as
+    an ambiguous name, or a column of USING that does not exist."""
     resolve_with_names(tree, find_table)
     resolver = _Resolver(find_table)
     resolver.query(tree, None, is_result=True)

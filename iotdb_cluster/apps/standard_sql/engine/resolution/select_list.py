@@ -163,8 +163,8 @@ def _stands_for_several(value: exp.Expr) -> bool:
 def _selected_by_name(column: NamedColumn, written: str) -> NamedColumn:
     """Return the result column for a column that is selected by name.
 
-    The result column has the name that the catalog shows for the table's column. But where names of series collide, and
-    the query uses another valid name for the column, such as `temp__number`, the result column has that name."""
+    The result column has the name that the catalog shows for the table's column. But if the query uses a second name,
+    such as `temp__number` where names of series collide or `col0` for VALUES, the result column has that name."""
     if written.lower() == column.duckdb_name:
         return NamedColumn(column.duckdb_name, column.duckdb_name)
     if column.table_names is None or written.lower() not in column.table_names.contested:

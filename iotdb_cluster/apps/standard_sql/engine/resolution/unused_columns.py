@@ -25,7 +25,7 @@ GROUP BY is not among them, because DuckDB must still refuse a column that is no
 def drop_unused_columns(tree: exp.Expr) -> None:
     """Remove the columns of subqueries that nothing reads.
 
-    Only plain column references are removed, so no error and no row of a function such as `unnest` is lost.
+    Only plain column references are removed, because an expression may fail or, like `unnest`, return several rows.
     """
     queries = [(selects, aliases) for query, aliases in _read_by_name(tree) if (selects := _narrowable_parts(query))]
     has_changed = bool(queries)

@@ -92,7 +92,8 @@ class BlockColumns:
             yield pa.record_batch(parts, schema=schema)
 
     def _check_types(self, field: Field) -> None:
-        """Raise an error if a series of this measurement column was widened to another type during the query.
+        """Raise an error if the block shows that a series of this measurement column was widened during the query, to a
+        type that the column does not read.
 
         The series would otherwise silently give nulls. A query with LIMIT may end before `CompleteScan` notices the
         change."""

@@ -1,7 +1,7 @@
 """Makes a scan fail instead of silently ending early.
 
-A node responds with no rows for series that were dropped or widened, or that the user may no longer read. That looks
-the same as the end of their data.
+A scan finds no values for series that were dropped or widened, or that the user may no longer read. That looks the same
+as the end of their data.
 """
 
 import time

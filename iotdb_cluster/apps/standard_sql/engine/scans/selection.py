@@ -84,7 +84,8 @@ class Selection:
         return not len(self.devices) or self.times.is_empty
 
     def request(self, measurements: frozenset[str] = frozenset()) -> DeviceScan:
-        """Return the request that reads these measurements of the selected rows.
+        """Return the request that reads these measurements of the selected rows. It ignores `pieces`, so call it on
+        each of the `parts`.
 
         A row exists if any series of its device has a value, even a series that is not among `measurements`.
         """
