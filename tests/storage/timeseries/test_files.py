@@ -272,6 +272,34 @@ def test_a_file_is_mapped_to_memory_once_it_was_checked(bench: Any, monkeypatch:
     assert bench.store.health.damage is None
 
 
+@pytest.mark.parametrize("moment", ["opening", "borrowed", "idle"])
+def test_a_mapping_is_not_lent_again_once_its_file_is_damaged(bench, monkeypatch, moment):
+    """A bad sector under a mapping would kill the process."""
+    bench.device("root.sg.d", a=D)
+    bench.write(tablet("root.sg.d", {"a": (D, [1.0])}, [1]))
+    bench.flush()
+    (path,) = [file.directory_path for file in bench.store.files.data_files()]
+    health, damage = FileHealth(), Corruption(path, 0, "a bad sector", "repair it")
+    opened = OpenedFiles(bench.disk, DIRECTORY, 1 << 20, health)
+
+    def view(full_path):
+        if moment == "opening":
+            opened.note_damage(path, damage)
+        return memoryview(bench.disk.read(full_path))
+
+    monkeypatch.setattr(bench.disk, "view", view)
+    with opened.borrow(path, lambda: None, list) as mapped:
+        if moment == "borrowed":
+            opened.note_damage(path, damage)
+    if moment == "idle":
+        health.damaged[path] = damage  # A compaction records damage in this way.
+
+    with opened.borrow(path, lambda: None, list) as unmapped:
+        assert unmapped is not mapped
+    with opened.borrow(path, lambda: None, list) as cached:
+        assert cached is unmapped
+
+
 def test_a_damaged_file_is_left_as_it_is_and_others_are_merged(bench_over: Any) -> None:
     bench = bench_over(compact_at_tiers=2, compact_at_deletions=1)
     for database in ("root.a", "root.b"):

@@ -41,6 +41,7 @@ class OpenedFile(pq.ParquetFile):  # type: ignore[misc]
         """Open a Parquet file. The columns at the positions `dictionaries` are read as dictionary arrays."""
         super().__init__(source, metadata=metadata, read_dictionary=dictionaries, page_checksum_verification=True)
         self.memory_bytes = _memory_bytes(self.metadata)
+        self.is_mapped = isinstance(source, pa.BufferReader)
         self._source = source
 
     def batches(self, row_group: int, leaves: Sequence[int], rows: int) -> Iterator[Any]:
@@ -144,6 +145,9 @@ class OpenedFiles:
         The columns at the positions that `text_leaves` returns are read as dictionary arrays.
         """
         file = self._idle.take((self._owner, path))
+        if isinstance(file, OpenedFile) and file.is_mapped and path in self._health.damaged:
+            # The damage was recorded after the file had been mapped, for example while another thread was reading it.
+            file = None
         if file is None:
             verify_footer()
             file = self._open(path, text_leaves())
