@@ -204,7 +204,7 @@ class GroupRescue:
             )
 
     def _moment_after(self, entries: Sequence[Entry]) -> str | None:
-        """Describe when the last single-row or block write among these entries happened, or return None without one.
+        """Describe when the last write among these entries happened, or return None without one.
 
         Log entries have no time of day. But most points are written at about their own timestamp, so the text names the
         greatest timestamp of the write.

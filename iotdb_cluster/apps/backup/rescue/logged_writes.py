@@ -12,7 +12,7 @@ from iotdb_cluster.storage.columns.values import CONVERTERS
 from iotdb_cluster.types.block import Block, BlockColumn
 from iotdb_cluster.types.entries import Entry
 from iotdb_cluster.types.paths import split_series
-from iotdb_cluster.types.plans import BlockListPlan, BlockPlan, InsertPlan, WidenPlan, WidenStep
+from iotdb_cluster.types.plans import BlockListPlan, BlockPlan, InsertPlan, TabletPlan, WidenPlan, WidenStep
 from iotdb_cluster.types.schema import DataType
 from iotdb_cluster.types.widening import wider_types
 
@@ -90,9 +90,11 @@ def _fits(text: str, data_type: DataType) -> bool:
 
 
 def written_times(entries: Iterable[Entry]) -> Iterator[int]:
-    """Yield the greatest timestamp of each single-row or block write among the entries."""
+    """Yield the greatest timestamp of each write among the entries. Only old logs have tablets, which may be empty."""
     for plan in map(plan_in, entries):
         if isinstance(plan, InsertPlan):
             yield plan.time
+        elif isinstance(plan, TabletPlan) and plan.rows:
+            yield int(np.frombuffer(plan.times, ">i8").max())
         elif isinstance(plan, BlockPlan | BlockListPlan):
             yield max(int(np.frombuffer(block.times, "<i8").max()) for block in plan.blocks)
