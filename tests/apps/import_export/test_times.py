@@ -73,6 +73,28 @@ def test_midnight_at_the_end_of_a_day_may_be_24_00() -> None:
 
 
 @pytest.mark.parametrize(
+    ("text", "form"),
+    [
+        ("2024-03-01 24:00:00", ""),
+        ("2024-03-01T24:00:00", ""),
+        ("2024-03-01 24:00:00", "%Y-%m-%d %H:%M:%S"),
+        ("2024-03-01T24:00:00", "%Y-%m-%dT%H:%M:%S"),
+        ("2024-03-01T24:00:00+01:00", "%Y-%m-%dT%H:%M:%S%z"),
+        ("20240301240000", "%Y%m%d%H%M%S"),
+        ("01 Mar 24:00", "%d %b %H:%M"),
+    ],
+)
+def test_24_00_is_read_wherever_the_hour_stands(text: str, form: str) -> None:
+    assert ms("2024-03-01 23:00") == times_of(text, form=form, year=2024)
+    assert [None] == times_of(text.replace("24:00", "24:01").replace("2400", "2401"), form=form, year=2024)
+
+
+def test_24_00_in_a_format_is_neither_02_40_nor_a_day_beyond_the_last() -> None:
+    assert ms("2024-03-01 23:00") == times_of("20240301 240000000", form="%Y%m%d %H%M%S%f")
+    assert [None] == times_of("9999-12-31T24:00", form="%Y-%m-%dT%H:%M")
+
+
+@pytest.mark.parametrize(
     ("first", "unit"),
     [("1706778000", "s"), ("1706778000.25", "s"), ("1706778000000", "ms"), ("1706778000000000", "us"),
      ("1706778000000000000", "ns"), ("5", "ms"), ("0", "ms")],
