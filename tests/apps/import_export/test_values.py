@@ -1,10 +1,13 @@
 """Types, gaps, decimal marks and units."""
 
+import numpy as np
+import pyarrow as pa
+import pyarrow.parquet as pq
 import pytest
 
 from iotdb_cluster.apps.import_export.importer.sources import csv_table
 from iotdb_cluster.errors import ValueRefused
-from tests.apps.import_export.rig import Store
+from tests.apps.import_export.rig import Store, imported
 
 
 def table(separator=";", **columns):
@@ -164,6 +167,31 @@ def test_different_units_are_never_dropped(read, tmp_path):
     with pytest.raises(ValueRefused, match="line 2, column 'x': '950 W' is not of type DOUBLE"):
         read(text, store=Store({"x": "DOUBLE"}))
     assert {"x": [7]} == read(text, types={"x": "DOUBLE"}, bad_rows=tmp_path / "bad.csv").values
+
+
+@pytest.mark.parametrize("cell", ["1e300", "-3,5e38", "1e999"])
+@pytest.mark.parametrize("is_new", [True, False])
+def test_a_number_beyond_the_range_of_float_is_refused_before_any_write(read, monkeypatch, cell, is_new):
+    monkeypatch.setattr(csv_table, "PIECE_BYTES", 200)
+    store = Store({} if is_new else {"x": "FLOAT"})
+    with pytest.raises(ValueRefused, match=f"line 52, column 'x': '{cell}' is not of type FLOAT.*DOUBLE"):
+        read(table(x=["1"] * 50 + [cell]), store=store, types={"x": "FLOAT"} if is_new else {})
+    assert {} == store.points
+
+
+def test_a_chosen_float_takes_infinities_and_rounds_without_a_note(read, tmp_path):
+    text = table(x=["-inf", "1e300", "3.4028235e38", "1234567.01"])
+    store = read(text, types={"x": "FLOAT"}, bad_rows=tmp_path / "bad.csv")
+    assert {"x": [-np.inf, np.finfo(np.float32).max, 1234567]} == store.values
+    assert [3] == [line for line, _ in store.bad]
+    assert "more digits" not in store.notes
+
+
+def test_a_double_of_parquet_beyond_the_range_of_float_is_set_aside(tmp_path):
+    columns = {"time": pa.array([1_700_000_000, 1_700_000_001], pa.timestamp("s", "UTC")), "x": [1e300, np.inf]}
+    pq.write_table(pa.table(columns), tmp_path / "some.parquet")
+    store = imported(tmp_path / "some.parquet", types={"x": "FLOAT"}, bad_rows=tmp_path / "bad.csv")
+    assert ({"x": [np.inf]}, 1) == (store.values, len(store.bad))
 
 
 def test_rows_that_are_set_aside_do_not_decide_types(read, tmp_path):

@@ -99,6 +99,8 @@ class Readings:
     """For each key, a position in `distinct`."""
     remedies: dict[int, str]
     """By the position of a key in `Reader.keys`: the advice for a value that does not fit the type of its series."""
+    unasked_floats: Sequence[int]
+    """The keys whose series are FLOAT although no option or heading says so. Only their rounding gets a note."""
 
 
 class Reader:

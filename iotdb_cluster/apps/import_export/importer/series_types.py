@@ -119,7 +119,7 @@ class SeriesTypes:
         reader.readings = {}
         for column, found in survey.columns.items():
             distinct: dict[Reading | None, int] = {}
-            of_key, remedies = [], {}
+            of_key, remedies, unasked_floats = [], {}, []
             detected = _detected_types(survey, column)
             for key, kinds in enumerate(survey.kinds(column)):
                 name, remedy = self._type_of(survey, column, key, kinds, detected[key])
@@ -129,14 +129,14 @@ class SeriesTypes:
                     reading = Reading(name, self._decimal(layout, column, found, kinds, shown_marks), has_unit)
                 # An annotation of InfluxDB only claims the type of its cells.
                 is_claimed = layout.is_of_influxdb and column.declared not in ("", "TEXT")
-                # A FLOAT that the user has not asked for holds all numbers, but the values show whether it rounds any.
-                may_round = name == "FLOAT" != detected[key] and not given_type(survey, column, key)
+                if name == "FLOAT" and not given_type(survey, column, key):
+                    unasked_floats.append(key)
                 is_certain = _holds(name, detected[key], is_declared=bool(column.declared))
-                if kinds and name and (is_claimed or may_round or not is_certain):
+                if kinds and name and (is_claimed or not is_certain):
                     self.needs_check = True
                     remedies[key] = remedy
                 of_key.append(distinct.setdefault(reading, len(distinct)))
-            reader.readings[column] = Readings(list(distinct), np.array(of_key, np.intp), remedies)
+            reader.readings[column] = Readings(list(distinct), np.array(of_key, np.intp), remedies, unasked_floats)
 
     def _type_of(self, survey: ImportProfile, column: ValueColumn, key: int, kinds: int, own: str) -> tuple[str, str]:
         """Return the type of a series, or "" if nothing shows it, and the advice for a value that does not fit."""
@@ -295,16 +295,13 @@ def _marks_in(survey: ImportProfile) -> set[str]:
 def _holds(name: str, detected: str, *, is_declared: bool) -> bool:
     """Tell whether all values of the `detected` type certainly fit the type `name`, so that they need no check.
 
-    Unless the file declares its type, any number counts as fitting FLOAT and DOUBLE, even if it would be rounded.
+    Unless the file declares its type, any number counts as fitting DOUBLE, even if it would be rounded. For a FLOAT,
+    only the values show whether it rounds any, or whether one is beyond its range.
     """
     if name in ("BLOB", "DATE", "TIMESTAMP") or is_declared:
         # A date of Parquet may lie beyond the year 9999, where a DATE ends.
         return is_declared and name == detected and name != "DATE"
-    return (
-        detected in ("", name)
-        or STORED_AS[name] is DataType.TEXT
-        or (name in ("FLOAT", "DOUBLE") and detected in ("DOUBLE", "INT64"))
-    )
+    return detected in ("", name) or STORED_AS[name] is DataType.TEXT or (name == "DOUBLE" and detected == "INT64")
 
 
 def paths_to_list(series: set[str]) -> list[str]:

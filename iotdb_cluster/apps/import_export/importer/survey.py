@@ -77,7 +77,10 @@ class ImportProfile:
     results: set[tuple[int, str]] = field(default_factory=set)
     """The pairs of a position in `Reader.keys` and the name of a Flux result that occur together in a row."""
     rounded: int = 0
-    """The number of values that a FLOAT series rounds. They are counted only in a pass that converts the values."""
+    """The number of values that a FLOAT series rounds, unless the user has asked for that type.
+
+    They are counted only in a pass that converts the values.
+    """
     rounded_series: str = ""
     _before: tuple[int, int] | None = None
 
@@ -141,8 +144,12 @@ class ImportProfile:
 
     def _take_rounded(self, rows: Rows) -> None:
         for values in rows.values:
-            if values.type_name == "FLOAT" and (is_rounded := are_rounded_cells(self.reader, rows, values)).any():
-                key = rows.keys[mask_of(values.array.is_valid())][is_rounded.argmax()]
+            unasked_floats = self.reader.readings[values.column].unasked_floats
+            if values.type_name != "FLOAT" or not unasked_floats:
+                continue
+            keys = rows.keys[mask_of(values.array.is_valid())]
+            if (is_rounded := are_rounded_cells(self.reader, rows, values) & np.isin(keys, unasked_floats)).any():
+                key = keys[is_rounded.argmax()]
                 self.rounded += int(is_rounded.sum())
                 self.rounded_series = self.rounded_series or values.column.series_of(self.reader.keys[key])
 

@@ -260,14 +260,24 @@ def mask_of(booleans: pa.Array) -> Mask:
 
 
 def cast_or_none(column: pa.Array, kind: pa.DataType) -> pa.Array | None:
-    """Convert values to another type; None if one of them can't be converted."""
+    """Convert values to another type; None if one of them can't be converted, or is too large for a FLOAT."""
     if len(column) > _FIRST and cast_or_none(column.slice(0, _FIRST), kind) is None:
         # Check a few values first. Arrow writes an error message for each bad one, which is slow for a whole column.
         return None
     try:
-        return cast_in_zone(column, kind)
+        values = cast_in_zone(column, kind)
     except (pa.ArrowInvalid, pa.ArrowNotImplementedError):
         return None
+    return None if kind == pa.float32() and _has_overflow(column, values) else values
+
+
+def _has_overflow(column: pa.Array, floats: pa.Array) -> bool:
+    """Tell whether Arrow has turned a finite number of `column` into an infinity in `floats`.
+
+    A finite number is recognised by its digits, because a string such as 1e999 is infinite even as a DOUBLE.
+    """
+    originals = column.filter(pc.is_inf(floats))
+    return len(originals) > 0 and bool(mask_of(pc.match_substring_regex(originals.cast(pa.string()), r"\d")).any())
 
 
 def cast_each(column: pa.Array, kind: pa.DataType) -> tuple[pa.Array, Mask]:
