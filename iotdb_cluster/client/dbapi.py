@@ -1,6 +1,7 @@
 """The DB-API (PEP 249) on top of a `Session`. There are no transactions: a statement is durable when it returns."""
 
 from collections.abc import Iterable, Iterator, Sequence
+from contextlib import suppress
 from itertools import islice
 from typing import Any, Self
 
@@ -182,10 +183,11 @@ class Cursor:
         """Do nothing. PEP 249 requires this method."""
 
     def close(self) -> None:
-        """End the query; a second time does nothing. Raises `InterfaceError` if the connection was closed first."""
-        if not self._is_closed:
+        """End the query; this is harmless if the cursor or its connection is closed already."""
+        # In both cases the query has ended, so the node need not be told.
+        with suppress(InterfaceError):
             self._reset()
-        self._is_closed = True
+        self._result, self._is_closed = None, True
 
     def __enter__(self) -> Self:
         return self
