@@ -197,6 +197,11 @@ def test_a_backslash_continues_a_property_but_not_a_comment(tmp_path):
     assert (1, "hall#2") == (settings.replica_num, settings.cluster_name)
 
 
+def test_two_escapes_of_java_make_one_character(tmp_path):
+    text = "PASSWORD=K\\u00fcche\\uD83D\\uDE42\n"
+    assert "Küche🙂" == load(written(tmp_path, text, "iotdb-cluster.properties")).settings.password
+
+
 def test_a_directory_without_or_with_two_configurations_is_refused(tmp_path):
     with pytest.raises(StartRefused, match="has neither"):
         load(tmp_path)

@@ -197,4 +197,6 @@ def _unescaped(text: str) -> str:
         code = match[1]
         return chr(int(code[1:], 16)) if len(code) == 5 else special.get(code, code)
 
-    return re.sub(r"\\(u[0-9A-Fa-f]{4}|.)", one, text)
+    unescaped = re.sub(r"\\(u[0-9A-Fa-f]{4}|.)", one, text)
+    # Java writes a character beyond U+FFFF, such as an emoji, as the escapes of its two UTF-16 surrogates.
+    return unescaped.encode("utf-16", "surrogatepass").decode("utf-16", "surrogatepass")
