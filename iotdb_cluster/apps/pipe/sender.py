@@ -284,8 +284,8 @@ class PipeSender:
     def _narrow_dropped_series(self) -> None:
         """Record at the edge in which time ranges the centre has no points of the series that were just dropped.
 
-        This happens before any row is sent, because the series may have been created again. The rows of the new series
-        are not affected by this drop, and may belong to a later one.
+        Only a pipe that replicates deletes does this. It happens before any row is sent, because the series may have
+        been created again. The rows of the new series are not affected by this drop, and may belong to a later one.
         """
         if self._options.carries_deletes and (
             free := self._copier.times_without_dropped_series(self.pipe.deletes or ())

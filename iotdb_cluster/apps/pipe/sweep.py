@@ -30,7 +30,10 @@ class DailySweep:
 
     @staticmethod
     def is_due(pipe: Pipe, now_ms: int) -> bool:
-        """Return True if a day has passed since the last sweep, or the clock was set back by a day or more."""
+        """Return True if the clock is a day or more away from the last sweep, in either direction.
+
+        Before the first sweep, the creation of the pipe counts instead.
+        """
         return abs(now_ms - (pipe.sweep.ended_at_ms or pipe.created_ms)) >= EVERY_MS
 
     @property

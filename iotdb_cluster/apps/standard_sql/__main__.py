@@ -71,7 +71,8 @@ def main() -> None:
 def _certificate_directories(settings: Settings) -> set[Path]:
     """Return the directories that contain the TLS files, which the confined process must be able to read.
 
-    A renewal replaces the files, so a Landlock right for the files themselves would not last.
+    A renewal replaces the files, so a Landlock right for the files themselves would not last. The result is empty if
+    `client_tls` is off.
     """
     if settings.client_tls == "off":
         return set()

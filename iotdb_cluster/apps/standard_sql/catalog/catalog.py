@@ -61,9 +61,9 @@ class Catalog:
 
 
 def reads_only_catalog(tree: exp.Expr) -> bool:
-    """Tell whether a query reads only the catalog.
+    """Tell whether a query reads only the catalog, and uses no `generate_series`, recursion or `pg_sleep`.
 
-    Such a query is quick: it reads no stored data, generates no rows, and does not sleep.
+    Such a query reads no stored data, and is usually quick.
     """
     for node in tree.walk():
         if isinstance(node, exp.Table) and _relation_named(node.db or None, node.name) is None and not cte_of(node):

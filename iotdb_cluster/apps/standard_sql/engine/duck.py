@@ -216,7 +216,10 @@ def with_postgres_types(relation: duckdb.DuckDBPyRelation) -> duckdb.DuckDBPyRel
 
 
 def survives_arrow(kind: DuckDBPyType) -> bool:
-    """Tell whether DuckDB gets the same type back when it reads a result from Arrow. JSON would come back as text."""
+    """Tell whether DuckDB gets the same type and values back when it reads a result from Arrow.
+
+    JSON would come back as text, and a long interval does not fit into Arrow.
+    """
     return kind.id != "interval" and _cast_for(kind) is None and "JSON" not in str(kind)
 
 

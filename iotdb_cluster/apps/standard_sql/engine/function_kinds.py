@@ -34,7 +34,10 @@ class _DuckFunctions(NamedTuple):
 
 
 def is_pure(function: exp.Anonymous) -> bool:
-    """Tell whether a function unknown to sqlglot is scalar, and always gives the same result for the same arguments."""
+    """Tell whether a function unknown to sqlglot is scalar, and always gives the same result for the same arguments.
+
+    The answer is False in case of doubt, such as for a macro of DuckDB.
+    """
     name = function_name(function)
     return name in _TRANSLATED_FUNCTIONS or (name, len(function.expressions)) in _duck_functions().pure
 

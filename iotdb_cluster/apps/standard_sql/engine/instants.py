@@ -1,7 +1,7 @@
 """Replaces the timestamp literals ("instants") in a query's text with placeholders, and restores them in the tree.
 
 A dashboard panel sends the same query with a different time range at each refresh. Without its timestamps the text
-stays the same, so it is parsed only once.
+stays the same, so it usually needs to be parsed only once.
 """
 
 import re

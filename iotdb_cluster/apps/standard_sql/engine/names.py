@@ -1,9 +1,9 @@
 """Decides what the name of a column, table or schema means, if several have the same name or differ only in case.
 
 The port keeps no state, so it cannot know which of them came first. Instead, each entry *claims* all names that it may
-have had while there were fewer entries. A name with several claimants is refused as ambiguous. A new entry only adds
-claims, so it can make a query fail, but cannot change what the query reads. The one exception is that a quoted name
-prefers its exact spelling.
+have had while there were fewer entries. A name with several claimants is refused as ambiguous, unless one of them has
+always existed, as `time` has. A new entry only adds claims, so it can make a query fail, but cannot change what the
+query reads. The one exception is that a quoted name prefers its exact spelling.
 """
 
 import re

@@ -12,7 +12,7 @@ _ELEMENT = re.compile(r'\s*+(?:"(?P<quoted>(?:[^"\\]|\\.)*+)"\s*+|(?P<plain>[^,"
 def array_of(text: str) -> exp.Expr:
     """Parse an array literal into an array of string constants.
 
-    Raises `PgError` unless it has exactly one dimension.
+    Raises `PgError` if it is malformed, or has more than one dimension.
     """
     malformed = PgError(SqlState.INVALID_TEXT_REPRESENTATION, f'malformed array literal: "{text[:100]}"')
     text = text.strip()

@@ -115,7 +115,7 @@ def _formatted_run(time: exp.Expr, run: _FormatPart) -> exp.Expr:
 def _parts_of(text: str) -> Iterator[_FormatPart]:
     """Split a PostgreSQL format into `strftime` codes and literal text.
 
-    Raises `PgError` for a pattern that `strftime` lacks, because PostgreSQL would not simply copy its letters.
+    Raises `PgError` for unquoted letters that are not a supported pattern, because PostgreSQL might not copy them.
     """
     at = 0
     while at < len(text):

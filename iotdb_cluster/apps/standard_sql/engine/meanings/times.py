@@ -267,7 +267,8 @@ def _date_bin(width: exp.Expr, time: exp.Expr, origin: exp.Expr) -> exp.Expr:
 def _dates_as_instants(node: exp.Expr, types: Types) -> exp.Expr:
     """Cast the date arguments of a function that needs timestamps.
 
-    PostgreSQL takes a date as midnight in the session's zone, while DuckDB takes it as a timestamp without a zone.
+    PostgreSQL takes a date as midnight in the session's zone, unless the other timestamps have no zone. DuckDB takes it
+    as a timestamp without a zone.
     """
     arguments = list(node.iter_expressions())
     kinds = [types.of(argument) for argument in arguments]

@@ -53,8 +53,8 @@ def name_of(kind: pa.DataType) -> str:
 
 
 def postgres_type(name: str) -> str | None:
-    """Return the name of the type closest to the DuckDB type `name` that a constant or a parameter can have in
-    PostgreSQL, or None if there is none."""
+    """Return the name of the type closest to the DuckDB type `name` that we can give to a constant or a
+    parameter, or None if there is none, as for JSON."""
     if name.endswith("[]"):
         element = postgres_type(name.removesuffix("[]"))
         return None if element is None else f"{element}[]"

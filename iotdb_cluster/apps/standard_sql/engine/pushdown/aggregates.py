@@ -1,8 +1,8 @@
 """Rewrites a grouping SELECT so that it reads partial aggregates from the nodes instead of rows.
 
-The source then has one row for each group of devices and each time window, with the key columns (tags and other columns
-that describe the device) that the SELECT names and a timestamp inside the window. The SELECT keeps its groups. Only its
-aggregates change: `avg(x)` becomes a sum of sums divided by a sum of counts.
+The source then has one or more rows for each group of devices and each time window, with the key columns (tags and
+other columns that describe the device) that the SELECT names and a timestamp inside the window. The SELECT keeps its
+groups. Only its aggregates change: `avg(x)` becomes a sum of sums divided by a sum of counts.
 
 This also works in a join, if only the aggregates distinguish two rows of the same group and window. The partial row
 then matches exactly the rows of the other side that each of its own rows would match, whether many or none.
@@ -202,8 +202,8 @@ def _partials_for(function: exp.Expr, value: exp.Expr, use: TableUse) -> tuple[P
     """Return the partial aggregates that the nodes must compute for an aggregate of the query, such as a sum and a
     count for `avg`.
 
-    The result is empty if the nodes cannot compute the aggregate, for example because `value` is neither a measurement
-    column nor the time."""
+    The result is empty if `value` is neither a measurement column nor the time, as in `count(*)`, or if the nodes
+    cannot compute the aggregate."""
     table = use.table
     name = use.column_in(value)
     field = table.fields.get(name or "")

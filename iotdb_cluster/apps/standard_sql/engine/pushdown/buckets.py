@@ -69,7 +69,7 @@ def bucket_around(time: exp.Expr, statement: Statement) -> Bucket | None:
     """Return the time bucket expression, such as `date_trunc('hour', time)`, that encloses a use of the column `time`
     or of another timestamp with a zone.
 
-    Returns None if the query needs exact timestamps there.
+    Returns None if there is no such expression of a known form. The query then gets exact timestamps there.
     """
     parent = _around(time)
     if parent is None:
@@ -241,7 +241,7 @@ def _is_second(argument: exp.Expr, function: exp.Expr) -> bool:
 
 def _of_epoch(extraction: exp.Expr) -> Bucket | None:
     """Return the time bucket for the form that Grafana's macro produces, `floor(extract(epoch from time) / 300) * 300`,
-    or None if `extraction` is not part of that form."""
+    or None if `extraction` is not part of that form. The multiplication is optional."""
     division = _around(extraction)
     if not isinstance(division, exp.Div) or (seconds := _positive_integer(division.expression)) is None:
         return None
