@@ -158,7 +158,9 @@ class JobReporter:
             return
         with self._session.query("SHOW JOBS") as result:
             jobs = [dict(zip(result.columns, row, strict=True)) for row in result]
-        if any(job["Progress"] for job in jobs if (job["Kind"], job["Name"]) == (self._kind, self._name)):
+        # A user with MAINTAIN also sees the jobs of other users, which may have the same name.
+        key = (self._kind, self._name, self._session._account.user)
+        if any(job["Progress"] for job in jobs if (job["Kind"], job["Name"], job["User"]) == key):
             log.error("job_dropped_data", kind=self._kind, name=self._name, reason=self._drop_if_restarted)
             self.note_drop(self._drop_if_restarted)
         self._drop_if_restarted = None

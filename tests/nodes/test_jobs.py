@@ -131,3 +131,15 @@ def test_the_list_and_its_reports_survive_the_loss_of_the_leader(tmp_path):
             nodes[0].stop()
             JobReporter(session, "copy", "ulm", timeout_ms=20_000).report_finish()
             assert [("FINISHED", True)] == [(job["State"], job["Progress"] is not None) for job in listed(session)]
+
+
+def test_the_job_of_another_user_is_no_earlier_run(root, new_user):
+    user, session = new_user()
+    earlier = JobReporter(session, "mqtt", "plant")
+    earlier.progress = 1_000
+    assert earlier.report_now()
+    for reporting in (root, session):
+        reporter = JobReporter(reporting, "mqtt", "plant")
+        reporter.note_drop_if_restarted("lost")
+        assert reporter.report_now()
+    assert {"root": None, user: "lost"} == {job["User"]: job["LastDrop"] for job in listed(root)}
