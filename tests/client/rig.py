@@ -39,6 +39,9 @@ class ClientPort:
             "insertBatch": lambda request, c: STRUCTS["TSExecuteBatchStatementResp"].make(
                 status=self.answer("insertBatch", request, request.sessionId, c), result=[]
             ),
+            "executeBatchStatement": lambda request, c: STRUCTS["TSExecuteBatchStatementResp"].make(
+                status=self.answer("executeBatchStatement", request, request.sessionId, c)
+            ),
             "insertRowInBatch": self.insert_rows,
             "insertBlocks": self.insert_blocks,
             "deleteData": self.plain("deleteData"),

@@ -326,6 +326,15 @@ def test_what_may_have_taken_effect_is_reported_and_not_repeated(answer: Any) ->
         session.insert_row("root.a.d", 2, ["s"], [1])
 
 
+@pytest.mark.parametrize("answer", [lost, status(701, "not in time")])
+def test_a_batch_of_statements_that_may_have_run_is_not_sent_again(answer: Any) -> None:
+    with client_ports(2) as (ports, servers), Session([server.address for server in servers]) as session:
+        ports[0].answers = [answer]
+        with pytest.raises(OutcomeUnknown):
+            session.execute_batch(["DELETE FROM root.a.d.s WHERE time < 5"])
+        assert [1, 0] == [len(port.calls) for port in ports]
+
+
 @pytest.mark.parametrize("ask", [Session.query, Session.execute])
 def test_a_lost_query_is_repeated_unless_it_writes(ask: Any) -> None:
     with client_ports(2) as (ports, servers), Session([server.address for server in servers]) as session:
