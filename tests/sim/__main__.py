@@ -1,6 +1,6 @@
 """`python -m tests.sim`: simulated clusters and single Raft groups under faults, each made of one seed.
 
---short             also plays the kept seeds, and fails unless each world gets a new seed: what `make sim` runs
+--short             also plays the kept group seeds, and fails unless each world gets a new seed, as in `make sim`
 --bugs              looks for each planted mistake within its budget of seeds
 --seed N            one cluster seed with a readable transcript; gN for a group seed
 --cluster-seeds N --group-seeds N --first N --jobs N: so many new seeds (100 and 1,000), from that one on
@@ -75,7 +75,7 @@ def main() -> int:
     clusters = new_seeds(arguments.first, arguments.cluster_seeds, CLUSTER_SEEDS)
     groups = new_seeds(arguments.first, arguments.group_seeds, GROUP_SEEDS)
     if arguments.short:
-        clusters, groups = [*CLUSTER_SEEDS, *clusters], [*GROUP_SEEDS, *groups]
+        groups = [*GROUP_SEEDS, *groups]
     totals = run_all(jobs_for(clusters, groups), arguments.jobs)
     if arguments.short:
         totals.check_new_seeds()

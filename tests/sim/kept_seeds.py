@@ -1,5 +1,6 @@
-"""Seeds that once found a bug of the product. Every short run plays them, in addition to its new seeds.
+"""Seeds that once found a bug of the product.
 
+Every short run plays the group seeds, in addition to its new seeds. The cluster seeds are long tests.
 What a seed plays changes with everything that draws or sends, so each bug also needs a test of its own.
 A seed that only found a mistake of the simulator is not kept.
 """
