@@ -1,7 +1,6 @@
 """The exceptions of PEP 249. A translated error has the original as its cause, and its status `code`, if any."""
 
 import builtins
-import re
 from collections.abc import Iterator
 from contextlib import contextmanager
 
@@ -43,7 +42,10 @@ class DatabaseError(Error):
 
 
 class DataError(DatabaseError):
-    """A value that is refused: it has no SQL literal, does not fit the type of its series, or is beyond its TTL."""
+    """A value that the client refuses, such as a parameter without an SQL literal, or a point beyond its TTL.
+
+    If the node refuses a value because of the type of its series, another `DatabaseError` is raised.
+    """
 
 
 class OperationalError(DatabaseError):
@@ -68,16 +70,6 @@ class ProgrammingError(DatabaseError):
 class NotSupportedError(DatabaseError):
     """A feature that this database does not have, such as a rollback."""
 
-
-class _WrongTypeError(DataError, ProgrammingError):
-    """A value that does not fit its series (303). Programs for earlier releases catch it as a `ProgrammingError`."""
-
-
-_WRONG_TYPE = re.compile(
-    r"\[data type is not consistent, | and would round the integer |: a value of type \w+ does not fit"
-    r"| is not a valid \w+ value"
-)
-"""The words with which a node refuses a value for its type. The codes 303 and 400 stand for other errors too."""
 
 _BY_CODE: dict[StatusCode, type[Error]] = {
     StatusCode.PATH_ALREADY_EXIST_ERROR: IntegrityError,
@@ -118,10 +110,6 @@ def _kind_of(error: ClusterError) -> type[Error]:
             return OperationalError
         case CommandRefused() | SessionInUse():
             return InterfaceError
-        case RequestError(code=StatusCode.METADATA_ERROR) if _WRONG_TYPE.search(error.message):
-            return _WrongTypeError
-        case RequestError(code=StatusCode.EXECUTE_STATEMENT_ERROR) if _WRONG_TYPE.search(error.message):
-            return DataError
         case RequestError():
             return _BY_CODE.get(error.code, OperationalError)
     return DatabaseError

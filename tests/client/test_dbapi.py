@@ -123,34 +123,6 @@ def test_errors_are_those_of_the_standard_with_the_code(
     assert code in (None, caught.value.code)
 
 
-@pytest.mark.parametrize(
-    ("dialect", "value", "code", "released"),
-    [
-        ("current", "text", 303, "ProgrammingError"),
-        ("current", 2**53 + 1, 303, "ProgrammingError"),
-        ("2020", "text", 400, "DatabaseError"),
-    ],
-)
-def test_a_value_that_does_not_fit_its_series_is_a_data_error(
-    node: RunningNode, dialect: str, value: object, code: int, released: str
-) -> None:
-    insert = "INSERT INTO root.pep.typed(timestamp, s) VALUES(1, ?)"
-    with iotdb_cluster.connect([node.client_address], dialect=dialect) as opened:
-        cursor = opened.cursor().execute(insert, [0.5])
-        for run, parameters in ((cursor.execute, [value]), (cursor.executemany, [[value]])):
-            with pytest.raises(iotdb_cluster.DataError) as caught:
-                run(insert, parameters)
-            assert isinstance(caught.value, getattr(iotdb_cluster, released))
-            assert code == caught.value.code
-
-
-def test_a_definition_that_contradicts_the_schema_is_no_data_error(connection: iotdb_cluster.Connection) -> None:
-    with pytest.raises(iotdb_cluster.ProgrammingError) as caught:
-        connection.cursor().execute("SET STORAGE GROUP TO root.pep.d")
-    assert 303 == caught.value.code
-    assert not isinstance(caught.value, iotdb_cluster.DataError)
-
-
 def test_a_cursor_may_be_closed_after_its_connection(node: RunningNode) -> None:
     with iotdb_cluster.connect([node.client_address]) as opened:
         cursor = opened.cursor().execute("SHOW TIMESERIES")
