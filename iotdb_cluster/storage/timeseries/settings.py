@@ -217,7 +217,7 @@ class StoreSettings:
         return max(1, min(self.rows_per_row_group, self.piece_cells // max(1, columns)))
 
     def rows_per_row_group_with(self, columns: int) -> int:
-        """Return the number of rows in a row group with this many columns.
+        """Return the usual number of rows in a row group with this many columns. A tile may have more.
 
         That is one piece of a merge, unless a piece has too few rows for compression and statistics.
         """

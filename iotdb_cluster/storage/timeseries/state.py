@@ -99,8 +99,8 @@ class Unflushed(NamedTuple):
 class StoreState:
     """The state of a data group in memory.
 
-    One thread applies plans. It holds `lock` while it changes data that readers use. Readers hold it only while they
-    take a view. Nothing is read, decoded or merged under the lock.
+    One thread applies plans. It holds `lock` while it changes data that readers use. Readers hold it only briefly,
+    for example to take a view. Nothing is read, decoded or merged under the lock.
     """
 
     def __init__(self, settings: StoreSettings | None = None, applied: EntryId = BEFORE_FIRST) -> None:
@@ -183,7 +183,7 @@ class StoreState:
 
         After `RowsNotWritten`, the other rows are written. After any other error, nothing has changed.
 
-        A delete affects only the devices of `buckets`. A new database gets `generation`.
+        A delete of points or series affects only the devices of `buckets`. A new database gets `generation`.
         """
         match plan:
             case InsertPlan():
@@ -576,7 +576,7 @@ class StoreState:
     ) -> None:
         """Delete the points or the series that a statement has selected as `named`.
 
-        Exactly these series are recorded as changed, for continuous queries and pipes.
+        If a database records its changes for continuous queries and pipes, exactly these series are marked as changed.
         """
         wide = Pattern.parse(plan.path)
         for owner in [database for path, database in self.databases.items() if wide.may_match_below(nodes_of(path))]:

@@ -1,7 +1,7 @@
 """Tests the condition of a scan: by the statistics of files where they decide, and otherwise row by row.
 
 A condition may test several columns, so it needs whole rows. Test rows only on parts that share no row with another one
-(`DatabaseReader.may_share_rows`), or on merged rows.
+(`DatabaseReader.may_share_rows`), or on merged rows. Parts that `UntestedBands` sets aside do not count.
 
 A condition is an AND of *terms*, and each term is an OR of tests of single measurements. A *part* is a range of one
 device's rows in a row group or memory block. Parts *share a row* if they have cells for the same device and timestamp.

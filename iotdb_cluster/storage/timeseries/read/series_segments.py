@@ -141,7 +141,7 @@ def file_batches_of(
 
 
 def file_segments(view: SeriesView, access: FileAccess, file: DataFile, span: Span, age: int = 0) -> Iterator[Segment]:
-    """Yield a `Segment` for each row group of a file in which the series has points within `span`.
+    """Yield a `Segment` for each row group of a file in which the series may have points within `span`.
 
     Deleted time ranges are cut out, so a row group may give several segments.
     """
@@ -205,9 +205,9 @@ def _last_of_file(view: SeriesView, access: FileAccess, file: DataFile, first: i
 
 
 def _has_series(view: SeriesView, index: FileIndex) -> bool:
-    """Return True if a file has the series.
+    """Return True if a file has a column for the series' measurement. It need not have rows of the series' device.
 
-    A column of a type that the series never had belongs to a deleted series.
+    A column of a type that the series never had does not count: it belongs to other devices or to a deleted series.
     """
     found = index.columns.get(view.measurement)
     if found is None:

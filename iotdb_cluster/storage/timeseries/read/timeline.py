@@ -85,7 +85,7 @@ class Timeline:
     def first_files(self, first: int, last: int) -> list[DataFile]:
         """Return the files that overlap a time range in the first partition that has any.
 
-        All other files begin later.
+        All other files that overlap the range begin later.
         """
         for partition in self.files.partitions_between(first, last):
             if files := [file for file in partition.files if file.min_time <= last and first <= file.max_time]:
@@ -93,7 +93,7 @@ class Timeline:
         return []
 
     def is_long(self, first: int, last: int, most_files: int | None = None) -> bool:
-        """Return True if a time range has too many files for one batch."""
+        """Return True if a time range has too many files for one batch. A range within one partition never has."""
         count = most_files or self.files.settings.batch_files
         return self._border(first, last, count, newest_first=False) is not None
 

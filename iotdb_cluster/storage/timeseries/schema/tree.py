@@ -250,7 +250,7 @@ class SchemaTree:
     """The tree of a data group's databases, devices and series.
 
     Databases do not nest, and a request for a new device below a series is refused. Such a device may still exist if
-    another group has created it (see `is_series_and_node`).
+    another group has created it, or a restore has copied it (see `is_series_and_node`).
     """
 
     def __init__(self) -> None:
@@ -315,7 +315,10 @@ class SchemaTree:
         return self._unchanged_since.setdefault(database, self.change_count)
 
     def kinds_of(self, devices: tuple[str, ...]) -> DeviceKinds:
-        """Return the series of these devices, grouped by equal sets. Any thread may call this, without a lock."""
+        """Return the series of these devices, grouped by equal sets. Any thread may call this, without a lock.
+
+        Only the names and types in the result are reliable (see `Template.types`).
+        """
         here = map(self.devices.get, devices)
         return device_kinds([(NO_MEASUREMENTS if each is None else each.template).types for each in here])
 
@@ -408,7 +411,7 @@ class SchemaTree:
                 raise below_series(device, series_path(above, last))
 
     def _check_measurement(self, database: str, device: str, measurement: str) -> None:
-        """Raise `PathExists` if the series exists, or if something lies below its path."""
+        """Raise `PathExists` if the series exists, or if its path is `database` or has a device at or below it."""
         path = series_path(device, measurement)
         if path == database or self._has_node(path):
             raise PathExists(f"series {path}: the path has series below it or is a database")
@@ -636,7 +639,7 @@ class SchemaTree:
     def is_series_and_node(self, path: str) -> bool:
         """Return True if `path` is a series and also has devices at or below it.
 
-        That happens only if different shards of a database have created the two.
+        That happens only if different shards of a database have created the two, or a restore has copied them.
         """
         return self._has_node(path) and self.find(path) is not None
 
