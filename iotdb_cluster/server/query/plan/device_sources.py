@@ -53,7 +53,7 @@ class DeviceBatch(NamedTuple):
 class DeviceSource:
     """Reads the rows or the aggregates of a batch of devices.
 
-    Aggregates come from statistics if possible. Otherwise everything is computed from the rows of a scan.
+    Aggregates come from partial aggregates if possible. Otherwise everything is computed from the rows of a scan.
     """
 
     def __init__(self, finder: RouteFinder, bound: BoundQuery, scopes: DeviceScopes, calendar: Calendar | None) -> None:

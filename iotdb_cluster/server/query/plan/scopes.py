@@ -229,7 +229,7 @@ class Scope:
 
     @cached_property
     def unweighted(self) -> "Scope | None":
-        """Return the scope without its time-weighted aggregates, or None if it has no others."""
+        """Return the scope without its time-weighted aggregates, or None if that removes all its aggregates."""
         others = tuple([call for call in self.aggregates if call.name not in WEIGHTED])
         if len(others) == len(self.aggregates):
             return self

@@ -1,4 +1,4 @@
-"""Encodes conditions for other nodes. A condition is a tag, followed by a test or a list of conditions.
+"""Encodes conditions for other nodes. A condition is a tag, followed by a test, a list of conditions or nothing.
 
 A test is the i32 position of its series (not for a test of the time), an i32 length and a comparison as in
 `filterBytes`. A list is an i32 count, followed by the conditions.

@@ -98,7 +98,7 @@ class DeviceClasses:
 
     @cached_property
     def has_matches_below(self) -> bool:
-        """Tell whether any match has a different number of nodes than its pattern, and so lies below it."""
+        """Tell whether any match has a different number of nodes than its pattern, and so may lie below it."""
         depths = {pattern: set(_depths(matches.devices)) for pattern, matches in self.matches.items()}
         return any(found - {pattern.count(".") - 1} for pattern, found in depths.items())
 

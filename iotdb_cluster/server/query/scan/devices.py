@@ -98,7 +98,7 @@ class ScannedDevices(NamedTuple):
 
     @property
     def is_full(self) -> bool:
-        """Tell whether the page has ended because of its size."""
+        """Tell whether the page has ended before the last row of its devices, for example because of its size."""
         return len(self.page.counts) < len(self.positions) or self.page.resume is not None
 
 
@@ -116,8 +116,8 @@ async def scan_devices(
 class DeviceCursor:
     """Reads all pages of a scan of any number of devices. It checks no grants.
 
-    The rows of one device come in order of time, and on consecutive pages. The devices of one database and data group
-    come together.
+    The rows of one device come in order of time and, unless the scan aggregates, on consecutive pages. Each page has
+    devices of only one database and data group.
     """
 
     def __init__(self, finder: RouteFinder, scan: DeviceScan, max_cells: int = PAGE_CELLS) -> None:
@@ -214,7 +214,8 @@ def _homes(state: MetaState, grants: ReadGrants | None) -> Callable[[str], _Home
 def read_page(node: NodeParts, member: DataGroupMember, request: ScanRequest, context: QueryContext) -> DevicePage:
     """Read one page of a scan from a local replica that may serve the request's hash slots.
 
-    Raises `SlotMoving` if one of the slots has left the data group during the read.
+    Raises `SlotMoving` if one of the slots has left the data group during the read, or if the caller does not know yet
+    that a database in them was sharded.
     """
     half_response = node.page_max_bytes // 2
     cells = max(1, min(request.max_cells, PAGE_CELLS, half_response // _CELL_BYTES))

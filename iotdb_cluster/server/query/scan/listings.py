@@ -117,9 +117,9 @@ async def held_rows(
 ) -> Iterator[Listed]:
     """Return the rows of a listing for one database in a local data group.
 
-    Iterating over the rows raises `SlotMoving` unless the hash slots of the database that the group holds are exactly
-    those in `slots`. A store lists everything that it has, so the rows of additional slots would be counted in two
-    groups.
+    Both this call and iterating over the rows raise `SlotMoving` unless the hash slots of the database that the group
+    holds are exactly those in `slots`. A store lists everything that it has, so the rows of additional slots would be
+    counted in two groups.
     """
 
     def checked() -> GroupSlots:

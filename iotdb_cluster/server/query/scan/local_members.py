@@ -13,8 +13,8 @@ class LocalMembers:
     """The local group members that a query may read, because they have caught up as its consistency level demands.
 
     A member that begins to serve while the query runs may lack acknowledged points, so its data group is read on
-    another node. The same goes for a group whose member is behind, because the leader has everything that a strong read
-    needs.
+    another node until `catch_up` has checked that member. A group whose member is behind is read on another node, too,
+    because the leader has everything that a strong read needs.
     """
 
     def __init__(self, node: NodeParts, context: QueryContext) -> None:
@@ -29,7 +29,7 @@ class LocalMembers:
         return member if member is self._level.get(group) else None
 
     async def catch_up(self, groups: Iterable[GroupId]) -> None:
-        """Wait until this node's replicas of these data groups have caught up with their leaders, once for each query.
+        """Wait until this node's replicas of these data groups are as fresh as the query demands, once for each query.
 
         A replica that would take too long is marked as behind, and its group is then read on another node.
         """

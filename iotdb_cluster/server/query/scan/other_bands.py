@@ -1,8 +1,8 @@
 """Keeps the bands of other measurements out of an aggregation (docs/internals/reads.md, "Bands").
 
 A band is a group of a device's measurements that has files (tiles) of its own. A group of devices has a result for each
-window in which it has any row, even without a wanted value. That is all that other bands can add, so they are read only
-while a window has no row.
+window in which it has any row, even without a wanted value. Unless the rows themselves are aggregated, that is all that
+other bands can add, so they need to be read only while a window has no row.
 """
 
 from collections.abc import Iterator, Sequence
@@ -24,7 +24,7 @@ One file is mostly enough, but only all of them can prove that a window is empty
 
 
 def split_bands(batch: FileBatch, devices: Sequence[str], measurements: Sequence[str]) -> tuple[FileBatch, FileBatch]:
-    """Split a batch of files into those that may have one of the sorted `measurements`, and those that have none.
+    """Split a batch of files into those that may have one of the sorted `measurements` of `devices`, and the rest.
 
     Only tiles (files with few series over a long time) are put into the second batch.
     """

@@ -66,9 +66,9 @@ class RunTable(Protocol):
     """If false, the first and last timestamps may be left out of the statistics that `add` gets."""
 
     def add(self, devices: Positions, windows: Positions, found: RunStatistics) -> None:
-        """Add partial aggregates from one file or other source, each for one device and one window.
+        """Add partial aggregates, each for one device and one window. A device may have several in a window.
 
-        They are sorted by device and time. A device may have several in a window.
+        A `PartAggregator` passes those of one file or other source at a time, sorted by device and time.
         """
 
 
@@ -335,7 +335,7 @@ class _RowRuns:
     def _of_sparse(self, column: SparseColumn, names: Sequence[str], *, with_times: bool) -> _Runs:
         """Aggregate a sparse column by visiting only its values.
 
-        Its row group has rows for thousands of other columns.
+        Its row group may have rows for thousands of other columns.
         """
         found = Runs(self._begins, self._ends).statistics(self._all_times, column, names)
         first, last = (found.first, found.last) if with_times else (_NOTHING, _NOTHING)
