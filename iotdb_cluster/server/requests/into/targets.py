@@ -74,7 +74,7 @@ def columns_of(bound: BoundQuery) -> list[Copy]:
 
 
 def has_one_template(query: Query) -> bool:
-    """Tell whether INTO has a single measurement name, whose placeholders give each column its own target series."""
+    """Tell whether INTO has a single measurement name with a placeholder, which then serves for all columns."""
     names = [name for into in query.into for name in into.measurements]
     return len(names) == 1 and _is_template(names[0])
 

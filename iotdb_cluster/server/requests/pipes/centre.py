@@ -47,7 +47,7 @@ ORIGINS_MAX = 16
 async def create_target(call: PipeCall, writes: Writes, path: str) -> None:
     """Create the database that a pipe writes to.
 
-    The user needs the privilege to create databases, or only that to insert if an insert would create it as well.
+    The user needs the privilege to insert if an insert would create it as well, and otherwise that to create databases.
     """
     settings = call.node.context.settings
     is_automatic = settings.enable_auto_create_schema and len(paths.nodes_of(path)) == 2

@@ -228,7 +228,7 @@ def check_privileges(names: Sequence[str]) -> None:
 
 
 def _warning_of_idle_grant(statement: account_sql.GrantPrivileges) -> str:
-    """Return a warning if a GRANT has no effect on its path, and otherwise "".
+    """Return a warning if a privilege of a GRANT has no effect on its path, and otherwise "".
 
     The syntax of the 2020 dialect accepts any privilege on any path.
     """

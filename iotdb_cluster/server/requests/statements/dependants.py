@@ -1,8 +1,8 @@
 """Tells a user which continuous queries and pipes are affected by a DELETE, a change of type, or a change of alias.
 
-A statement returns these sentences as warnings after it has run. EXPLAIN CHANGES returns them beforehand, so that the
-SQL prompt and the console can show them when they ask for confirmation. The sentences name only what SHOW CQS and SHOW
-PIPES would show to the same user.
+A statement returns these sentences as warnings after it has run. For a DELETE or a change of type, EXPLAIN CHANGES
+returns them beforehand, so that the SQL prompt and the console can show them when they ask for confirmation. The
+sentences name only what SHOW CQS and SHOW PIPES would show to the same user.
 """
 
 from collections.abc import Iterator, Sequence
@@ -57,7 +57,10 @@ async def find_dependants(
 async def effects_of(
     statement: sql.SeriesChange, state: MetaState, finder: CatalogReader, rules: Rules, permissions: Permissions
 ) -> list[str]:
-    """Return sentences that tell the user how a statement affects continuous queries and pipes, one for each effect."""
+    """Return sentences that tell the user how a statement affects continuous queries and pipes, one for each effect.
+
+    Widening a FLOAT series also gets a sentence about comparisons, even if no query or pipe depends on the series.
+    """
     match statement:
         case sql.DeleteData(patterns, first, last):
             if first > last:

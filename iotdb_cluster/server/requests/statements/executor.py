@@ -368,7 +368,7 @@ def _without_frames(error: RequestError) -> RequestError:
 
 
 def _with_assumptions(answer: Answer, context: QueryContext, session: Session) -> Answer:
-    """Return the result with a warning for each guess that the query has made so far, such as a counter's restart."""
+    """Return the result with a warning for each kind of guess made so far, such as a counter's restart."""
     if not context.assumptions.times:
         return answer
     assumed = context.assumptions.warnings(session.rules, context.zone, context.precision)

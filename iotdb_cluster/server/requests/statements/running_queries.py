@@ -86,7 +86,7 @@ class RunningQueries:
     async def kill(self, session: Session, query_id: str) -> None:
         """Stop a query, or all that the user may see if the id is empty.
 
-        Raises `NoSuchQuery` if the id is unknown, or belongs to a query that the user may not see.
+        Raises `NoSuchQuery` if the id is unknown, the user may not see the query, or its node does not respond.
         """
         if not await self._find(session, query_id, kill=True) and query_id:
             whose = "" if sees_all_queries(self._node, session) else f" of the user {session.user}"

@@ -1,4 +1,4 @@
-"""Warns if points always expire before a continuous query can compute their window."""
+"""Warns if points will expire before a continuous query can compute their window."""
 
 from collections.abc import Iterable
 
