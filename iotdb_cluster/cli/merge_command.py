@@ -94,8 +94,8 @@ class MergeCommand:
     def _expiry(self) -> dict[str, int]:
         """Return the last expired timestamp for each device or pattern with a TTL. Expired points are not sent.
 
-        If the cluster has recorded a time, the current time is capped at that time plus `TOLERANCE_MS`, so that a local
-        clock that is ahead does not leave out points that the cluster would accept.
+        If the cluster has recorded a time, the current time is capped at that time plus `TOLERANCE_MS`. That limits how
+        many points are wrongly left out if the local clock is ahead.
         """
         state = state_of(self._calls)
         now_ns = time_ns()

@@ -75,7 +75,7 @@ class Statements:
         """Create a runner that shows results on `console`, or writes them to `output`.
 
         `go_on` is called between two screens of rows. Without it, rows are not paged, and elapsed times are not shown.
-        `confirm` asks the user before a statement deletes something.
+        `confirm` asks the user before a statement that may delete or change data.
         """
         self._session = session
         self._console = console

@@ -81,7 +81,7 @@ class RemovalResult(IntEnum):
     GONE = 0
     REFUSED = 1
     LEAVING = 3
-    """The node is still leaving by itself, but the time to wait is over."""
+    """The node is still leaving by itself. The command has timed out, or was told not to wait."""
 
 
 class _Watch:

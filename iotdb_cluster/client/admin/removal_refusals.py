@@ -1,7 +1,7 @@
 """Determines which member a removal request refers to, and explains why a removal is not possible.
 
-A removal cannot be undone. The Thrift method takes the only node at an address even if its identifier differs from the
-one in the request, so the commands identify the member themselves before they send anything.
+A removal cannot be undone. The Thrift method takes the only node at an address even if the request has an identifier
+that the cluster does not know, so the commands identify the member themselves before they send anything.
 """
 
 from iotdb_cluster.client.admin.health.lost_nodes import remedy_for_loss
@@ -54,8 +54,8 @@ def too_few_nodes_text(survey: HealthSurvey, member: Node) -> str:
     """Explain that fewer nodes than replicas would be left, with a remedy that the cluster accepts in its state.
 
     While a member that is not leaving is silent, the remedy is that of `remedy_for_loss`, usually to replace the
-    member. The cluster would refuse a lower number of replicas, because some group would then need the silent member
-    for its majority.
+    member. The cluster may refuse a lower number of replicas, because some group may then need the silent member for
+    its majority.
     """
     reason = "the cluster has no more nodes than it keeps replicas"
     staying_silent = [node for node in survey.silent if survey.state_of(node.identifier) != "leaving"]

@@ -67,7 +67,7 @@ def _kept(directories: Mapping[str, DirectorySize]) -> Iterator[str]:
 def _remedy(cluster: Report) -> Iterator[str]:
     """Yield the advice on how to free disk space.
 
-    It recommends a TTL, because expiry is the only kind of deletion that neither continuous queries nor pipes pass on.
+    It recommends a TTL, because continuous queries and pipes may pass a DELETE on, but not expiry.
     """
     yield _REMEDY
     if cluster.clock.ahead_ms > _NOTABLE_DELAY_MS:
