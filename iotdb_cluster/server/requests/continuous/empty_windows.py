@@ -32,7 +32,7 @@ The trusted time ignores recent forward jumps of the clock. A reboot looks like 
 class EmptyWindows:
     """Defers the results of empty windows in one run, if a wrong clock may have made these windows due too early.
 
-    The windows with a number below `trusted` have certainly ended.
+    The windows with a number below `trusted` count as ended, and are not deferred.
     """
 
     def __init__(self, schedule: Schedule, reader: WindowReader, trusted: int) -> None:

@@ -211,7 +211,7 @@ def _selected_patterns(query: Query) -> list[str]:
 def _division_of(query: Query) -> _Division:
     """Return how finely the source series of a query can be divided: by series, by device, or not at all.
 
-    For example, a query cannot be divided if INTO lists its output series by position, one for each column or device.
+    For example, a query cannot be divided if INTO has several items, or if it groups by levels or tags.
     """
     selected = [item.expression for item in query.items]
     if len(query.into) != 1 or query.levels or query.tags:

@@ -208,8 +208,8 @@ class ResultRules:
     def _may_revive(self, target: Target, times: Times) -> Mask:
         """Return a mask of the windows that may get a first result even if they count as expired or incomplete.
 
-        An expired window may get one if its points were written after the expiry. A window with the expiry time in its
-        middle may instead have lost its first points before the query saw it.
+        An expired window may get one if its points were certainly written after the expiry. A window with the expiry
+        time in its middle may instead have lost its first points before the query saw it.
         """
         may_revive = ~_within(times, target.incomplete.cut)
         if not target.expiry.is_exact:

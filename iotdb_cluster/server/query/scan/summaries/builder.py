@@ -79,9 +79,9 @@ def _fill(
     grid: Grid,
     check: Callable[[], None],
 ) -> bool:
-    """Aggregate the points of a time range into the table of each column, and return whether rows were counted.
+    """Aggregate the points of a time range into each column's table, and return whether the row counts are exact.
 
-    Rows are not counted if several files may have the same point. A row whose measurements are merely stored in
+    They may be too high if several files may have the same point. A row whose measurements are merely stored in
     separate files (bands) is merged, and counts once.
     """
     row_target = reader.timeline.files.settings.piece_cells

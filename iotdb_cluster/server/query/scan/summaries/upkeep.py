@@ -28,8 +28,8 @@ def write_next_summary(
     """Compute one summary that is missing or outdated. Return False if there is none, or no disk space for it.
 
     This does not run as a job of the store, so flushes and compactions go on meanwhile. `check` may stop the work by
-    raising an exception. Time ranges that contain a `postponed` or damaged file are left for later, so the result is
-    also False if only such ranges need a summary.
+    raising an exception. Time ranges that compaction is about to change, or that contain a `postponed` or damaged file,
+    are left for later. So the result is also False if only such ranges need a summary.
     """
     databases = store.schema.databases()
     store.summaries.keep_only(databases)
@@ -46,7 +46,7 @@ def unsummarized_files(store: GroupStore) -> int:
 
 
 def unfolded_files(store: GroupStore) -> int:
-    """Count the data files of a store that get no summary yet, because compaction has not finished their partition."""
+    """Count the data files of a store that lie in partitions with which compaction has not finished."""
     count = 0
     for database in store.schema.databases():
         with store.reads.pinned_files(database) as (files, _):
