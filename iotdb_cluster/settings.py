@@ -98,7 +98,7 @@ def is_loopback(host: str) -> bool:
 
 
 def is_callable_address(host: str, port: int) -> bool:
-    """Tell whether it is safe to connect to an address that an unauthenticated caller has named.
+    """Tell whether an address that an unauthenticated caller has named is well-formed enough to connect to.
 
     For some invalid addresses, sockets raise other errors than `OSError`.
     """

@@ -40,7 +40,7 @@ class Path:
 
 @value
 class MergedSeries:
-    """The points of several series as if they were one series, for GROUP BY LEVEL and GROUP BY TAGS."""
+    """The points of several series as if they were one series, for GROUP BY LEVEL or TAGS, and `count_time`."""
 
     paths: tuple[str, ...]
     name: str

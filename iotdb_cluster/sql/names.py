@@ -42,7 +42,7 @@ def _matches(expression: str, text: str) -> bool:
 
 
 def is_plain(name: str) -> bool:
-    """Tell whether a name needs no quotes in a path, because it is a word or an integer."""
+    """Tell whether a name needs no quotes in a path of the 2020 dialect, because it is a word or an integer."""
     return _matches(_PLAIN, name)
 
 

@@ -1,6 +1,6 @@
 """The differences in meaning between the two dialects.
 
-The query engine reads these fields, and never tests which dialect it runs.
+The query engine reads these fields to learn what a statement means.
 """
 
 from collections.abc import Callable

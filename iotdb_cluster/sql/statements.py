@@ -129,7 +129,7 @@ class DropUnusedTagKeys(Statement):
 
 @dataclass(frozen=True, slots=True)
 class SetTtl(Statement):
-    """The statement SET TTL TO. Points that are older than `ttl_ms` (>= 0) are no longer returned."""
+    """The statement SET TTL TO, which lets points expire when they are older than `ttl_ms` (>= 0)."""
 
     database: str
     ttl_ms: int

@@ -120,7 +120,7 @@ class Writes:
         return await self._joiner.insert(rows, deadline)
 
     async def create_series(self, schema: TimeseriesSchema, deadline: Deadline) -> None:
-        """Create a series with its properties; raises `PathExists` if its path is taken."""
+        """Create a series with its properties. If its path is taken, raises an error with the code of `PathExists`."""
         device, name = paths.split_series(schema.path)
         new = Measurement(name, schema.data_type, schema.encoding, schema.compression, schema.props)
         creation = CreateSeriesPlan("", (device,), (new,))

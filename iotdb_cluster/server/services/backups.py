@@ -63,7 +63,7 @@ _AUDITED_ACTIONS = {Action.VALUES: "ShowDispute", Action.TAKE: "ResolveDispute"}
 
 
 class FilesUnavailable(NoLeader):
-    """No replica can serve the files of a database now. A later attempt may find one."""
+    """The replicas that were asked cannot serve their files now. A later attempt may find one that can."""
 
 
 class BackupService:
@@ -73,9 +73,7 @@ class BackupService:
         self._context = parts.node.context
 
     def _admitted(self, session: Session, *, restores: bool = False) -> Deadline:
-        """Check that the user may make backups, or with `restores` may restore them, and return the deadline of the
-        call.
-        """
+        """Check that the user may make backups, or with `restores` is the main account. Return the call's deadline."""
         permissions = Permissions(self._node, session)
         if restores:
             permissions.require_all()

@@ -36,7 +36,8 @@ class ClientCalls(Generic[Status]):
     def recording_refusals(self, handler: RowHandler) -> RowHandler:
         """Wrap a handler that writes rows, so that its errors are recorded for SHOW REFUSED WRITES.
 
-        Nothing is recorded for a session whose client reports its refusals itself.
+        Errors that clients retry are left out. Nothing is recorded for a session whose client reports its refusals
+        itself.
         """
 
         async def write(request: Any, session: Session) -> Any:

@@ -223,9 +223,7 @@ def timeout_now(term: int, leader: structs.Node, condition: structs.HandOverCond
 
 
 def number(given: Answer) -> int:
-    """Encode the response to a vote or an append as the Thrift interface's number: a newer term, or a
-    verdict's code.
-    """
+    """Encode a Raft response as the Thrift interface's number: a newer term, or a verdict's code."""
     return given.term if given.verdict is Verdict.STALE_TERM else int(given.verdict)
 
 

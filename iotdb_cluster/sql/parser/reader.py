@@ -230,7 +230,7 @@ class Reader:
     # ---- times
 
     def timestamp(self) -> int:
-        """Parse a time: a number, or what `time_expression` parses."""
+        """Parse a time: a number, or what `time_expression` parses. In a strict session, no durations may follow."""
         sign = -1 if self.accept_new("-") else 1
         if self.next.kind == "integer" or sign < 0:
             return sign * self.integer("the time")

@@ -222,16 +222,16 @@ class DataService(RaftService):
         return member, asked
 
     def _data_member(self, header: structs.Node | None) -> DataGroupMember | None:
-        """Return this node's member of the header's data group, or None if only other nodes have one.
+        """Return this node's member of the header's data group, or None if it has no complete replica.
 
-        Raises `UnknownGroup`.
+        Raises `UnknownGroup` or `NotReady`.
         """
         member = self._member(header)
         assert member is None or isinstance(member, DataGroupMember), "the data port serves data groups alone"
         return member
 
     def _member_here(self, header: structs.Node) -> DataGroupMember:
-        """Return this node's member of the data group that `header` names, or raise `NoReplica` if it has none.
+        """Return this node's member of the header's data group, or raise `NoReplica` if it has no complete replica.
 
         The error lists the addresses of the group's members. The call is not forwarded to them, because it concerns
         something that lives on one node, such as an open reader or the files of a replica.

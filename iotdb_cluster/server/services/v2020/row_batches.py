@@ -39,7 +39,7 @@ def _read_rows(reader: RowNamesReader, data: bytes, at: int, budget: Budget) -> 
     """Decode the `insertRowInBatch` request at an offset, and return it with the offset after it.
 
     For an unusual request, it raises one of the errors in `GAVE_UP`, and the general Thrift codec takes over. That
-    includes requests with values that are empty, longer than 255 bytes or not ASCII.
+    includes requests with values that are longer than 255 bytes or not ASCII.
     """
     head = reader.read(data, at, Kind.LIST)
     begin, counts = head.end, head.names.counts
