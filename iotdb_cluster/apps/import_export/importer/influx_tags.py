@@ -1,8 +1,9 @@
-"""Chooses and checks the device paths for an import of InfluxDB's CSV, so that different series never share a path.
+"""Chooses and checks the device paths for an import of InfluxDB's CSV, so that different series do not share a path.
 
 The default path of a row has only the values of its tags, so `line=a` and `site=a` would share it. Such an import is
-refused, unless the user asks for the paths of a *collector*: a program such as Telegraf that writes line protocol to
-our gateway. Those paths keep different tag keys apart, and the collector's later points go to the imported series.
+refused, unless options accept that (as `--form plain` does), or ask for the paths of a *collector*: a program such as
+Telegraf that writes line protocol to our gateway. Those paths keep different tag keys apart, and the collector's later
+points go to the imported series.
 """
 
 from collections.abc import Sequence

@@ -70,7 +70,10 @@ class StateFile:
     def __init__(
         self, sources: Sequence[Path], options: ImportOptions, warn: Callable[[str], None], *, resume: bool
     ) -> None:
-        """Load the saved state if `resume` is set. Raises `CommandRefused` if the files or the options have changed."""
+        """Load the saved state if `resume` is set.
+
+        Raises `CommandRefused` if the state is damaged, or if the files or the options have changed.
+        """
         self.path = state_path(sources[0])
         self._warn = warn
         self._can_keep = True
@@ -124,7 +127,7 @@ def load(
     are summarised in `expired` of the result. With a `state_file`, the batches that an earlier run has sent are
     compared with the cluster, and sent again only if it lacks one of their values, or if the comparison would read too
     many cells. So the result is that of an import without interruption: what was refused is refused again, and what was
-    deleted meanwhile comes back.
+    deleted meanwhile comes back. But resuming raises `CommandRefused` if the cluster has none of the series any more.
     """
     plan = job.accepted_plan()
     if state_file and state_file.state.points and not plan.types.existing:

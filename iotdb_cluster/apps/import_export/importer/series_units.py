@@ -99,7 +99,10 @@ class SeriesUnits:
 
 
 def _units_of(survey: ImportProfile) -> Iterator[tuple[str, str]]:
-    """Yield each numeric series with the unit from its cells, as in `20.5 °C`, or from the row of units."""
+    """Yield each numeric series with the unit from its cells, as in `20.5 °C`, or from the row of units.
+
+    A unit in the cells counts only if the column has no other one.
+    """
     reader = survey.reader
     for column, found in survey.columns.items():
         in_row = reader.layout.unit_at(column.place)

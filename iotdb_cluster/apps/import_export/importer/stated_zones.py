@@ -1,8 +1,9 @@
 """Refuses local times if a file mentions a zone that differs from the one in which they would be read.
 
 Only a plain label, such as `Timezone: Europe/Oslo`, or the heading of the time column chooses a zone. Files say it in
-too many other ways to be sure what they mean. So any other mention only has to agree with the zone that is used anyway,
-at the times of the file. If it does not, the user decides with `--time-zone`.
+too many other ways to be sure what they mean. So any other mention only has to agree with the default zone, at the
+times of the file. If it does not, the user decides with `--time-zone`. Once a label, the heading or that option has
+chosen a zone, other mentions are not checked.
 """
 
 import re

@@ -82,8 +82,8 @@ def _values_of(numbers: NDArray[np.int64], data_type: DataType, texts: list[byte
 def _converted(values: NDArray[Any], own: DataType, wanted: DataType, *, is_given: bool) -> tuple[NDArray[Any], Mask]:
     """Convert values to the `wanted` type, and also return a mask of the values that fit.
 
-    Conversions from or to strings, and rounding a large integer, are allowed only if an option names the type
-    (`is_given`).
+    Conversions from booleans, from or to strings, and rounding a large integer, are allowed only if an option names the
+    type (`is_given`).
     """
     if own is wanted:
         return values, np.ones(len(values), np.bool_)

@@ -1,1 +1,1 @@
-"""Opens the files that users have, and gives each as a `Table` of named columns."""
+"""Opens the files that users have, and gives all but line protocol as `Table`s of named columns."""

@@ -1,4 +1,4 @@
-"""Writes the rows of workbooks and JSON as CSV, so that one reader finds the layout of all formats."""
+"""Writes the rows of workbooks and JSON as CSV, so that their layout is found like that of a CSV file."""
 
 import csv
 import io

@@ -120,7 +120,7 @@ def chunks_of(file: IO[bytes]) -> Iterator[bytes]:
 def inputs_of(name: str, path: Path, spool: Spool, member: str) -> list[Input]:
     """List the files that a path stands for, unpacking any archives.
 
-    `member` is a pattern for the files in zip archives.
+    `member` is a pattern for the files in the outermost zip archive.
     """
     if path == STANDARD_INPUT:
         path = spool.write(chunks_of(sys.stdin.buffer))

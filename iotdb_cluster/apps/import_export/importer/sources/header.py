@@ -76,8 +76,8 @@ class Header:
 def find_header(head: Sequence[str], layout: Layout) -> Header:
     """Find the header of the first table in a file's first lines.
 
-    Raises `ValueRefused` if some rows have no headings above them. If --header-line leaves such rows out, the layout
-    only gets a note.
+    Raises `ValueRefused` if there are too few or too many columns, or if some rows have no headings above them and
+    --names does not supply them. If --header-line leaves such rows out, the layout only gets a note.
     """
     header = _likeliest_header(head, layout)
     while row := _row_above(head, header, layout):

@@ -2,7 +2,7 @@
 
 The metadata has the size of the encoded values only. A dictionary has a string once, although a million rows may
 repeat it, and empty cells take no space at all. So each row group is read in steps that are small enough even if every
-row has the longest string. Then the steps are joined to batches by their real size.
+row has the longest string of its dictionary. Then the steps are joined to batches by their real size.
 """
 
 from collections.abc import Iterator

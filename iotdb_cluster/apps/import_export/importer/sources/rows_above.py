@@ -1,6 +1,6 @@
 """Finds rows of data among the lines above a table.
 
-Such a line must never be skipped as preamble, however few values it has.
+Such a line must never be silently skipped as preamble, however few values it has.
 """
 
 import re
