@@ -1,4 +1,4 @@
-"""The threads that run requests. Each kind of work has its own, so that quick requests never queue behind slow ones."""
+"""The threads that run requests. Each kind of work has its own, so that small writes do not wait for long queries."""
 
 import math
 import re

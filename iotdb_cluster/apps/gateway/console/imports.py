@@ -46,7 +46,7 @@ CPU_MAX_S = 3_600
 
 
 class ImportQueue:
-    """Decides which imports run, so that one user cannot keep all others waiting. Any thread may use it."""
+    """Limits how many imports run at once, in total and for each user. Any thread may use it."""
 
     def __init__(self, count: int = IMPORTS_AT_ONCE) -> None:
         self._count = count

@@ -1,6 +1,7 @@
 """Runs the statements of the console.
 
-Unlike the REST interface, it returns the first rows of a result that is too large, and rounds no numbers.
+Unlike the REST interface, it returns the first rows of a result that is too large, and sends a number as a string if
+JavaScript would round it.
 """
 
 import math

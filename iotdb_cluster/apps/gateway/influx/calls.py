@@ -1,7 +1,7 @@
 """Handles the requests of InfluxDB's clients, and of collectors that send its line protocol.
 
 A collector drops a batch after a 4xx response, and sends it again after a 5xx response. So the gateway returns 400 only
-for requests and lines that can never be written, and 503 for temporary errors.
+for requests and lines that a plain retry would not help, and 503 for temporary errors.
 """
 
 import re

@@ -13,7 +13,7 @@ from iotdb_cluster.errors import MalformedInput
 def query_of(call: Call, kind: type[Any] = dict) -> Any:
     """Check the request's login, and then parse its body as a JSON object, or as a list if `kind` says so.
 
-    Handlers of writes do not need this, because they have a session before they read the body.
+    `insertTablet` and `insertRecords` do not need this, because they have a session before they read the body.
     """
     with call.session(for_user_sql=True):
         return json_of(call, kind)

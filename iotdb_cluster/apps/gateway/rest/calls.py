@@ -198,7 +198,7 @@ class Rest:
     def data_set(self, result: Result, sql: str, row_limit: int) -> str:
         """Return a query result as JSON in IoTDB's format.
 
-        The names of series are in `expressions`, and those of other columns in `column_names`.
+        The names of the columns are in `column_names` for SHOW, COUNT and LIST, and otherwise in `expressions`.
         """
         times, values = json_columns(result, row_limit)
         is_listing = first_words(sql)[0] in LISTING

@@ -62,7 +62,10 @@ def is_pattern(form: str) -> bool:
 
 
 def as_texts(columns: list[pa.Array]) -> pa.Array:
-    """Convert columns of any type to strings, and join the cells of each row by a space. A missing value is empty."""
+    """Convert columns of any type to strings, and join the cells of each row by a space. A missing value is empty.
+
+    If there are several columns, a column of timestamps gives only its dates.
+    """
     texts = []
     for column in columns:
         if pa.types.is_floating(column.type):
