@@ -28,7 +28,7 @@ class FairSemaphore:
     """A counting semaphore whose permits are shared among users. Any thread may use it.
 
     No user gets all permits, unless there is only one. A free permit goes to the waiting user who has the fewest.
-    So busy users cannot keep a further one waiting for long.
+    So a user who has none is served before the busy ones.
 
     A statement that is known to be costly waits while its user runs another such statement. Among users with equally
     many permits, costly statements that could not finish before their client gives up wait behind those that could.

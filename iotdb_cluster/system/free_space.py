@@ -1,8 +1,9 @@
 """The free space of a file system, by what it grants rather than by what it reports.
 
 `statvfs` ignores most quotas, and is only an estimate on btrfs. So its figure is trusted until the file system refuses
-space that it has reported as free. From then on, only the space counts that a *probe* has got: it allocates a file
-without a name, and closes it again. A probe that gets all it has asked for restores the trust.
+space that it has reported as free. From then on, only the space counts that this process has freed, or that a *probe*
+has got. A probe allocates a file without a name, and closes it again. One that gets all it has asked for restores the
+trust.
 """
 
 import errno

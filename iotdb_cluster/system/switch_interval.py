@@ -14,7 +14,7 @@ A write takes the lock about 30 times. Beside a busy query, it may have to wait 
 
 
 class _ShortInterval:
-    """A context for long computations, which shortens Python's switch interval while any thread is inside it."""
+    """A context for work that may take long, which shortens Python's switch interval while any thread is inside it."""
 
     def __init__(self) -> None:
         self._guard = threading.Lock()

@@ -11,7 +11,8 @@ class Backlog(NamedTuple):
 
     A worker handles `taken`, while new changes go to `waiting`. So a change during the work is never lost.
 
-    `round` counts the worker's steps. A step that names an earlier round has no effect.
+    `round` grows with each step of the worker, and with changes that outdate its running step. A step that names an
+    earlier round has no effect.
     """
 
     round: int = 0

@@ -66,7 +66,10 @@ class PresentDatabase:
     expiry_times: frozenset[int]
 
     def periods_from(self, time: int) -> Iterator[Period]:
-        """Yield the database's periods (sets of files with overlapping times) that end at or after `time`."""
+        """Yield the database's periods (sets of files with overlapping times) that end at or after `time`.
+
+        The first period may begin before that time, and then it may lack some of its files.
+        """
         return periods_from(self.files, deletions_of(self.owner.path, self.all_deletions), time)
 
     def periods_within(self, first: int, last: int) -> list[Period]:
@@ -210,7 +213,10 @@ class StoreHistory:
 
     @property
     def is_copying(self) -> bool:
-        """True while a copy from another replica relies on the present files. No compaction may replace them then."""
+        """True while a copy from another replica relies on the present files.
+
+        Compaction waits then, except to split files for a move that has stopped writes.
+        """
         return bool(self._copies)
 
     @contextmanager

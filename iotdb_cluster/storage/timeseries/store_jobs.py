@@ -319,7 +319,7 @@ class StoreJobs:
         return self._begin_chosen(choice, should_stop)
 
     def check_split(self, parts: Mapping[str, Buckets | None]) -> None:
-        """Raise `Busy` while buckets that are to move share files with other buckets. Any thread may call this.
+        """Raise `Busy` while buckets that are to move may share files with other buckets. For any thread.
 
         `parts` gives the moving buckets (hash partitions) by database, or None for a whole database. It raises
         `DiskNearlyFull` instead if the disk lacks the space to split such a file.
@@ -409,8 +409,8 @@ class StoreJobs:
         """Begin to replace the whole store by a snapshot. `staged` maps the `directory_path` of files to their paths.
 
         The other files of the snapshot are files of this store, which it keeps. Until the job is finished, the store
-        does not change and nothing may be applied. A missing file, or a staged file with a damaged footer, raises
-        `MalformedInput` from `run` and `finish`, and the store stays as it is.
+        does not change and nothing may be applied. A file that is neither staged nor in the store's catalog, or a
+        staged file with a damaged footer, raises `MalformedInput` from `run` and `finish`. The store stays as it is.
         """
         self.check_idle()
         task = InstallTask(received, staged, self._files.catalog, self._state.next_deletion, self._moves.ended)

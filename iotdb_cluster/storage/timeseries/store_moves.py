@@ -58,7 +58,7 @@ class MoveOffer:
         """Build the offer for some databases or buckets of a snapshot.
 
         `parts` gives the moving buckets (hash partitions) by database, or None for a whole database. Raises `Busy`
-        while these buckets share files with other buckets.
+        while these buckets may share files with other buckets.
         """
         own = own_files(snapshot.manifest.files, parts).__contains__
         content = of_buckets(move_content_of(snapshot.manifest, snapshot.databases), parts)

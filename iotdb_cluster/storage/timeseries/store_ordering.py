@@ -195,7 +195,10 @@ class StoreOrdering:
             ordering.stage = _Stage.READY
 
     def stop(self) -> bool:
-        """Give up the running rewrite by series. Return False while its job still uses the store's directory."""
+        """Give up the running rewrite by series, unless its switch has begun.
+
+        Return False while its job still uses the store's directory.
+        """
         ordering = self._ordering
         if ordering is not None and ordering.stage is _Stage.WRITING:
             ordering.stage = _Stage.STOPPING
