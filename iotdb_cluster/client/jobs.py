@@ -145,7 +145,7 @@ class JobReporter:
         self.report_now()
 
     def report_finish(self) -> None:
-        """Report that the job exits because its work is done. It stays in the list, and causes no warning."""
+        """Report that the job exits because its work is done. It stays in the list, and never counts as silent."""
         self._enter(JobState.FINISHED, "")
         self.report_now()
 

@@ -109,7 +109,7 @@ class Session:
       the zone of this machine.
     - `direct`: send rows to the leaders of their data groups, so that no node has to forward them. A large table is
       divided, and its leaders are called in parallel. Leaders need not be among `nodes`; these take the rows of one
-      that cannot be reached. Without `direct`, all calls go to one node.
+      that cannot be reached. `insert_rows` always goes to one node, as all calls do without `direct`.
     - `dialect` of SQL: `"current"`, that of Apache IoTDB 2, or `"2020"`. `todays_sql=True` means `dialect="current"`.
       Without either, the variable `IOTDB_DIALECT` counts. Without that, the 2020 dialect applies, and `warning` says
       if a statement would mean something else in the current one. docs/compatibility.md lists the differences.
@@ -390,7 +390,8 @@ class Session:
 
         Numbers are converted to the type of their series if they fit. Unknown series are created with the types of the
         columns if the cluster allows it. Raises `ValueRefused` for columns that can't be written, and `RowsRefused` at
-        the end if some rows were not written; the others are.
+        the end if some rows were not written; the others are. An error of a whole part, such as a timeout, ends the
+        call.
         """
         rows = read_table(table, device, prefix, time, self._zone, self.precision)
         return self._insert_table(rows, rows_max, on_progress)
@@ -498,8 +499,8 @@ class Session:
     def schema_version(self, pattern: str = "root.**") -> int:
         """Return a number that changes whenever the series or databases that `pattern` covers change.
 
-        It also changes with the tag keys and with the user's read grants, and may change for other reasons.
-        The call is cheap, and the number is the same on all nodes.
+        The aliases and tags of series do not count. The number also changes with the tag keys and with the user's read
+        grants, and may change for other reasons. The call is cheap, and the number is the same on all nodes.
         """
         return self._devices.schema_version(pattern)
 

@@ -117,7 +117,7 @@ def check_single_rows(
 def warnings_about(rows: CheckedRows, zone: tzinfo, precision: Precision, *, refuses_late_times: bool) -> list[str]:
     """Return a message for each way in which these rows would be lost or misplaced. Clean rows get none.
 
-    With `refuses_late_times`, times after the year 2286 get no warning, because they will not be written.
+    With `refuses_late_times`, times after the year 2286 get no warning about their unit, because they are not written.
     """
     times = rows.times
     if refuses_late_times and times.numbers.max(initial=0) > precision.latest:
@@ -128,7 +128,7 @@ def warnings_about(rows: CheckedRows, zone: tzinfo, precision: Precision, *, ref
 
 
 def may_be_misplaced(given: object, time: int, zone: tzinfo, precision: Precision) -> bool:
-    """Tell whether a single row may get a wrong timestamp, and so needs the full checks of a write.
+    """Tell whether the full checks of a write may find fault with the timestamp of a single row.
 
     This quick test spares most single rows the cost of building arrays.
     """
