@@ -255,7 +255,7 @@ def _parse_any(body: bytes, number: int, rules: _TimeRules) -> Iterator[Batch]:
 def _batch(split: _Split, rules: _TimeRules) -> Batch | None:
     """Parse the fields and timestamps of lines that were already split into their parts.
 
-    Returns None if the fields of a line are malformed, which the fast way of splitting does not check.
+    Returns None if the fields of a line are not a list of `name=value`, which the fast way of splitting does not check.
     """
     count, refused = len(split.lines) + len(split.refused), split.refused
     if not split.lines:

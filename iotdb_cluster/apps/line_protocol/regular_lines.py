@@ -1,7 +1,7 @@
 """Finds the parts of regular lines by array operations, without a Python step for each line.
 
 A line is *regular* if it has a head (measurement and tags), fields and a timestamp, separated by single spaces, and has
-no string, escape or control character. Collectors of numbers send only such lines. This module refuses nothing: it
+no string, escape or control character. Most collectors of numbers send only such lines. This module refuses nothing: it
 leaves all other text to `parser`.
 """
 

@@ -135,9 +135,10 @@ class LineWriter:
         return outcome
 
     def write_batch(self, session: Session, path: str, batch: Batch, outcome: Outcome) -> dict[int, RequestError]:
-        """Write a batch of parsed lines to the database at `path`, and add the counts and refusals to `outcome`.
+        """Write a batch of parsed lines to the database at `path`, and add its points and refusals to `outcome`.
 
-        Returns the errors of the rows that were refused as a whole, by their position in the batch.
+        The parser's refusals in `batch.refused` are left to the caller. Returns the errors of the rows that were
+        refused as a whole, by their position in the batch.
         """
         rows, places, errors, refused = self._send(session, path, batch, outcome)
         if not errors and not refused:

@@ -51,7 +51,7 @@ class Remarks:
             self.note(position, About.UNIT, f"{name} {unit}", f"'{name}' is stored without its unit '{unit}'")
 
     def note_retained(self, position: int) -> None:
-        """Note that a retained message without a timestamp was skipped.
+        """Note that a retained message without a usable timestamp was skipped.
 
         All topics share one notice, because a first run may get thousands of retained messages.
         """

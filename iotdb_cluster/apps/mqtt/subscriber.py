@@ -73,7 +73,7 @@ class Subscriber:
     def run(self) -> None:
         """Receive, store and acknowledge messages until stopped.
 
-        Raises `CommandRefused` if the broker refuses this subscriber.
+        Raises `CommandRefused` if the broker refuses this subscriber for good before its first subscription succeeds.
         """
         reason = ""
         try:
@@ -118,7 +118,7 @@ class Subscriber:
         return None
 
     def _pause(self, seconds: float) -> None:
-        """Wait for some seconds or until stopped, keeping the broker connection alive and receiving more messages."""
+        """Wait for some seconds or until stopped, and meanwhile receive more messages, until `Broker.held` is full."""
         ends_at_s = time.monotonic() + seconds
         while not self._is_stopped() and (left_s := ends_at_s - time.monotonic()) > 0:
             self._receive(min(left_s, POLL_S))

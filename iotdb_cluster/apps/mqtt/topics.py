@@ -48,7 +48,7 @@ class Template:
 
 
 def check_filter(text: str, option: str = "--topic") -> None:
-    """Raise `CommandRefused` unless `text` is a valid MQTT topic filter."""
+    """Raise `CommandRefused` if the MQTT topic filter `text` is empty or has a misplaced wildcard."""
     *upper, last = levels = text.split("/")
     has_misplaced_wildcard = "#" in upper or any(len(each) > 1 and re.search("[#+]", each) for each in levels)
     if has_misplaced_wildcard or not (upper or last):

@@ -187,7 +187,7 @@ class PipeClient(InternalSession):
         self._ask("pipeSeries", self._sender(fencing_token), codec.encode_schema(schema))
 
     def by_leader(self, rows: DeviceRows) -> Iterator[tuple[Route, DeviceRows]]:
-        """Divide rows by the node that leads their device's data group, so that no node has to forward them."""
+        """Divide rows by the node that leads their device's data group, if it is known, to save forwarding them."""
         routes = self.routes_of([self.database.path + device for device in rows.devices])
         for route in dict.fromkeys(routes):
             yield route, rows.where(np.array([of_device is route for of_device in routes]).repeat(rows.counts))

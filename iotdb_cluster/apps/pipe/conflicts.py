@@ -76,7 +76,7 @@ class Conflicts:
         """Return the centre's series `theirs` with the labels (tags, attributes and alias) that it should have.
 
         These are the labels of the edge's series `mine`. But if the centre's own labels are protected, the series keeps
-        them, and only gets those that it lacks.
+        them, and only gets those that it lacks. With `saved`, even protected labels are replaced, and saved first.
         """
         if self.saved is None and self._protects_labels((device, mine.name)):
             return with_labels(theirs, labels_of(mine) | labels_of(theirs))

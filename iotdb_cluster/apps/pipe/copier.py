@@ -1,9 +1,9 @@
 """Makes the centre's points in given time ranges equal to the edge's, as far as the rules of a pipe allow.
 
-The *edge* is the source cluster, and the *centre* is the target. Each method takes time ranges (*spans*) in the order
-of their urgency, and handles as much of them as the network link carries in some seconds. It divides them into
-*pieces*, which are compared and finished as a whole. A *loss* is a record, shown to the user, of a time range in which
-the sides may stay different.
+The *edge* is the source cluster, and the *centre* is the target. Each method that returns an `Outcome` takes time
+ranges (*spans*) in the order of their urgency, and handles as much of them as the network link carries in some seconds.
+It divides them into *pieces*, which are compared and finished as a whole. A *loss* is a record, shown to the user, of a
+time range in which the sides may stay different.
 """
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence

@@ -128,7 +128,7 @@ class PipeLease:
             self.advance(releases=True)
 
     def check_again(self, spans: Sequence[MarkedSpan]) -> None:
-        """Add time ranges to those that the pipe must compare again. Their points do not expire at the edge meanwhile.
+        """Add time ranges to those that the pipe must compare again. They delay expiry at the edge meanwhile.
 
         There is no request for this. So the ranges are first recorded as finished, and then everything since the last
         checkpoint is declared unconfirmed, which makes it pending again. An edge (source) of any release supports these
@@ -150,7 +150,10 @@ class PipeLease:
                 self._on_unlisted(loss)
 
     def withdraw_losses(self, cause: LossCause, times: MarkedSpan) -> None:
-        """Withdraw the pipe's records of unreplicated data (losses) with this cause that lie wholly within `times`."""
+        """Withdraw the pipe's records of unreplicated data (losses) with this cause that lie wholly within `times`.
+
+        The next `advance` removes them, unless the edge (source) has cluster format 6.
+        """
         for loss in self.pipe.losses:
             if loss.cause is cause and times.first <= loss.first and loss.last <= times.last:
                 self.finished.withdrawn.append(loss)

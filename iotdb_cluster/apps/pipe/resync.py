@@ -1,8 +1,8 @@
 """Decides from the records of both sides of a pipe whether its sender may go on, and what it must compare again.
 
 The *edge* is the source cluster, and the *centre* is the target. A *checkpoint* is a rising number that both sides
-store, so a side with a lower number has gone back in time. To *adopt* a target means to take it over although it may
-have points from elsewhere.
+store, the centre first. So the centre has gone back in time if its number is lower, and the edge if it is more than one
+behind. To *adopt* a target means to take it over although it may have points from elsewhere.
 """
 
 from iotdb_cluster.apps.pipe.client import PipeClient
