@@ -190,7 +190,7 @@ class Query(QueryStatement):
 
     @property
     def control(self) -> Expression | None:
-        """The expression whose values define the groups. None if times define them."""
+        """The expression whose values define the groups. None if times define them, or if there are no groups."""
         return None if isinstance(self.grouping, TimeGroups | SessionGroups | None) else self.grouping.control
 
     @property

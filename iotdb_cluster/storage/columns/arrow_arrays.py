@@ -1,7 +1,7 @@
 """Converts columns between numpy and Arrow, buffer by buffer.
 
-pyarrow's own conversions load its compute functions, and pandas if it is installed. A node does not need these, and
-they cost half a second and tens of megabytes.
+pyarrow's own conversions load its compute functions, and pandas if it is installed. They cost half a second and tens
+of megabytes, and a node needs neither to store and read points.
 """
 
 from collections.abc import Sequence

@@ -145,7 +145,7 @@ class TableLayout(BlockLayout):
         return [None if is_full else own.tobytes() for own, is_full in zip(bits, are_full, strict=True)]
 
     def _texts(self, columns: Sequence[int], values: ValueSource) -> Sequence[Packed]:
-        """Return the packed content of each of these TEXT columns: the end offsets of its strings, then their bytes."""
+        """Return the packed content of each of these TEXT or untyped columns: the end of each text, then all texts."""
         positions = self.positions[columns]
         if self.valid is None:
             sizes, content = values.texts(positions.reshape(-1))

@@ -84,8 +84,9 @@ def _typed_columns(keys: Iterable[ColumnKey], table: NDArray[np.int64]) -> dict[
 class DeviceRows:
     """Rows of many devices. The devices are sorted and distinct; `ends` holds the end of each device's rows.
 
-    If a device has several rows with one time, the last one counts. Some functions need rows that are sorted by time.
-    Arrays may be big-endian. `columns` may be `SparseColumns`, which suit rows in which most cells would be empty.
+    If a device has several rows with one time, the last value of each column counts. Some functions need rows that are
+    sorted by time. Arrays may be big-endian. `columns` may be `SparseColumns`, which suit rows in which most cells
+    would be empty.
     """
 
     devices: tuple[str, ...]

@@ -42,7 +42,7 @@ _TEXTS = (ValueClass.BINARY, ValueClass.STRING)
 
 
 def check_filter(condition: Filter, data_type: DataType | None) -> None:
-    """Raise `ValueRefused` or `Unsupported` if a filter does not fit the type of its series (None: unknown)."""
+    """Raise `ValueRefused` or `Unsupported` if a filter is invalid or does not fit `data_type` (None: unknown)."""
     match condition:
         case And(left, right) | Or(left, right):
             check_filter(left, data_type)

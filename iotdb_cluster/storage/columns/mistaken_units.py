@@ -46,7 +46,7 @@ def recent_ranges(unit_ns: int, now_ns: int) -> dict[str, range]:
 
 
 def is_early(times: Times, unit_ns: int) -> NDArray[np.bool_]:
-    """True for the times within ten years of 0. They are elapsed times, or have a wrong unit."""
+    """True for the times within ten years of 0. They are probably elapsed times, or have a wrong unit."""
     limit = _ELAPSED_MAX_NS // unit_ns
     return (times >= -limit) & (times <= limit)
 

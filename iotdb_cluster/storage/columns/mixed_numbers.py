@@ -10,7 +10,7 @@ from iotdb_cluster.types.schema import DataType
 
 
 class IntegerRounded(ValueError):
-    """The error that an integer would be rounded in a DOUBLE column. Each caller adds its own advice."""
+    """The error that an integer would be rounded in a DOUBLE column. The message has no advice."""
 
     def __init__(self, name: str, integer: int) -> None:
         super().__init__(

@@ -1,7 +1,7 @@
 """The fields of rows that differ from each other.
 
-A *shape* is the list of fields of a row. A request may have as many shapes as rows, but it has far fewer different
-fields than values. So each field is an object, and the shapes are only arrays of their numbers.
+A *shape* is the list of fields of a row. A request may have as many shapes as rows, but it usually has far fewer
+different fields than values. So each field is an object, and the shapes are only arrays of their numbers.
 """
 
 from collections.abc import Hashable, Iterable, Sequence

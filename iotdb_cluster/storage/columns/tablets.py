@@ -91,7 +91,7 @@ def number_block(
 def names_of(plan: InsertPlan | TabletPlan) -> tuple[str, tuple[str, ...]]:
     """Return the device and measurements of an insert from a client of IoTDB 0.10.
 
-    That client may send null for any name. Raises `ValueRefused` if a name is missing.
+    That client may send null for any name. Raises `ValueRefused` if a name is missing, or there is no measurement.
     """
     if not plan.device:
         raise ValueRefused("the insert has no device")

@@ -1,8 +1,8 @@
 """The *archive* of a group: committed entries that its log has dropped, in files, for a follower that lacks them.
 
 The archive is never the only copy of anything, because the data files cover all of its entries. A start does not
-replay it, and no other node or release reads it. So a file that is missing, damaged or of another version only costs
-that follower a snapshot.
+replay it, and no other node reads it. So a file that is missing, damaged or of another version only costs that follower
+a snapshot.
 
 Layout of a file, big-endian: `"CLUSTARC" | u32 version | i64 term of the entry before it | u32 CRC-32 | record`. The
 record is an `EntriesRecord` of the log. The checksum covers all other bytes. The name has the first and the last index.
