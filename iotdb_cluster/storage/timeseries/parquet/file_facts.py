@@ -64,7 +64,7 @@ class BucketShares:
 
 @lru_cache(256)
 def bucket_shares(buckets: bytes, weights: bytes) -> BucketShares:
-    """Return a `BucketShares`, and the same object for equal shares. Raise `ValueError` for impossible ones."""
+    """Return a `BucketShares`, the same object as for recent equal shares. Raise `ValueError` for impossible ones."""
     if not buckets or len(buckets) != len(weights) or max(buckets) >= BUCKETS or 0 in weights:
         raise ValueError("impossible shares of buckets")
     return BucketShares(buckets, weights)

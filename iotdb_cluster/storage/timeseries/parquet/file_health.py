@@ -19,5 +19,5 @@ class FileHealth:
 
     @property
     def unusable(self) -> frozenset[str]:
-        """The files that no job may take now, because they are damaged, or are paused after a failed job."""
+        """The files that compaction must not rewrite now, because they are damaged, or paused after a failed job."""
         return self.failed_jobs.paused.union(self.damaged.copy())

@@ -52,7 +52,7 @@ class OpenedFile(pq.ParquetFile):  # type: ignore[misc]
 
     @cached_property
     def statistics_words(self) -> list[bytes]:
-        """The encoded statistics in the footer, split at the spaces: a threshold, and then one word for each column.
+        """The encoded statistics in the footer, split at the spaces: a threshold, and the table of each column, if any.
 
         They are split only once, because a file may have thousands of columns.
         """

@@ -174,7 +174,7 @@ _COMPACT_VALUE_BYTES = 4
 
 @dataclass(frozen=True, slots=True)
 class FileAccess:
-    """The open files and caches that all readers of a directory share."""
+    """The open files and caches through which a directory is read. Background jobs may have caches of their own."""
 
     opened: OpenedFiles
     cache: ReadCache

@@ -4,8 +4,9 @@ A *part* is the rows of one device in one row group. Each series in it has a cou
 minimum, a maximum, and a first and last value.
 
 In the footer they are words with spaces between them. The first is the number of rows from which a part has statistics.
-Then each column has a table of 64-bit numbers, compressed by zlib, in Base64. It has a row for each of the eight
-statistics, and a column for each such part. Sums and decimal values are the bits of a double. TEXT has no values here.
+If there is such a part, a table of 64-bit numbers follows for each column, compressed by zlib, in Base64. It has a row
+for each of the eight statistics, and a column for each such part. Sums and decimal values are the bits of a double.
+TEXT has no values here.
 """
 
 import base64

@@ -5,7 +5,7 @@ and then decode them as a query would. So they tell two kinds of damage apart:
 
 - Bytes that differ from their checksums have decayed. Another copy of the file may be right.
 - A file whose checksums are right was `Miswritten`. All its copies are wrong alike, and the other replicas may have
-  made the same mistake. It may be the only trace of its points, so no caller deletes it.
+  made the same mistake. It may be the only trace of its points, so a repair does not delete it.
 """
 
 from collections.abc import Iterator

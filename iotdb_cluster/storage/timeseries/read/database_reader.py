@@ -88,7 +88,8 @@ class DatabaseReader:
 
     A read begins with a *table of parts*, which lists the row ranges of each device in each file and memory block. That
     table takes memory for each device in each file. So a caller asks for the parts of one batch of files after the
-    other (`walk`, `growing_batches`). Each call of `parts` or `last_parts` makes the tables of earlier calls invalid.
+    other (`walk`, `growing_batches`). Each call of `parts`, `last_parts` or `stored_parts` makes the tables of earlier
+    calls invalid.
     """
 
     def __init__(self, view: DatabaseView, access: FileAccess, summaries: SummaryDirectory | None = None) -> None:
@@ -164,7 +165,8 @@ class DatabaseReader:
     def growing_batches(self, first: int, last: int, wanted: Wanted, *, newest_first: bool) -> Iterator[FileBatch]:
         """Divide a time range into batches of files like `walk`, but begin small, for a search that mostly ends early.
 
-        Each batch reaches about twice as many new files and memory blocks as the one before it.
+        Each batch of `walk` is cut into pieces, and each piece reaches about twice as many new files and memory blocks
+        as the one before it.
         """
         for file_batch in self.walk(first, last, wanted, newest_first=newest_first):
             needed = file_batch._replace(files=()) if self._is_deleted(file_batch, wanted) else file_batch
@@ -308,7 +310,8 @@ class DatabaseReader:
     def _parts_in(self, number: int, places: Positions, first: int, last: int) -> Positions:
         """Return the row ranges (parts) of the devices at `places` in the file or memory block `number`.
 
-        They are cut to the timestamps from `first` to `last`. Ranges that a deletion removes entirely are left out.
+        They are cut to the timestamps from `first` to `last`. Ranges that lie entirely within a deletion of all
+        measurements are left out.
         """
         source = self._sources[number]
         if source.min_time > last or source.max_time < first or first > last:
@@ -382,8 +385,8 @@ class DatabaseReader:
     def _with_covers(self, table: Positions) -> Positions:
         """Mark the row ranges (parts) of `table` whose points newer rows may replace, and return the table.
 
-        A part is marked if a newer file or block has rows of its device within its time range. Only the timestamps of
-        the newer rows are read.
+        A part is marked if a newer file or block has rows of its device within its time range, unless the two are known
+        to hold different series (`Overlaps.pairs`). Only the timestamps of the newer rows are read.
         """
         order, is_overlapped = by_device(table)
         if not is_overlapped.any():
@@ -471,7 +474,8 @@ class DatabaseReader:
     def is_covered(self, parts: Positions) -> Mask:
         """Return a mask of the row ranges (`parts`) whose points a newer file or block may replace.
 
-        That is so if the newer one has rows of the same device within the range's first and last timestamp.
+        That is so if the newer one has rows of the same device within the range's first and last timestamp, unless the
+        two are known to hold different series, as the bands of a wide device do.
         """
         keys = part_keys(parts)
         return self._covered.searchsorted(keys) < self._covered.searchsorted(keys, "right")
@@ -535,7 +539,7 @@ class DatabaseReader:
         return bool(self.lookup.single_measurements(self.lookup.hits(chunk.source, unproven)))
 
     def _repeated(self, parts: Positions, times: Times) -> Iterator[tuple[Chunk, Positions, Positions]]:
-        """Yield each newer row group or block that has a device and timestamp in common with the row ranges `parts`.
+        """Yield each newer row group or block that covers the row ranges `parts` and repeats some of their rows.
 
         It comes with the positions of these rows in the older chunk, whose timestamps are `times`, and in the newer
         one.
