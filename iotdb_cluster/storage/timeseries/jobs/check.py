@@ -40,8 +40,8 @@ def current_list(disk: Disk, directory: str, settings: StoreSettings, at_least: 
 
     Before the first flush, the result is an empty manifest.
 
-    Raise `Corruption` if the catalog is damaged, missing or outdated. With such a catalog, a start would delete the
-    data files that it does not list.
+    Raise `Corruption` if the catalog is damaged, or is known to be missing or outdated. With such a catalog, a start
+    would delete the data files that it does not list.
     """
     path = f"{directory}/{MANIFEST_FILE}"
     stored = load_stored(disk, directory, settings) or Manifest()

@@ -38,7 +38,10 @@ class FileOrigin(NamedTuple):
 
 
 class FoundFile(NamedTuple):
-    """A data file as it describes itself. `is_own` is false if it has moved here from another group."""
+    """A data file as it describes itself.
+
+    `is_own` is false if it has moved here from another group, or was converted from format 1.
+    """
 
     file: DataFile
     origin: FileOrigin
@@ -55,7 +58,7 @@ class FoundFile(NamedTuple):
 
 
 def read_origin(disk: Disk, path: str) -> FileOrigin:
-    """Read the origin of a data file from its footer. Raise `Corruption` if the footer has none."""
+    """Read the origin of a data file from its footer. Raise `Corruption` if the footer is invalid or has none."""
     try:
         texts = pq.read_metadata(pa.BufferReader(pa.py_buffer(disk.view(path)))).metadata
         origin = json.loads(texts[ORIGIN_KEY.encode()])
@@ -69,7 +72,7 @@ def read_origin(disk: Disk, path: str) -> FileOrigin:
 def describe_file(disk: Disk, directory: str, path: str) -> FoundFile:
     """Read a whole data file, and reconstruct its catalog entry.
 
-    Raise `Corruption` if the checksums of its pages show damage.
+    Raise `Corruption` if it cannot be read or decoded, or if the checksums of its pages show damage.
     """
     full_path = f"{directory}/{path}"
     checksums = Checksums()

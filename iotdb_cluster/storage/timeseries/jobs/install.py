@@ -49,9 +49,9 @@ class InstallJob(Job):
     content whole.
 
     The caller must have synced the staged files and compared them with their checksums. Reading all of them again would
-    take minutes, in which the group lacks this member. If a staged file is missing or has a damaged footer, or if the
-    store no longer has a kept file, the job raises `MalformedInput` before it moves a file, and the store does not
-    change.
+    take minutes, in which the group lacks this member. If a staged file is missing, if its footer fails its checksum,
+    or if the store no longer has a kept file, the job raises `MalformedInput` before it moves a file, and the store
+    does not change.
     """
 
     def __init__(

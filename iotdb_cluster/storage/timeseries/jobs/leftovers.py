@@ -54,8 +54,8 @@ def remove_leftovers(disk: Disk, directory: str, manifest: Manifest, more: Itera
 class EmptyDirectories:
     """Removes the directories of dropped databases while the store is open.
 
-    Only jobs and moves put files into these directories. So a flush removes them, because no other job runs
-    meanwhile.
+    Only jobs and moves put files into these directories. So a flush removes them, because only an `OrderingJob` can
+    run meanwhile, and the inputs of that job keep its directory from being empty.
     """
 
     def __init__(self) -> None:

@@ -30,7 +30,7 @@ class MoveContent:
     """The databases that the source of a move sends, as they were after its log entry `covered`.
 
     If `covered` has reached the *fence*, the entry that stops writes to them, this is their final state. `deletions`
-    affect only these databases and have the source's numbers.
+    affect only these databases and have the source's numbers. Backups describe their parts with this class, too.
     """
 
     covered: EntryId
@@ -46,7 +46,7 @@ class MoveContent:
 
     @property
     def files(self) -> tuple[DataFile, ...]:
-        """All files. The path at the source is `{source's directory}/{file.directory_path}`."""
+        """The files of all databases."""
         return tuple(file for database in self.databases for file in database.files)
 
     @property
@@ -54,10 +54,7 @@ class MoveContent:
         return sum(file.size for file in self.files)
 
     def without_files(self) -> "MoveContent":
-        """Return the content without files and deletions.
-
-        That is the part on which all replicas of the source agree.
-        """
+        """Return the content without files and deletions, which may differ between the replicas of the source."""
         return replace(self, databases=tuple(replace(each, files=()) for each in self.databases), deletions=())
 
     def with_files_of(self, own: "MoveContent") -> "MoveContent | None":

@@ -23,7 +23,7 @@ SEALED_SUFFIX = ".sealed"
 
 @dataclass(frozen=True, slots=True)
 class MoveStaging:
-    """The files of one move in the target's directory. Only one thread at a time may use it."""
+    """The files of one move in the target's directory. Only one thread at a time may change them."""
 
     disk: Disk
     directory: str
@@ -72,7 +72,10 @@ class MoveStaging:
             return None
 
     def content(self) -> MoveContent | None:
-        """Return the content that `begin` has recorded, also before a restart. None if there is no record."""
+        """Return the content that `begin` has recorded, also before a restart.
+
+        Return None if there is no record, and raise `MalformedInput` if it is damaged.
+        """
         data = self._read(self._record)
         return None if data is None else MoveContent.decode(data)
 

@@ -28,7 +28,7 @@ class Reclaim(NamedTuple):
 class Reclaimer:
     """Chooses the files to rewrite on a low disk, one at a time, because a single file needs the least free space.
 
-    Each finished rewrite frees space for a larger one.
+    A finished rewrite usually frees space for a larger one.
     """
 
     def __init__(self) -> None:

@@ -201,7 +201,7 @@ class SeriesMemory:
         return self._merged(self.blocks, self.rows, first, last)
 
     def last(self, first: int, last: int) -> tuple[int, Value] | None:
-        """The last point between two times, both included. Reads as few blocks as possible."""
+        """The last point between two times, both included. Blocks that cannot have a later point are skipped."""
         found = self._merged((), self.rows, first, last).last() if self.rows else None
         for block in reversed(self.blocks):
             least = first if found is None else found[0] + 1

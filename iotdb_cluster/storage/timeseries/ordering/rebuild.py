@@ -1,9 +1,9 @@
 """Replaces a damaged data file with points from another replica (docs/internals/storage.md, "Rebuilding a file").
 
 Replicas flush and compact at different moments, so the other replica may have no file with the same content. But the
-catalog still has the time range and the range of series of the damaged file. The new files get all points that are
-visible on the other replica within these bounds. So they have the lost points, and they agree with every other file of
-the store that has a visible point there.
+catalog still has the time range of the damaged file, and its range of series unless the file is from before format 10.
+The new files get all points that are visible on the other replica within these bounds. So they have the lost points,
+and they agree with every other file of the store that has a visible point there.
 
 A *tile* is a data file of history that is sorted by series. A *twin* is a tile of the other replica that should have
 the same points as a damaged tile. With a twin, only the twin's series are written.
