@@ -63,10 +63,12 @@ def count(reader: Reader) -> Statement:
     if reader.is_strict and not reader.has_pattern:
         reader.refuse("a path from root")
     patterns = _node(reader, "root.**") if target is ShowTarget.NODES else _pattern(reader)
-    wanted = _filter(reader)
+    wanted = _filter(reader, target)
     if target is ShowTarget.NODES:
         reader.expect("LEVEL", "=")
     has_level = target is ShowTarget.NODES or reader.accept("GROUP", "BY", "LEVEL", "=")
+    if has_level and target is ShowTarget.DEVICES:
+        raise_semantic_error("COUNT DEVICES takes no GROUP BY LEVEL: count the devices below each path separately")
     return Show(target, patterns, counts=True, level=reader.count("LEVEL") if has_level else None, filter=wanted)
 
 
@@ -93,14 +95,16 @@ def _listing(reader: Reader, target: ShowTarget) -> Show:
     if reader.is_strict:
         return Show(target, patterns)
     with_database = reader.accept("WITH", "DATABASE") or reader.accept("WITH", "STORAGE", "GROUP")
-    wanted, numbers = _filter(reader), limits(reader, "LIMIT", "OFFSET")
+    wanted, numbers = _filter(reader, target), limits(reader, "LIMIT", "OFFSET")
     limit, offset = numbers.get("LIMIT"), numbers.get("OFFSET", 0)
     return Show(target, patterns, filter=wanted, limit=limit, offset=offset, with_database=with_database)
 
 
-def _filter(reader: Reader) -> SchemaFilter | TimeFilter | None:
+def _filter(reader: Reader, target: ShowTarget) -> SchemaFilter | TimeFilter | None:
     if not reader.accept_new("WHERE"):
         return None
+    if target is ShowTarget.NODES:
+        raise_semantic_error("COUNT NODES takes no WHERE: remove it, or use COUNT DEVICES or COUNT TIMESERIES")
     if reader.next.key in ("TIME", "TIMESTAMP"):
         condition = parse_expression(reader)
         if paths_in(condition):
@@ -112,4 +116,7 @@ def _filter(reader: Reader) -> SchemaFilter | TimeFilter | None:
     else:
         subject = reader.name().lower()
     contains = reader.expect_one_of("=", "CONTAINS") == "CONTAINS"
+    if target is ShowTarget.DEVICES and subject not in ("device", "template"):
+        name = "TAGS" if subject.startswith(TAG) else subject[:60]
+        raise_semantic_error(f"devices cannot be filtered by {name}: use DEVICE or TIME, or list the series instead")
     return SchemaFilter(subject, reader.text_or_name(), contains)

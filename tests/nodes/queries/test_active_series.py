@@ -1,4 +1,4 @@
-"""SHOW and COUNT with a condition on the time list what has points then."""
+"""The conditions of SHOW and COUNT. With a condition on the time, they list what has points then."""
 
 from collections.abc import Iterator
 
@@ -71,3 +71,40 @@ def test_it_takes_the_right_to_read_points(port: tuple[CurrentSession, CurrentSe
 def test_values_cannot_be_compared_there(port: tuple[CurrentSession, CurrentSession]) -> None:
     session, _ = port
     assert 701 == session.run("SHOW DEVICES WHERE time > 0 AND load > 4").status.code
+
+
+@pytest.mark.parametrize(
+    ("statement", "problem"),
+    [
+        ("COUNT NODES root.** WHERE time > 5 LEVEL=2", "COUNT NODES takes no WHERE"),
+        ("COUNT NODES root.** WHERE TAGS(a) = 'b' LEVEL=2", "COUNT NODES takes no WHERE"),
+        ("COUNT DEVICES root.** GROUP BY LEVEL=1", "COUNT DEVICES takes no GROUP BY LEVEL"),
+        ("SHOW DEVICES WHERE TAGS(hall) = 'gate'", "devices cannot be filtered by TAGS"),
+        ("COUNT DEVICES WHERE datatype = INT32", "devices cannot be filtered by datatype"),
+    ],
+)
+def test_a_clause_that_would_be_ignored_is_refused(
+    port: tuple[CurrentSession, CurrentSession], statement: str, problem: str
+) -> None:
+    status = port[0].run(statement).status
+    assert (701, True) == (status.code, problem in (status.message or ""))
+
+
+@pytest.mark.parametrize(
+    ("what", "condition", "count"),
+    [
+        ("DEVICES", "DEVICE CONTAINS 'gate'", 1),
+        ("DEVICES", "DEVICE = 'root.port.gate'", 1),
+        ("DEVICES", "DEVICE = 'root.port'", 0),
+        ("DEVICES", "TEMPLATE = 'gate'", 0),
+        ("DEVICES", "TEMPLATE CONTAINS 'gate'", 0),
+        ("TIMESERIES", "DATATYPE CONTAINS 'int'", 2),
+        ("TIMESERIES", "DATATYPE = 'int'", 0),
+    ],
+)
+def test_the_subject_and_the_operator_of_a_condition_both_apply(
+    port: tuple[CurrentSession, CurrentSession], what: str, condition: str, count: int
+) -> None:
+    session, _ = port
+    assert count == len(session.rows(f"SHOW {what} root.port.** WHERE {condition}"))
+    assert [[count]] == session.rows(f"COUNT {what} root.port.** WHERE {condition}")

@@ -230,14 +230,13 @@ class SchemaListing:
         if wanted.subject.startswith(TAG):
             value = dict(self._node.cluster.state.tag_keys.with_tags(schema).props).get(wanted.subject)
         elif wanted.subject == "datatype":
-            return wanted.text.upper() == (
-                schema.type_name if self._protocol is ClientProtocol.V1 else schema.data_type.name
-            )
+            name = schema.type_name if self._protocol is ClientProtocol.V1 else schema.data_type.name
+            return wanted.text.upper() in name if wanted.contains else wanted.text.upper() == name
         elif wanted.subject == "timeseries":
             value = self._text(schema.path)
         else:
             raise RequestError(f"WHERE {wanted.subject} is not supported", code=StatusCode.SQL_PARSE_ERROR)
-        return value is not None and (wanted.text in value if wanted.contains else wanted.text == value)
+        return value is not None and _meets(value, wanted)
 
     async def _devices(self, take: Callable[[Iterable[Listed]], T]) -> T:
         wanted, active = self._statement.filter, None
@@ -250,7 +249,8 @@ class SchemaListing:
 
         def fits(device: Listed) -> bool:
             if isinstance(wanted, SchemaFilter):
-                return wanted.text in self._text(device.path)
+                # The only other subject is the template, and no device has one.
+                return wanted.subject == "device" and _meets(self._text(device.path), wanted)
             return active is None or device.path in active
 
         return await self._listed(self._listing(Kind.DEVICE, 0), lambda rows: take(filter(fits, rows)))
@@ -351,6 +351,10 @@ class SchemaListing:
             raise RequestError(
                 f"{self._text(self._pattern)} is not a node above a series", code=StatusCode.SQL_PARSE_ERROR
             )
+
+
+def _meets(value: str, wanted: SchemaFilter) -> bool:
+    return wanted.text in value if wanted.contains else wanted.text == value
 
 
 def _totals(level: int, rows: Iterable[Listed]) -> Counter[str]:
