@@ -117,6 +117,16 @@ def test_two_files_with_different_units_are_refused(tmp_path):
         imported(tmp_path / "a.csv", tmp_path / "b.csv")
 
 
+def test_each_device_has_the_unit_of_its_own_cells(tmp_path):
+    mixed, later = tmp_path / "a.csv", tmp_path / "b.csv"
+    mixed.write_text("time,device,temp\n2024-07-10 12:00,A,20 °C\n2024-07-10 12:00,B,68 °F\n")
+    later.write_text("time,device,temp\n2024-07-11 12:00,B,21 °C\n2024-07-11 12:00,A,22 °C\n")
+    with pytest.raises(ValueRefused, match=r"b\.csv: root\.p\.B\.temp is in '°C' here, but a\.csv has '°F'"):
+        imported(mixed, later, device_columns=["device"])
+    later.write_text("time,device,temp\n2024-07-11 12:00,B,70 °F\n2024-07-11 12:00,A,22 °C\n")
+    assert {"A.temp": [20, 22], "B.temp": [68, 70]} == imported(mixed, later, device_columns=["device"]).values
+
+
 @pytest.mark.slow
 def test_units_become_attributes_and_a_conflict_is_named(tmp_path):
     with one_node(tmp_path / "node") as node, Session([node.client_address], dialect="current") as root:

@@ -4,6 +4,7 @@ import json
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
+from iotdb_cluster.apps.import_export.importer.cells.values import NO_UNIT
 from iotdb_cluster.apps.import_export.importer.layout import Layout, shown
 from iotdb_cluster.apps.import_export.importer.series_types import paths_to_list
 from iotdb_cluster.apps.import_export.importer.survey import ImportProfile
@@ -101,13 +102,12 @@ class SeriesUnits:
 def _units_of(survey: ImportProfile) -> Iterator[tuple[str, str]]:
     """Yield each numeric series with the unit from its cells, as in `20.5 °C`, or from the row of units.
 
-    A unit in the cells counts only if the column has no other one.
+    The series of one column may have different units in their cells, such as °C for one device and °F for another.
     """
     reader = survey.reader
     for column, found in survey.columns.items():
         in_row = reader.layout.unit_at(column.place)
-        in_cells = bare_unit(found.units[0]) if len(found.units) == 1 else ""
-        if not in_row and not in_cells:
+        if not in_row and not found.units:
             continue
         readings = reader.readings[column]
         for key, at, kinds in zip(reader.keys, readings.of_key, survey.kinds(column), strict=True):
@@ -116,9 +116,17 @@ def _units_of(survey: ImportProfile) -> Iterator[tuple[str, str]]:
                 reading
                 and kinds
                 and reading.type_name in _NUMBERS
-                and (unit := in_cells if reading.has_unit else in_row)
+                and (unit := _unit_in_cells(kinds, found.units) if reading.has_unit else in_row)
             ):
                 yield column.series_of(key), unit
+
+
+def _unit_in_cells(kinds: int, units: Sequence[str]) -> str:
+    """Return the unit of a series whose numbers all have the same one.
+
+    `kinds` has the bit flags of its cells, in which each bit above `NO_UNIT` stands for one of the column's `units`.
+    """
+    return bare_unit(units[kinds.bit_length() - NO_UNIT.bit_length() - 1])
 
 
 def _remedy(series: str, *, is_stored: bool) -> str:
