@@ -117,6 +117,14 @@ def test_a_batch_has_the_warnings_of_its_statements(default, db):
     assert default.warning is None
 
 
+def test_the_first_insert_of_a_batch_decides_whether_a_series_would_be_double(default, db):
+    insert = f"INSERT INTO {db}.new(time, {{}}) VALUES (1, {{}})".format
+    default.execute_batch([insert("serial", 2**53 + 1), insert("serial", 5)])
+    assert default.warning is None
+    default.execute_batch([insert("parts", 2**53), insert("parts", 2**53 + 1)])
+    assert "it would be DOUBLE" in default.warning
+
+
 DIFFERENT = {
     "SELECT * FROM DB.line": "all levels below it, such as DB.line.",
     "SELECT LAST * FROM DB": "all levels below it",
@@ -141,6 +149,8 @@ SAME = (
     "SELECT oee FROM DB.line WHERE time > 2024-03-20 - 1d",
     "SHOW TIMESERIES DB.**.t",
     "INSERT INTO DB.line(time, oee, speed) VALUES (1, 1, 2.5)",
+    "INSERT INTO DB.line(time, serial) VALUES (1, 9007199254740993)",
+    "INSERT INTO DB.line(time, balance) VALUES (1, 5), (2, -9007199254740993)",
     "DELETE FROM DB.line.press.*, DB.line.oee WHERE time < 0",
     "SET TTL TO DB 100y",
 )

@@ -24,7 +24,7 @@ from iotdb_cluster.storage.timeseries.schema.listing import Kind, Listing
 from iotdb_cluster.types.dates.time_zones import zone_of
 from iotdb_cluster.types.paths import WILDCARD, name_of, nodes_of, series_path
 from iotdb_cluster.types.patterns import ANY_NODES, BELOW, Pattern, is_wildcard
-from iotdb_cluster.types.schema import ALIAS
+from iotdb_cluster.types.schema import ALIAS, EXACT_IN_DOUBLE
 
 _HOW_TO_CHOOSE = (
     "To choose, pass --dialect current or --dialect 2020 (in Python: dialect=...), or set the variable IOTDB_DIALECT"
@@ -97,12 +97,18 @@ class DialectComparison:
     async def of_inserts(self, statements: Sequence[sql.InsertRows]) -> list[str]:
         """Return a sentence if these INSERTs create an INT64 series that would be DOUBLE in the current dialect.
 
-        A session looks up each series once, not for each row.
+        An integer beyond 2^53 creates an INT64 series in both dialects. A session looks up each series once, not for
+        each row.
         """
         if not self._is_wanted:
             return []
         checked = self._session.checked_series
-        unchecked = list({path: None for each in statements for path in _given_integers(each) if not checked.get(path)})
+        # The first INSERT into a series decides its type.
+        largest: dict[str, int] = {}
+        for statement in statements:
+            for path, magnitude in _given_integers(statement):
+                largest.setdefault(path, magnitude)
+        unchecked = [path for path in largest if largest[path] <= EXACT_IN_DOUBLE and not checked.get(path)]
         if not unchecked:
             return []
         for path in unchecked:
@@ -214,8 +220,9 @@ def _of_condition(condition: Expression | None, text: str) -> list[str]:
     return []
 
 
-def _given_integers(statement: sql.InsertRows) -> Iterator[str]:
-    """Yield the paths of the series to which an INSERT gives only whole numbers."""
+def _given_integers(statement: sql.InsertRows) -> Iterator[tuple[str, int]]:
+    """Yield the path of each series to which an INSERT gives only whole numbers, with their largest magnitude."""
     for name, column in zip(statement.measurements, zip(*statement.rows, strict=True), strict=True):
         if {type(constant.value) for constant in column if constant.value is not None} == {int}:
-            yield series_path(statement.device, name)
+            magnitudes = [abs(constant.value) for constant in column if isinstance(constant.value, int)]
+            yield series_path(statement.device, name), max(magnitudes)
