@@ -37,7 +37,7 @@ class MetaService(RaftService):
     async def remove_node(self, struct: structs.Node, caller: Caller) -> int:
         """Remove the node at the address in `struct`, and return the response code.
 
-        The identifier in `struct` is ignored unless a member has it, or a removed node had it.
+        The identifier in `struct` is ignored unless a member at that address has it, or a removed node had it.
         """
         return await self._changes.remove(
             struct.ip, struct.metaPort, NodeId(struct.nodeIdentifier), host_of(caller.name)
