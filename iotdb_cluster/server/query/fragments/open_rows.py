@@ -44,18 +44,20 @@ class OpenRows(RemoteReader):
 
         Raises if the reader was closed. It may also raise if the deadline passes while more rows are read.
         """
-        with self._using:
+        try:
+            with self._using:
+                if self._closing:
+                    raise RequestError("the rows were closed")
+                self._context.deadline, clock = deadline, self._context.clock
+                count = max_rows if self._left is None else min(max_rows, self._left)
+                rows = drive(self.pages.page(count, min(max_bytes, self._page_bytes or max_bytes)), clock)
+                if self._left is not None:
+                    self._left -= len(rows)
+                # A full page usually has a next one. After a shorter page, read ahead to save the other node a call.
+                is_last = self._left == 0 or (len(rows) < max_rows and drive(self.pages.read_ahead_to_end(), clock))
+        finally:
             if self._closing:
-                raise RequestError("the rows were closed")
-            self._context.deadline, clock = deadline, self._context.clock
-            count = max_rows if self._left is None else min(max_rows, self._left)
-            rows = drive(self.pages.page(count, min(max_bytes, self._page_bytes or max_bytes)), clock)
-            if self._left is not None:
-                self._left -= len(rows)
-            # A full page usually has a next one. After a shorter page, read ahead: it saves the other node a call.
-            is_last = self._left == 0 or (len(rows) < max_rows and drive(self.pages.read_ahead_to_end(), clock))
-        if self._closing:
-            self.close()
+                self.close()
         return rows, is_last
 
     def close(self) -> None:
