@@ -9,7 +9,7 @@ import structlog
 from iotdb_cluster.clock import Deadline, OnProgress
 from iotdb_cluster.cluster.raft import effects as fx
 from iotdb_cluster.cluster.raft.core import Raft
-from iotdb_cluster.cluster.raft.events import Answered, BytesMoved, CallFailed, Event, ReadIndex, Received
+from iotdb_cluster.cluster.raft.events import Answered, BytesMoved, CallFailed, Event, ReadIndex, Received, SnapshotSent
 from iotdb_cluster.cluster.raft.messages import Answer, AppendRequest, Message
 from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.cluster.replication.peers import LARGE_APPEND_BYTES, call_timeout_ms
@@ -351,7 +351,10 @@ class RaftMember(ABC):
 
     def _send_snapshot(self, effect: fx.SendSnapshot) -> None:
         node = self.context.address_book.find(effect.to)
-        if node is not None:
+        if node is None:
+            # The core sends this peer no entries and no other snapshot until it learns the result.
+            self.context.runtime.post(self.group, SnapshotSent(effect.to, self.raft.log.snapshot, ok=False))
+        else:
             self.send_snapshot(node, effect.at_least)
 
     def snapshot_installed(self, last: EntryId) -> None:
