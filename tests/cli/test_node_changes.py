@@ -17,10 +17,10 @@ from iotdb_cluster import __main__ as node_program
 from iotdb_cluster.cli.local import background_node, safe_restart, stop_node
 from iotdb_cluster.cli.main import app
 from iotdb_cluster.client.admin import node_changes
-from iotdb_cluster.errors import CommandRefused
+from iotdb_cluster.errors import CommandRefused, NodeEnded
 from iotdb_cluster.server.node.configuration.config_text import as_yaml
 from iotdb_cluster.settings import Settings
-from iotdb_cluster.storage.logstore.disk import LOCK_FILE, is_in_use
+from iotdb_cluster.storage.logstore.disk import LOCK_FILE, RealDisk, is_in_use
 from iotdb_cluster.system.launcher import command_for
 from iotdb_cluster.types.identity import address_text
 from iotdb_cluster.types.status.report import MoveReport
@@ -219,6 +219,25 @@ def test_an_old_member_that_receives_slots_is_not_taken_for_a_joining_node():
     receiving = report([1, 2], states={ME: "voter"}, moves=(MoveReport(1, OTHER, ME, 9, "copying"),))
     assert not node_changes.is_arriving(receiving)
     assert node_changes.is_arriving(replace(receiving, removed_members=(replace(receiving.node, identifier=7),)))
+
+
+@pytest.mark.parametrize(("last_words", "expected"), [("", "no message"), ("the disk is full\n", "the disk is full")])
+def test_the_end_of_a_watched_node_is_not_explained_by_an_earlier_run(
+    tmp_path, configure, monkeypatch, last_words, expected
+):
+    (new,) = new_nodes(tmp_path, 1)
+    node = background_node.BackgroundNode(configure(new.settings), print)
+    disk = RealDisk(node.directory)  # holds the lock, like a running node
+    disk.write_durably(background_node.OUTPUT_FILE, b'{"event": "node_ends", "reason": "an earlier reason"}\n')
+
+    def end_node(_):
+        with (node.directory / background_node.OUTPUT_FILE).open("a") as output:
+            output.write(last_words)
+        disk.close()
+
+    monkeypatch.setattr(node, "own_report", end_node)
+    with pytest.raises(NodeEnded, match=expected):
+        node.add(timeout_s=1)
 
 
 def test_of_several_members_at_its_address_a_new_node_names_the_one_that_is_not_leaving():

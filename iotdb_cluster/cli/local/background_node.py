@@ -212,8 +212,12 @@ class BackgroundNode:
     def _run(self, *options: str) -> subprocess.Popen[bytes]:
         self._configuration.print_notices()
         make_directories(self.directory / "log")
-        self._read_from = {path: path.stat().st_size for path in self._logs() if path.exists()}
+        self._skip_old_lines()
         return spawn_node(self.conf, self.directory / OUTPUT_FILE, *options, detached=True)
+
+    def _skip_old_lines(self) -> None:
+        """Make `_new_lines` ignore what the logs contain now, because it may come from earlier runs of the node."""
+        self._read_from = {path: path.stat().st_size for path in self._logs() if path.exists()}
 
     def _logs(self) -> tuple[Path, ...]:
         return (self.directory / OUTPUT_FILE, self.directory / (self.settings.log_file or OUTPUT_FILE))
@@ -232,15 +236,15 @@ class BackgroundNode:
         """Return the message that best explains the node's exit, with the path of the file that has it.
 
         The log file is read only if the node has printed nothing. The message is the reason in the file's last
-        `node_ends` line, or else the file's last line. Lines of earlier runs are skipped only if this object has
-        started the node.
+        `node_ends` line, or else the file's last line. Only lines count that were written since this object
+        started the node or began to watch it.
         """
         for path in self._logs():
             if lines := self._new_lines(path):
                 # Other threads may still log after the line with the reason for the end.
                 last = next((line for line in reversed(lines) if "node_ends" in line), lines[-1])
                 return f"{_reason(last)} (from {path})"
-        return "it printed nothing"
+        return f"it left no message (see {self.directory}/log)"
 
     # -- join a running cluster ----------------------------------------------------------------------------------------
 
@@ -312,6 +316,7 @@ class BackgroundNode:
             options += ["--seed-nodes", members_text(cluster.members)]
         change = "continues to join" if replaced is None else f"continues to replace node {replaced.identifier}"
         self.outlook = f"the new node keeps running in the background, and {change}. {how_to_watch()}"
+        self._skip_old_lines()
         process = None if self.is_running else self._run(*options)
 
         def check_runs() -> None:
