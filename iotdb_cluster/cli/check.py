@@ -30,6 +30,7 @@ from iotdb_cluster.types.damage import (
     DATA_FILE_SUFFIX,
     REWRITE_ADVICE,
     advice_after_setting_aside,
+    may_exist,
     rescue_advice,
     set_aside_advice,
 )
@@ -60,13 +61,13 @@ def check_node(directory: Path, only: Container[str] | None = None) -> list[Find
 
     Reading years of data files takes hours. If `only` is given, data files at other paths are not read.
     """
-    if not any((directory / name).exists() for name in (IDENTITY_FILE, "raft")):
+    disk = RealDisk(directory, read_only=True)
+    if not any(may_exist(disk, name) for name in (IDENTITY_FILE, "raft")):
         inside = sorted(str(path.parent) for path in directory.glob(f"*/{IDENTITY_FILE}"))
         hint = f"; {' and '.join(inside)} {'is' if len(inside) == 1 else 'are'}" if inside else ""
         raise CommandRefused(f"{directory}: is not the directory of a node{hint}")
     if is_in_use(directory / LOCK_FILE):
         raise CommandRefused(f"{directory}: the node runs; stop it first")
-    disk = RealDisk(directory, read_only=True)
     findings = check_directory(disk)
     logs = _readable_logs(disk)
     if not any(finding.is_damage for finding in findings):

@@ -8,7 +8,9 @@ from iotdb_cluster.apps.backup.archive import BackupGeneration
 from iotdb_cluster.apps.backup.rescue.findings import RescueFindings
 from iotdb_cluster.cli.options import say
 from iotdb_cluster.errors import CommandRefused
+from iotdb_cluster.storage.logstore.disk import RealDisk
 from iotdb_cluster.storage.logstore.earlier_node import OWN_FILES
+from iotdb_cluster.types.damage import may_exist
 
 OF_STOPPED_NODES = (
     "This backup is from stopped nodes. A single replica may lack the last acknowledged writes, "
@@ -45,7 +47,8 @@ def _steps_for_single_node(directory: Path, dest: str, made: BackupGeneration) -
     The old files stay inside the data directory, because it may be a mount point or hold the configuration.
     """
     aside = shlex.quote(str(directory / f"left-{made.name}"))
-    own = shlex.join(str(directory / name) for name in OWN_FILES if (directory / name).exists())
+    disk = RealDisk(directory, read_only=True)
+    own = shlex.join(str(directory / name) for name in OWN_FILES if may_exist(disk, name))
     return (
         "If this node is the whole cluster, continue like this:\n"
         "  1. Stop the programs that write to it, and any schedule that runs 'publish'.\n"

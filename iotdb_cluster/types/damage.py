@@ -32,6 +32,27 @@ def read_stored(disk: Disk, path: str, offset: int = 0, length: int | None = Non
         raise
 
 
+def may_exist(disk: Disk, path: str) -> bool:
+    """Tell whether a path exists, or a bad sector prevents its look-up.
+
+    Use it before `read_stored` for a file that may be absent. The read then reports the bad sector as `Corruption`.
+    """
+    try:
+        return disk.exists(path)
+    except StorageFailure as failure:
+        if failure.is_bad_sector:
+            return True
+        raise
+
+
+def is_known_to_exist(disk: Disk, path: str) -> bool:
+    """Tell whether a path exists and can be looked up. Use it only for leftovers that the caller may safely skip."""
+    try:
+        return disk.exists(path)
+    except StorageFailure:
+        return False
+
+
 def rescue_advice(data_dir: str) -> str:
     """Return the advice for a node that cannot start because of damaged files.
 

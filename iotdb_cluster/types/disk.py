@@ -101,13 +101,13 @@ class Disk(Protocol):
         """Return the sorted names in a directory, or an empty list if the directory does not exist."""
 
     def exists(self, path: str) -> bool:
-        """Tell whether a file or a directory exists at this path. False also if the look-up fails."""
+        """Tell whether a file or a directory exists at this path. A failed look-up raises `StorageFailure`."""
 
     def size(self, path: str) -> int:
         """Return the length of a file."""
 
     def is_linked(self, path: str) -> bool:
-        """Tell whether a file has another hard link, so that deleting it frees nothing. False if it cannot be found."""
+        """Tell whether a file has another hard link, so that deleting it frees nothing. False if it is missing."""
 
     def directory_size(self, path: str) -> DirectorySize:
         """Add up the files below a directory. It leaves out what it cannot read, because the sum is only advice."""

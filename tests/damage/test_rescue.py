@@ -13,6 +13,7 @@ from tests.damage.advice import brought_back
 from tests.damage.faults import cut, flip, remove
 from tests.damage.history import points_of
 from tests.nodes.rig import code, logged_in, new_nodes, one_node, running
+from tests.storage.logstore.look_ups import fail_look_ups
 
 pytestmark = pytest.mark.slow
 
@@ -156,6 +157,18 @@ def test_a_bad_sector_counts_as_damage(server, monkeypatch, pattern):
     monkeypatch.setattr(RealDisk, "read", failing_read)
     with brought_back(server.node) as said:
         assert (True, before) == (said is not None, points_of(server))
+
+
+@pytest.mark.parametrize("pattern", ["identity", "data/*/manifest"])
+def test_a_file_that_cannot_be_looked_up_stops_neither_check_nor_rescue(server, monkeypatch, tmp_path, pattern):
+    server.sql("INSERT INTO root.a.d(time, s) VALUES (1, 1)", "FLUSH")
+    before = points_of(server)
+    server.node.stop()
+    with monkeypatch.context() as patch:
+        fail_look_ups(patch, only(server, pattern))
+        assert "it cannot be read" in command("check", server.node.directory).out
+        assert "continue like this" in command("backup", "rescued", "--from-dir", server.node.directory).out
+    assert before == restored_points(tmp_path, "rescued")
 
 
 def test_a_rescue_with_losses_saves_the_other_files_and_removes_no_earlier_backup(server, tmp_path):

@@ -9,7 +9,7 @@ from iotdb_cluster.storage.logstore.identity import IDENTITY_FILE, IdentityStore
 from iotdb_cluster.storage.logstore.journal_reader import Recovered, read_journal, segment_sequences
 from iotdb_cluster.storage.logstore.segment import read_segment, segment_name
 from iotdb_cluster.storage.logstore.snapshots import META_SNAPSHOT_FILE, MetaSnapshotFile, StoredSnapshot
-from iotdb_cluster.types.damage import read_stored
+from iotdb_cluster.types.damage import may_exist, read_stored
 from iotdb_cluster.types.disk import Disk
 from iotdb_cluster.types.identity import META_GROUP
 
@@ -40,7 +40,7 @@ def check_directory(disk: Disk, directory: str = "raft") -> list[Finding]:
     found_snapshot = _attempt(findings, MetaSnapshotFile(disk).load)
     found_journal = _attempt(findings, lambda: read_journal(disk, directory))
     has_log = bool(segment_sequences(disk, directory))
-    if has_log and not disk.exists(IDENTITY_FILE):
+    if has_log and not may_exist(disk, IDENTITY_FILE):
         findings.append(Finding(IDENTITY_FILE, 0, "there is a log, but no identity"))
     if found_identity is not None and found_identity.cluster_id is not None and not has_log:
         findings.append(Finding(directory, 0, f"node {found_identity.identifier} belongs to a cluster and has no log"))
@@ -103,7 +103,7 @@ def _meta_log_behind(journal: Recovered, snapshot: StoredSnapshot | None, disk: 
     log = journal.groups.get(META_GROUP)
     if log is None or not log.base.present or log.base.snapshot.index == 0:
         return []
-    if snapshot is None and disk.exists(META_SNAPSHOT_FILE):
+    if snapshot is None and may_exist(disk, META_SNAPSHOT_FILE):
         return []
     reaches = 0 if snapshot is None else snapshot.last.index
     if reaches >= log.base.snapshot.index:

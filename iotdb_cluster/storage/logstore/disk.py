@@ -49,6 +49,17 @@ def _as_storage_failure(operation: str, path: str) -> Iterator[None]:
         raise StorageFailure(operation, path, error) from error
 
 
+def _status_of(path: Path) -> os.stat_result | None:
+    """Look up a path, and return None if nothing is there. Any other failure raises `OSError`.
+
+    `os.path.exists` would report a file as absent if the disk fails or permission is denied.
+    """
+    try:
+        return os.stat(path)
+    except (FileNotFoundError, NotADirectoryError):
+        return None
+
+
 def _write_all(descriptor: int, data: Bytes, at: int) -> None:
     """Write all of `data` at a position. One call may write less than it is given."""
     written = os.pwrite(descriptor, data, at)
@@ -180,7 +191,7 @@ class RealAppendFile:
 
 def is_in_use(lock: Path) -> bool:
     """True while a process holds the lock of a node's directory."""
-    if not lock.exists():
+    if _status_of(lock) is None:
         return False
     with lock.open("rb") as file:
         try:
@@ -232,7 +243,7 @@ class RealDisk:
 
     def exists(self, path: str) -> bool:
         with _as_storage_failure("look for", path):
-            return os.path.exists(self._at(path))
+            return _status_of(self._at(path)) is not None
 
     def size(self, path: str) -> int:
         with _as_storage_failure("size", path):
@@ -240,7 +251,8 @@ class RealDisk:
 
     def is_linked(self, path: str) -> bool:
         with _as_storage_failure("look for", path):
-            return os.path.exists(self._at(path)) and os.stat(self._at(path)).st_nlink > 1
+            status = _status_of(self._at(path))
+        return status is not None and status.st_nlink > 1
 
     def directory_size(self, path: str) -> DirectorySize:
         files: dict[int, os.stat_result] = {}
@@ -286,7 +298,7 @@ class RealDisk:
         """Open for appending. A new file is durable in its directory when this returns."""
         full = self._writable("append", path)
         with _as_storage_failure("open", path):
-            is_new = not os.path.exists(full)
+            is_new = _status_of(full) is None
             if is_new:
                 self._make_directory(full.parent)
             descriptor = self.ballast.with_room(lambda: os.open(full, _GROWING_FILE, 0o644))
@@ -368,7 +380,7 @@ class RealDisk:
     def remove(self, path: str) -> None:
         full = self._writable("remove", path)
         with _as_storage_failure("remove", path):
-            if full.exists() or full.is_symlink():
+            if _status_of(full) is not None or full.is_symlink():
                 self.ballast.with_room(full.unlink)
                 self._sync_directory(full.parent)
 
@@ -379,7 +391,7 @@ class RealDisk:
     def remove_directory(self, path: str) -> None:
         full = self._writable("remove directory", path)
         with _as_storage_failure("remove directory", path):
-            if full.exists():
+            if _status_of(full) is not None:
                 self.ballast.with_room(partial(shutil.rmtree, full))
                 self._sync_directory(full.parent)
 

@@ -5,6 +5,7 @@ from collections.abc import Iterator, Sequence
 from itertools import count
 
 from iotdb_cluster.storage.logstore.identity import IDENTITY_FILE, Identity, encode_identity
+from iotdb_cluster.types.damage import is_known_to_exist
 from iotdb_cluster.types.disk import Disk
 from iotdb_cluster.types.identity import NodeId
 
@@ -29,8 +30,8 @@ def earlier_nodes(disk: Disk) -> list[str]:
 
 def earlier_stores(disk: Disk) -> list[str]:
     """Return the directories of the data groups that earlier nodes have left in this node's directory."""
-    parents = [f"{name}/data" for name in earlier_nodes(disk)]
-    stores = [(parent, name) for parent in filter(disk.exists, parents) for name in disk.list_directory(parent)]
+    parents = [f"{name}/data" for name in earlier_nodes(disk) if is_known_to_exist(disk, f"{name}/data")]
+    stores = [(parent, name) for parent in parents for name in disk.list_directory(parent)]
     return [f"{parent}/{name}" for parent, name in stores if name.removeprefix("-").isdecimal()]
 
 

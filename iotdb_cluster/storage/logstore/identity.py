@@ -9,7 +9,7 @@ from dataclasses import asdict, dataclass, replace
 from typing import Any
 
 from iotdb_cluster.errors import Corruption, Fault, StartRefused
-from iotdb_cluster.types.damage import read_stored
+from iotdb_cluster.types.damage import may_exist, read_stored
 from iotdb_cluster.types.disk import Disk
 from iotdb_cluster.types.formats import FORMAT_2, NEWEST_FORMAT, Feature, release_too_old
 from iotdb_cluster.types.identity import CLUSTER_ID_BYTES, NodeId, Start
@@ -144,7 +144,7 @@ class IdentityStore:
         return self._current
 
     def load(self) -> Identity | None:
-        if not self._disk.exists(self._path):
+        if not may_exist(self._disk, self._path):
             return None
         self._current = decode_identity(read_stored(self._disk, self._path), self._path)
         return self._current

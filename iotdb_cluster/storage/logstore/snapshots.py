@@ -5,7 +5,7 @@ import zlib
 from dataclasses import dataclass
 
 from iotdb_cluster.errors import Corruption
-from iotdb_cluster.types.damage import read_stored
+from iotdb_cluster.types.damage import may_exist, read_stored
 from iotdb_cluster.types.disk import Disk
 from iotdb_cluster.types.formats import release_too_old
 from iotdb_cluster.types.identity import EntryId
@@ -42,7 +42,7 @@ class MetaSnapshotFile:
         self._must_exist = True
 
     def load(self) -> StoredSnapshot | None:
-        if not self._disk.exists(self._path):
+        if not may_exist(self._disk, self._path):
             return None
         self._must_exist = True
         return self._decode(read_stored(self._disk, self._path))

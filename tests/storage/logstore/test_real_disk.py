@@ -18,6 +18,7 @@ from iotdb_cluster.system.ballast import BALLAST_FILE, SLACK_BYTES
 from iotdb_cluster.types.disk import AppendFile, Disk
 from iotdb_cluster.types.identity import GroupId
 from tests.storage.logstore.journal_world import SMALL, entries_from
+from tests.storage.logstore.look_ups import fail_look_ups
 from tests.thread_patches import patch_for_this_thread
 
 PROJECT = Path(__file__).parents[3]
@@ -412,3 +413,18 @@ def test_a_file_system_without_links_is_no_failure(tmp_path, monkeypatch):
     assert not disk.link("a", "b")
     assert not disk.exists("b")
     disk.close()
+
+
+@pytest.mark.parametrize("code", [errno.EIO, errno.EACCES])
+@pytest.mark.parametrize("method", ["exists", "is_linked", "append", "remove", "remove_directory"])
+def test_a_file_that_cannot_be_looked_up_does_not_count_as_absent(disk, monkeypatch, method, code):
+    disk.write_durably("identity", b"content")
+    fail_look_ups(monkeypatch, disk.root / "identity", code)
+    with pytest.raises(StorageFailure, match="identity"):
+        getattr(disk, method)("identity")
+
+
+@pytest.mark.parametrize("path", ["missing", "missing/file", "file/below"])
+def test_a_path_that_is_not_found_is_absent(disk, path):
+    disk.write_durably("file", b"")
+    assert (False, False) == (disk.exists(path), disk.is_linked(path))

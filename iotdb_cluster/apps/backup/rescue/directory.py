@@ -13,7 +13,7 @@ from iotdb_cluster.storage.logstore.group_log import RecoveredGroup
 from iotdb_cluster.storage.logstore.identity import IDENTITY_FILE, Identity, decode_identity
 from iotdb_cluster.storage.logstore.journal_reader import read_journal
 from iotdb_cluster.storage.logstore.salvage import SalvagedLog, salvage_logs
-from iotdb_cluster.types.damage import read_stored
+from iotdb_cluster.types.damage import may_exist, read_stored
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import META_GROUP, GroupId, NodeId
 
@@ -45,7 +45,7 @@ def read_directory(path: Path, findings: RescueFindings) -> NodeDirectory:
     disk = RealDisk(path, read_only=True)
     if is_in_use(path / LOCK_FILE):
         raise CommandRefused(f"{path}: the node runs. Stop it, or make the backup without --from-dir")
-    if not (disk.exists(IDENTITY_FILE) or disk.exists("raft") or _stored_groups(disk)):
+    if not (may_exist(disk, IDENTITY_FILE) or may_exist(disk, "raft") or _stored_groups(disk)):
         raise CommandRefused(f"{path} is not the data directory of a node: it has no file 'identity'")
     identity = None
     try:

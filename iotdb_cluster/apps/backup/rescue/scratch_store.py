@@ -1,5 +1,6 @@
 """Applies the log of a stopped replica to a copy of its store. The node's own directory is only read."""
 
+import os
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from dataclasses import dataclass
@@ -42,7 +43,8 @@ def link_files(disk: RealDisk, header: NodeId, scratch: RealDisk, directory: str
     Data files never change, so they are only linked. Temporary files and unreadable files are left out.
     """
     original = disk.root / store_directory(header)
-    for path in (path for path in original.rglob("*") if path.is_file()):
+    # Unlike `Path.is_file`, `os.path.isfile` does not raise for a file that cannot be looked up.
+    for path in filter(os.path.isfile, original.rglob("*")):
         target = scratch.root / directory / path.relative_to(original)
         target.parent.mkdir(parents=True, exist_ok=True)
         if path.suffix == DATA_FILE_SUFFIX:

@@ -29,7 +29,7 @@ from iotdb_cluster.storage.timeseries.parquet.usable import (
 )
 from iotdb_cluster.storage.timeseries.store import GroupStore
 from iotdb_cluster.system.background_time import Work
-from iotdb_cluster.types.damage import read_stored
+from iotdb_cluster.types.damage import may_exist, read_stored
 from iotdb_cluster.types.disk import Disk
 from iotdb_cluster.types.disk_floors import SMALL_FILES_FLOOR_BYTES
 from iotdb_cluster.types.formats import Feature, supports
@@ -150,12 +150,12 @@ def replace_if_missing(member: DataGroupMember, path: str) -> None:
     """
     disk, full_path = member.context.disk, f"{member.store.history.directory}/{path}"
     is_needed = not member.is_closed and member.store.files.data_file(path) is not None
-    if is_needed and not disk.exists(full_path) and disk.free_bytes() >= SMALL_FILES_FLOOR_BYTES:
+    if is_needed and not may_exist(disk, full_path) and disk.free_bytes() >= SMALL_FILES_FLOOR_BYTES:
         disk.write_durably(full_path, b"")
 
 
 def _load_position(context: Context) -> _Position | None:
-    if not context.disk.exists(POSITION_FILE):
+    if not may_exist(context.disk, POSITION_FILE):
         return None
     try:
         group, database, min_time = json.loads(read_stored(context.disk, POSITION_FILE))

@@ -26,6 +26,7 @@ from iotdb_cluster.storage.timeseries.parquet.manifest import MANIFEST_VERSION, 
 from iotdb_cluster.storage.timeseries.parquet.read_caches import NodeCaches
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.storage.timeseries.store import GroupStore
+from iotdb_cluster.types.damage import is_known_to_exist
 from iotdb_cluster.types.disk import Disk
 from iotdb_cluster.types.formats import release_too_old
 from iotdb_cluster.types.helpers.sizes import MIB
@@ -268,7 +269,7 @@ def sweep_directories(disk: Disk, recovered: Mapping[GroupId, RecoveredGroup]) -
     """Delete the directories of replicas that are dropped from the log already."""
     for group in sorted(recovered):
         for directory in (store_directory(NodeId(group)), archive_directory(group)):
-            if not recovered[group].present and disk.exists(directory):
+            if not recovered[group].present and is_known_to_exist(disk, directory):
                 disk.remove_directory(directory)
 
 

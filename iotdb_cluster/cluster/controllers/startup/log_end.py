@@ -13,6 +13,7 @@ from iotdb_cluster.storage.logstore.group_log import RecoveredGroup
 from iotdb_cluster.storage.logstore.identity import Identity
 from iotdb_cluster.storage.logstore.snapshots import META_SNAPSHOT_FILE, MetaSnapshotFile
 from iotdb_cluster.storage.timeseries.parquet.manifest import Manifest
+from iotdb_cluster.types.damage import may_exist
 from iotdb_cluster.types.disk import Disk
 from iotdb_cluster.types.identity import META_GROUP, GroupId, LogIndex, NodeId
 from iotdb_cluster.types.membership import Membership
@@ -26,7 +27,7 @@ def check_log_end(
     Files may be ahead of the log after a snapshot from another member. But the only voter of a group never gets one.
     """
     meta = logs.get(META_GROUP)
-    has_bootstrap = meta is not None and (_last_index(meta) > 0 or disk.exists(META_SNAPSHOT_FILE))
+    has_bootstrap = meta is not None and (_last_index(meta) > 0 or may_exist(disk, META_SNAPSHOT_FILE))
     if identity.cluster_id is not None and not has_bootstrap:
         raise Corruption("raft", 0, f"node {identity.identifier} belongs to a cluster and has no log")
     log_of_path = {store_directory(NodeId(group)): log for group, log in logs.items()} | {META_SNAPSHOT_FILE: meta}

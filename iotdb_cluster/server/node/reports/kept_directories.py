@@ -3,6 +3,7 @@
 from iotdb_cluster.clock import Clock
 from iotdb_cluster.storage.logstore.earlier_node import earlier_nodes
 from iotdb_cluster.storage.timeseries.parquet.aside import ASIDE_DIRECTORY
+from iotdb_cluster.types.damage import is_known_to_exist
 from iotdb_cluster.types.disk import DirectorySize, Disk
 
 MEASURE_EVERY_MS = 60_000
@@ -32,7 +33,7 @@ class KeptDirectories:
         """
         if self._disk.free_bytes() >= self._low_bytes:
             return {}
-        names = list(filter(self._disk.exists, [*earlier_nodes(self._disk), ASIDE_DIRECTORY]))
+        names = [name for name in (*earlier_nodes(self._disk), ASIDE_DIRECTORY) if is_known_to_exist(self._disk, name)]
         now_ms = self._clock.now_ms()
         if names != list(self._sizes) or now_ms >= self._measure_at_ms:
             self._measure_at_ms = now_ms + MEASURE_EVERY_MS

@@ -19,7 +19,7 @@ import structlog
 from iotdb_cluster.errors import Corruption, StorageFailure
 from iotdb_cluster.storage.timeseries.history.periods import KEY_BYTES
 from iotdb_cluster.storage.timeseries.jobs.leftovers import CHECKSUMS_FILE
-from iotdb_cluster.types.damage import read_stored
+from iotdb_cluster.types.damage import may_exist, read_stored
 from iotdb_cluster.types.disk import Disk
 from iotdb_cluster.types.periods import Checksum
 
@@ -108,7 +108,7 @@ class ChecksumCache:
     def _loaded(self) -> dict[bytes, Checksum]:
         if self._checksums is None:
             try:
-                data = read_stored(self._disk, self._path) if self._disk.exists(self._path) else b""
+                data = read_stored(self._disk, self._path) if may_exist(self._disk, self._path) else b""
             except Corruption:
                 data = b""
             records = list(_decoded(data))

@@ -18,7 +18,7 @@ import structlog
 from iotdb_cluster.errors import Corruption, MalformedInput
 from iotdb_cluster.storage.timeseries.jobs.leftovers import DISPUTES_FILE
 from iotdb_cluster.storage.timeseries.parquet.manifest import decoding_json, whole_number
-from iotdb_cluster.types.damage import read_stored
+from iotdb_cluster.types.damage import may_exist, read_stored
 from iotdb_cluster.types.disk import Disk
 from iotdb_cluster.types.disputes import Difference, Verdict
 from iotdb_cluster.types.identity import NodeId
@@ -62,7 +62,7 @@ class Disputes:
         self._last_choice_request = 0
         self.served_requests = 0
         """The value of `comparison_requests` at the beginning of the last comparison that has ended."""
-        if disk.exists(self._path):
+        if may_exist(disk, self._path):
             self._load()
 
     def by_database(self) -> Mapping[str, Spans]:

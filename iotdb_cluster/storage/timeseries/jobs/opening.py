@@ -24,6 +24,7 @@ from iotdb_cluster.storage.timeseries.parquet.usable import (
 )
 from iotdb_cluster.storage.timeseries.read.deleted_rows import DatabaseDeletions, surveyed
 from iotdb_cluster.storage.timeseries.schema.file import SCHEMA_PREFIX
+from iotdb_cluster.types.damage import may_exist
 from iotdb_cluster.types.identity import BEFORE_FIRST, LogIndex
 from iotdb_cluster.types.paths import ROOT
 
@@ -80,7 +81,7 @@ def surviving_catalog(place: StoreDirectory, at_least: LogIndex) -> Catalog | No
     A store of format 1 gets an empty catalog. A catalog that is returned may still be outdated, so it must not decide
     which files are removed.
     """
-    if not place.disk.exists(f"{place.directory}/{MANIFEST_FILE}"):
+    if not may_exist(place.disk, f"{place.directory}/{MANIFEST_FILE}"):
         return None
     try:
         stored = current_list(place.disk, place.directory, place.settings, at_least)

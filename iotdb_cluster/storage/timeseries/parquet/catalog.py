@@ -45,7 +45,7 @@ from iotdb_cluster.storage.timeseries.parquet.manifest import (
 )
 from iotdb_cluster.storage.timeseries.parquet.partitions import Partition, PartitionState
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
-from iotdb_cluster.types.damage import read_stored
+from iotdb_cluster.types.damage import may_exist, read_stored
 from iotdb_cluster.types.disk import Disk
 from iotdb_cluster.types.formats import Feature, release_too_old, supports
 from iotdb_cluster.types.precision import LEAST_TIME
@@ -302,7 +302,7 @@ def verify_root(disk: Disk, directory: str) -> None:
 
 def _read_root(disk: Disk, directory: str) -> tuple[Manifest, Any] | None:
     path = f"{directory}/{MANIFEST_FILE}"
-    if not disk.exists(path):
+    if not may_exist(disk, path):
         return None
     try:
         return _decode_root(read_stored(disk, path))
