@@ -59,7 +59,7 @@ class _Run:
 
 
 class SegmentUse:
-    """Counts the bytes of each segment that are still needed."""
+    """Counts, for each segment, the bytes of its entries that are still needed."""
 
     def __init__(self) -> None:
         self._needed: dict[int, int] = {}

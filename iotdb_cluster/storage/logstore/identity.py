@@ -43,8 +43,8 @@ class Identity:
     """The content of the file `identity`: a node's identifier, address, cluster and recent starts.
 
     `cluster_id` has 16 bytes. It is None until the node knows its cluster. `starts` begins with the last start that the
-    meta log `acknowledged` and ends with the current one. If a peer knows a start that is missing here, the directory
-    is an old copy of a disk.
+    meta log `acknowledged` and ends with the current one. If a peer knows a start that is missing here, and is not
+    older than the first of `starts`, the directory is an old copy of a disk.
     """
 
     identifier: NodeId

@@ -4,8 +4,8 @@
 segments and removes old ones after copying what is still needed into the newest.
 
 *Notes* are commit indexes and histories. The `note_...` methods cause no sync: notes are written with the next batch,
-or by `maintain` once writes pause. A *mark* is a batch without records of the log. It shows that the batches before it
-were synced, so that damage in them is not mistaken for a torn write.
+or by `maintain` once writes pause. Before format 5, they stay in memory. A *mark* is a batch without records of the
+log. It shows that the log records before it were synced, so that damage in them is not mistaken for a torn write.
 
 The log is a series of files called *segments*, which all groups share. The invariant is that everything a group still
 needs is in the segments from `needed_from` on. So an idle group does not keep old segments alive: its few entries and
@@ -125,7 +125,7 @@ class _Writer:
 class Journal:
     """The durable Raft log of all groups of a node. Call `recover` first, and use it from one thread at a time.
 
-    After a `StorageFailure`, every call that saves or syncs raises that error again, and the node must stop.
+    After a `StorageFailure`, every call that saves or syncs raises `StorageFailure` too, and the node must stop.
     """
 
     def __init__(
@@ -508,7 +508,7 @@ class Journal:
         return length > slack and self.total_bytes > 2 * (self._state.use.total + slack)
 
     def _write_mark(self) -> None:
-        """Append a mark: a batch which proves that all earlier batches were synced.
+        """Append a mark: a batch which proves that all earlier batches with log records were synced.
 
         It includes the new commit indexes and histories. Nobody waits for these, so the mark itself is not synced.
         """
@@ -526,7 +526,7 @@ class Journal:
 
     @property
     def _is_busy(self) -> bool:
-        """True if segments fill so fast that it is worth keeping the space of old ones."""
+        """True if the newest segment began so recently that it is worth keeping the space of old ones."""
         return self._now_ms - self._begun_ms < self._settings.busy_segment_ms
 
     def _free_space(self) -> None:

@@ -7,7 +7,7 @@ TEMPORARY_SUFFIX = ".tmp"
 
 
 def checked_path(path: str) -> str:
-    """Return `path`, or raise `MalformedInput` if it could lead out of the directory."""
+    """Return `path`, or raise `MalformedInput` if it is not normalized or could lead out of the directory."""
     names = path.split("/")
     if "\0" in path or "\\" in path or any(name in ("", ".", "..") for name in names):
         raise MalformedInput(f"the path {path!r} is not inside the node's directory")

@@ -104,7 +104,10 @@ class Batch:
 
 @dataclass(frozen=True, slots=True)
 class SegmentScan:
-    """The undamaged batches at the beginning of a segment. `torn` describes the damage after them, if any."""
+    """The undamaged batches at the beginning of a segment.
+
+    `torn` is set if any bytes follow them. These may be damage, but also zeros or the old data of a reused file.
+    """
 
     header: SegmentHeader
     batches: tuple[Batch, ...]
@@ -157,8 +160,9 @@ def _checksum_in_turn(data: memoryview) -> int:
 def read_segment(path: str, data: bytes, sequence: int) -> SegmentScan:
     """Find the undamaged batches at the beginning of a segment file.
 
-    Raise `Corruption` if the header of a later batch proves that the damaged data had been synced. Other damage may be
-    a write that a crash has interrupted. It is reported as `torn`, and the caller decides.
+    Raise `Corruption` if the segment's header is damaged, or if the header of a later batch proves that damaged data
+    had been synced. Other damage may be a write that a crash has interrupted. It is reported as `torn`, and the caller
+    decides.
     """
     header = _read_header(path, data, sequence)
     batches: list[Batch] = []

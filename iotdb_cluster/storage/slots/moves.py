@@ -170,7 +170,7 @@ class MoveBook:
         return [targets.get(slot, owner) for slot, owner in enumerate(owners)]
 
     def plan(self, source: GroupId, target: GroupId, slots: Iterable[Slot]) -> "MoveBook":
-        """Start a move. Raise `MalformedInput` if one of its slots is in an undecided move."""
+        """Start a move. Raise `MalformedInput` if it moves nothing, or if one of its slots is in an undecided move."""
         move = Move(self.newest + 1, source, target, tuple(sorted(set(slots))))
         if source == target or not move.slots:
             raise MalformedInput(f"a move of {len(move.slots)} slots from {source} to {target}")

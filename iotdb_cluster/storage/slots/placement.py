@@ -88,7 +88,8 @@ class Placement:
     def after_sizes(self, table: PartitionTable, sizes: Sizes) -> "Placement":
         """Return the placement with newly reported sizes.
 
-        The first report of the buckets of a database replaces the size that it had as a whole.
+        The first report of the buckets of a database replaces the size that it had as a whole. A database's report is
+        ignored if it names a slot that the database does not have.
         """
         found = dict(self.sizes)
         for database, reported in sizes.items():
@@ -124,7 +125,7 @@ class Placement:
         ]
 
     def awaits_sizes(self, database: str) -> bool:
-        """True if a database was spread, and the sizes of its buckets are not known yet."""
+        """True if a database was spread, and only the size that it had as a whole is known so far."""
         return database in self.limits and slot_of(database) in self.sizes.get(database, ())
 
     def bytes_in(self, database: str, slots: Iterable[Slot]) -> int:

@@ -78,7 +78,8 @@ class _Rating(NamedTuple):
     """A rating of how well a ring spreads its groups over failure zones. A better ring compares as less.
 
     The fields say whether the loss of one zone can stop a data group, how many nodes are `_misplaced`, how many groups
-    such a loss can stop, and how closely nodes of one zone follow each other.
+    such a loss can stop, and how closely nodes of one zone follow each other. Groups are judged as if the number of
+    replicas were at least `LEAST_REPLICAS`.
     """
 
     is_unsafe: bool

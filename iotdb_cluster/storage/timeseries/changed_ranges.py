@@ -44,7 +44,7 @@ class ChangedRanges:
     def is_recording(self) -> bool:
         """True if changes are being recorded, which begins when the meta group first collects this database's changes.
 
-        So a database that no continuous query reads or writes pays nothing for the record.
+        So a database that no continuous query has ever read or written pays nothing for the record.
         """
         return self.backlog.round != 0
 

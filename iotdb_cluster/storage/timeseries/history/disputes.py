@@ -4,7 +4,8 @@ See docs/internals/storage.md, "Replicas that differ". A *verdict* holds what th
 database: the differences with each peer, and the ranges in which a majority contradicts this replica.
 
 Layout of the file: the CRC-32 of the rest as u32, little-endian, then JSON with `[first, last]` pairs by database.
-From format 10 on, its key `verdicts` may have the `Verdict` of each database. The file exists only during a dispute.
+From format 10 on, its key `verdicts` may have the `Verdict` of each database.
+The file is removed when the last dispute ends.
 """
 
 import json

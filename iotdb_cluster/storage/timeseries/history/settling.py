@@ -25,7 +25,7 @@ class SettledPeriods:
 
     A period has *settled* if all of its files were there when the previous round began. That does not depend on its
     timestamps, so an import of old data settles like new data. Catalog pages whose periods all have checksums are
-    skipped, so the cost of a round depends only on what has changed since the last one.
+    skipped until they change, so a round is cheap if little has changed since the last one.
 
     A period in which an expiry is advancing needs no checksum, because the next expiry would outdate it.
     """
