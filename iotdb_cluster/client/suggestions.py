@@ -62,9 +62,9 @@ class NameLookup:
         return list(dict.fromkeys(filter(None, hints)))
 
     def similar(self, pattern: str) -> str | None:
-        """Return the pattern with the most similar existing name at each level, up to its first wildcard.
+        """Return the pattern with the most similar existing name at each level, up to its first asterisk.
 
-        Returns None if some level has no similar name.
+        Returns None if one of these levels has no similar name.
         """
         found, *nodes = nodes_of(pattern)
         for level, node in enumerate(nodes):

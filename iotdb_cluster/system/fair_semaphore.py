@@ -91,7 +91,7 @@ class FairSemaphore:
         return permit
 
     def _grant(self) -> None:
-        """Hand the free permits to waiting queries.
+        """Hand the free permits to the waiting queries that `_next_in_turn` allows to run.
 
         Only the threads that get a permit wake up, because hundreds may wait.
         """

@@ -307,7 +307,7 @@ class BackgroundNode:
         return self._join(timeout_s).wait(timeout_s)
 
     def _join(self, timeout_s: float, cluster: Report | None = None, replaced: Node | None = None) -> JoinWatch:
-        """Start the node unless it is running, and return a watcher for its join.
+        """Start the node unless it is running, wait until it responds, and return a watcher for its join.
 
         The node joins `cluster`, or else the cluster of its seed nodes.
         """

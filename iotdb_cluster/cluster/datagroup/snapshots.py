@@ -438,7 +438,7 @@ class SnapshotReceiver:
     async def _wait_for_removals(self) -> None:
         """Wait until the replaced files are removed, because the next step of the copy needs their disk space.
 
-        Their removal is ahead of this task in the queue.
+        Their removal is ahead of this task in the queue. A file that a reader still holds is removed only later.
         """
         removed: Pending[None] = Pending()
 

@@ -49,8 +49,8 @@ class SeriesLoad:
 class Links:
     """A node's report on its links, disk and memory.
 
-    `answering` are the nodes that answered its last probe on both ports, and `silent` those that did not. A new member
-    is in neither.
+    `answering` are the nodes that answered its last probe on both ports, and `silent` those that did not, or that
+    lost several large probes in a row. A new member is in neither, and nor is a node that lost only one large probe.
     """
 
     answering: frozenset[NodeId] = frozenset()

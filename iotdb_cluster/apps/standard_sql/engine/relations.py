@@ -43,8 +43,8 @@ def cte_of(node: exp.Table) -> exp.CTE | None:
 
 
 def is_recursion(node: exp.Expr) -> bool:
-    """Tell whether a node is the UNION of a recursive WITH query. The query before the UNION decides the column
-    types."""
+    """Tell whether a set operation is the UNION of a recursive WITH query. The query before the UNION decides the
+    column types."""
     cte = node.parent
     is_recursive = isinstance(cte, exp.CTE) and isinstance(cte.parent, exp.With) and cte.parent.recursive
     return is_recursive and any(cte_of(table) is cte for table in node.expression.find_all(exp.Table))

@@ -192,8 +192,9 @@ class MovePlanner:
         return is_splitting or any(self._reachability.is_copying(node, now_ms) for node in targets)
 
     def _check_fence(self, move: Move, stage: Stage, now_ms: int) -> None:
-        """Abort a move that has blocked writes for too long without progress, before the writers give up.
+        """Abort a move that has blocked writes for too long without progress.
 
+        The first attempt normally gets half of `write_deadline_ms`, so that it is aborted before the writers give up.
         An abort repeats the copy. So each attempt gets twice the time, and a move that needs a long fence still ends.
         But a move that has blocked writes for `MoveSettings.timeout_s` is aborted even if it advances.
         """

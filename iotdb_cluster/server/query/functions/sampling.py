@@ -134,8 +134,8 @@ def _deviations(values: Values, begins: Positions, ends: Positions) -> Values:
 def _buckets(call: Call, points: Series, sampled: int) -> tuple[Positions, Positions]:
     """Divide the points into buckets of equally many points, and return where each bucket begins and ends.
 
-    Their size is chosen so that `sampled` points of each bucket make up the wanted proportion of all points. The last
-    bucket may be smaller.
+    A bucket has `sampled * floor(1 / proportion)` points, of which the caller keeps `sampled`. So a proportion of 0.4
+    keeps half of the points. The last bucket may be smaller.
     """
 
     def size_of(text: str) -> int:

@@ -63,7 +63,7 @@ _MORE_ROWS = 32
 
 
 class QueryPlanner:
-    """Binds and plans one query."""
+    """Binds and plans the queries that run in one `QueryContext`."""
 
     def __init__(self, node: NodeParts, context: QueryContext, rules: Rules) -> None:
         self._node = node

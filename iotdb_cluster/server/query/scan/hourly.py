@@ -44,7 +44,7 @@ def hours_have(data_type: DataType, partials: Sequence[str]) -> bool:
 
 
 def hours_fit(reader: FileReader, grid: Grid) -> bool:
-    """Tell whether a file has hourly statistics, and no border between two windows divides an hour."""
+    """Tell whether a file has hourly statistics, and the grid is a single window or is aligned to whole hours."""
     hours, windows = reader.index.hours, grid.windows
     if hours is None:
         return False

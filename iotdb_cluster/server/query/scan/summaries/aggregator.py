@@ -45,8 +45,8 @@ _NO_ANSWER = Answer((), by_hour=False)
 def answer_of(visible: VisibleSummary, first: int, last: int, grid: Grid) -> Answer:
     """Find the time ranges from `first` to `last` that a summary can serve for the windows of `grid`.
 
-    Each record of the summary (the aggregates of one series over an hour, or its totals) lies either within one of
-    these ranges and one window, or outside of all the ranges.
+    `Answer.by_hour` selects the records to use: the aggregates of one series over an hour, or its totals. Each selected
+    record lies either within one of these ranges and one window, or outside of all the ranges.
     """
     index = visible.summary.index
     low, high = index.min_time, index.max_time
