@@ -205,7 +205,6 @@ CASES = {
             "insert_row insert_rows dbapi insert_statement": specified(
                 "values travel as text, and such a text is an infinite FLOAT, as in IoTDB", at_steps(math.inf)
             ),
-            "import_csv": warned("more digits than .* can store", at_steps(math.inf)),
             "mqtt": warned("v__number takes values of", []),
         },
         "FLOAT",
