@@ -1,6 +1,8 @@
 """Data files: others open them as they are, damage is refused by name, and nothing is left over."""
 
 import errno
+import io
+import threading
 from contextlib import suppress
 from itertools import product
 from pathlib import Path
@@ -19,7 +21,7 @@ from iotdb_cluster.storage.timeseries.jobs.check import damage_in
 from iotdb_cluster.storage.timeseries.parquet.file_health import FileHealth
 from iotdb_cluster.storage.timeseries.parquet.format import _SHARED_MAX, _shared_names, column_names
 from iotdb_cluster.storage.timeseries.parquet.manifest import CHECK_BLOCK_BYTES
-from iotdb_cluster.storage.timeseries.parquet.opened_files import OpenedFiles
+from iotdb_cluster.storage.timeseries.parquet.opened_files import OpenedFile, OpenedFiles
 from iotdb_cluster.storage.timeseries.parquet.read_caches import ReadCache
 from iotdb_cluster.storage.timeseries.parquet.reader import FileAccess, FileReader, load_index
 from iotdb_cluster.types.formats import NEWEST_FORMAT
@@ -298,6 +300,23 @@ def test_a_mapping_is_not_lent_again_once_its_file_is_damaged(bench, monkeypatch
         assert unmapped is not mapped
     with opened.borrow(path, lambda: None, list) as cached:
         assert cached is unmapped
+
+
+def test_only_the_calling_thread_reads_a_file_that_is_not_mapped():
+    """If a thread of Arrow still holds a Python object when the program ends, the process aborts."""
+    threads = set()
+
+    class WatchedFile(io.BytesIO):
+        def read(self, *arguments):
+            threads.add(threading.get_ident())
+            return super().read(*arguments)
+
+    file = WatchedFile()
+    pq.write_table(pa.table({"a": [1, 2]}), file)
+    opened = OpenedFile(pa.PythonFile(file, mode="r"))
+    assert 2 == opened.reader.read_row_group(0, use_threads=False).num_rows
+    assert [1, 1] == [table.num_rows for table in opened.batches(0, [0], 1)]
+    assert {threading.get_ident()} == threads
 
 
 def test_a_damaged_file_is_left_as_it_is_and_others_are_merged(bench_over: Any) -> None:

@@ -39,7 +39,11 @@ class OpenedFile(pq.ParquetFile):  # type: ignore[misc]
 
     def __init__(self, source: Any, dictionaries: Sequence[int] = (), metadata: pq.FileMetaData | None = None) -> None:
         """Open a Parquet file. The columns at the positions `dictionaries` are read as dictionary arrays."""
-        super().__init__(source, metadata=metadata, read_dictionary=dictionaries, page_checksum_verification=True)
+        # With `pre_buffer`, a thread of Arrow reads the source. If it still holds a Python object when the program
+        # ends, the process aborts.
+        super().__init__(
+            source, metadata=metadata, read_dictionary=dictionaries, pre_buffer=False, page_checksum_verification=True
+        )
         self.memory_bytes = _memory_bytes(self.metadata)
         self.is_mapped = isinstance(source, pa.BufferReader)
         self._source = source
