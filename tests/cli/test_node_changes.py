@@ -127,6 +127,7 @@ def test_a_node_is_added_restarted_and_removed_although_each_command_is_interrup
 
 
 @pytest.mark.slow
+@pytest.mark.long
 def test_the_advice_of_each_refusal_leads_to_a_rejoin_which_survives_an_interruption(tmp_path, configure, monkeypatch):
     with running(new_nodes(tmp_path, 3)) as (first, second, lost):
         old, conf = lost.node.identifier, configure(lost.settings)

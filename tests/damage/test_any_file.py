@@ -54,7 +54,7 @@ def check_every_file(history: History, faults) -> None:
                 raise
 
 
-@pytest.mark.parametrize("fault", [flip, remove, pytest.param(cut, marks=pytest.mark.long)])
+@pytest.mark.parametrize("fault", [flip, *(pytest.param(fault, marks=pytest.mark.long) for fault in (remove, cut))])
 def test_one_damaged_file_costs_only_what_it_alone_held(tmp_path, fault):
     history = stopped_node(tmp_path, seed=2)
     assert "raft/meta-snapshot" in files_of(history.node.directory)

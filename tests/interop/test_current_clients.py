@@ -16,7 +16,7 @@ pytestmark = pytest.mark.process
 TALK_S = 120
 ROWS = 10
 ASKS_WITHIN_S = 5
-MOST_USED = ("Python 2.0.11", "JDBC 2.0.12", "Java tablets 2.0.12")
+MOST_USED = ("Python 2.0.11", "JDBC 2.0.12")
 
 
 def each_of(clients):

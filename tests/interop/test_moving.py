@@ -45,6 +45,7 @@ def lists_of(node):
         return {statement: sorted(session.query(statement), key=str) for statement in LISTS}
 
 
+@pytest.mark.long
 def test_the_shipped_script_carries_series_tags_ttls_and_users(tmp_path):
     (recipe,) = tagged_examples(PROJECT / "docs" / "moving.md", "schema")
     python, _ = CLIENTS["Python 2.0.11"].install()

@@ -47,6 +47,7 @@ def test_a_copied_file_has_its_new_times_everywhere(plant, tmp_path):
 
 
 @pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("plant", [C, replace(D, fields=40)])
 @pytest.mark.parametrize("file_format", [FORMAT_10, FORMAT_11])
 def test_a_node_accepts_built_tiles_and_files_of_random_times(plant, file_format, tmp_path):

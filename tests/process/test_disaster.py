@@ -65,6 +65,7 @@ def test_a_backup_has_every_database_while_they_move_to_a_new_node(cluster_of, w
     check_restored(cluster_of(1, tmp_path / "new"), promises[-1], rows, run_command, backup)
 
 
+@pytest.mark.long
 def test_the_last_of_three_directories_gives_everything_back(cluster_of, writers, run_command, tmp_path):
     cluster, backup = cluster_of(3), tmp_path / "backup"
     survivor, *burnt = cluster.nodes

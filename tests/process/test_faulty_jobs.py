@@ -61,7 +61,8 @@ class Plant:
         self.cluster.wait_until_ready()
 
 
-@pytest.mark.parametrize("nodes", [pytest.param(1, marks=pytest.mark.long), 3])
+@pytest.mark.long
+@pytest.mark.parametrize("nodes", [1, 3])
 def test_planted_faults_cost_no_point(cluster_of, monkeypatch, tmp_path, nodes):
     switch = tmp_path / "fault"
     switch.write_text("")

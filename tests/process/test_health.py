@@ -14,6 +14,7 @@ from tests.process.conftest import wait_for
 pytestmark = pytest.mark.process
 
 
+@pytest.mark.long
 def test_a_restart_is_a_fault_everywhere_until_the_node_has_caught_up(cluster_of, writers, run_command, tmp_path):
     cluster = cluster_of(3)
     first, second, _ = cluster.nodes

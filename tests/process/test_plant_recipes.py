@@ -39,6 +39,7 @@ def set_up(nodes):
     assert 1 == len(ids)
 
 
+@pytest.mark.long
 def test_a_reading_reaches_the_alarms_and_the_backup_of_a_plant_with_tls(machines):
     *nodes, server = machines
     first = nodes[0]

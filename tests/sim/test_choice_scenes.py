@@ -52,6 +52,7 @@ def wrong_times(scene):
     return [[time for time in scene.points[DEVICE] if store.reads.value_at(SERIES, time) == WRONG] for store in stores]
 
 
+@pytest.mark.long
 def test_a_choice_does_not_copy_a_wrong_point_that_lay_behind_the_rows_in_memory():
     scene = plant()
     first, second, third = scene.nodes
@@ -115,7 +116,8 @@ def test_a_comparison_that_fails_releases_the_files_of_the_other_replica(monkeyp
     assert 0 == len(peer.node.offered_files)
 
 
-@pytest.mark.parametrize("is_one_off", [False, pytest.param(True, marks=pytest.mark.long)], ids=["all up", "one off"])
+@pytest.mark.long
+@pytest.mark.parametrize("is_one_off", [False, True], ids=["all up", "one off"])
 def test_a_choice_ends_while_rows_arrive_before_and_at_the_wrong_point_and_extend_its_period(is_one_off):
     scene = plant()
     first, second, third = scene.nodes

@@ -59,7 +59,8 @@ def source_header(scene: SpreadScene) -> SimNode:
     return scene.at(state_of(scene).node(scene.owner(scene.database)).ip)
 
 
-@pytest.mark.parametrize("choose", [source_header, pytest.param(target_of_moves, marks=pytest.mark.long)])
+@pytest.mark.long
+@pytest.mark.parametrize("choose", [source_header, target_of_moves])
 def test_while_a_database_spreads(choose: Callable[[SpreadScene], SimNode], hold: pytest.MonkeyPatch) -> None:
     scene = SpreadScene(5).begin()
     scene.alter(120)

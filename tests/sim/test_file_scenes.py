@@ -22,6 +22,7 @@ def indexes_of(node):
     return [index for member in node.node.groups for _, index in indexed_files(member.store)]
 
 
+@pytest.mark.long
 def test_the_files_of_kinds_answer_windows_after_a_snapshot_a_split_and_a_restart():
     scene = SpreadScene(log_keep_entries=6).begin()
     late, database = scene.nodes[0], scene.database

@@ -65,6 +65,7 @@ def test_a_replica_that_returns_by_a_snapshot_keeps_the_rows_that_the_others_hav
     scene.compare_all_replicas()
 
 
+@pytest.mark.long
 def test_replicas_that_outvote_another_before_they_notice_their_own_damage_still_follow_it(scene):
     first, second, third = scene.nodes
     path = file_of_day(scene, first, 1)

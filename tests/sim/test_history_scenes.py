@@ -24,6 +24,7 @@ def with_history(**knobs):
     return scene
 
 
+@pytest.mark.long
 def test_a_node_that_returns_fetches_what_it_has_missed():
     scene = with_history()
     node = scene.nodes[0]

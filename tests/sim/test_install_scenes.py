@@ -11,6 +11,7 @@ from tests.sim.cluster.moving_scene import MINUTE_MS
 pytestmark = pytest.mark.slow
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("replicas", "cluster_format"),
     [

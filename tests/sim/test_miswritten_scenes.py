@@ -54,9 +54,8 @@ def test_two_replicas_find_their_files_and_take_the_right_one_of_the_third(scene
     assert [(1, 1), (2, 2)] == scene.rows("SELECT s FROM root.a.d")
 
 
-@pytest.mark.parametrize(
-    "mistake", [pytest.param(each, marks=() if each is wrong_page else pytest.mark.long) for each in MISTAKES]
-)
+@pytest.mark.long
+@pytest.mark.parametrize("mistake", MISTAKES)
 def test_replicas_with_the_same_mistake_keep_their_files_and_serve_the_rest(scene, mistake):
     start_with(scene, mistake, scene.nodes)
     assert ([True] * 3, [0] * 3) == (has_damage(scene), files_aside(scene))

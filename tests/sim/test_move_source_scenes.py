@@ -10,6 +10,7 @@ pytestmark = pytest.mark.slow
 DAYS = 10
 
 
+@pytest.mark.long
 def test_a_move_whose_source_dies_in_the_middle_copies_few_bytes_twice(monkeypatch):
     scene = HistoryScene("source dies", nodes=5).boot()
     scene.sql(f"CREATE DATABASE {DATABASE}")

@@ -42,6 +42,7 @@ def with_other_files_on_each_replica(seed="own files"):
     return scene
 
 
+@pytest.mark.long
 def test_buckets_move_beside_a_writer_without_a_copy(copied):
     scene = with_other_files_on_each_replica()
     with scene.writing():

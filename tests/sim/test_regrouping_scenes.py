@@ -21,6 +21,7 @@ def group_count(scene):
     return len(set(scene.bucket_owners()))
 
 
+@pytest.mark.long
 def test_it_follows_when_nodes_come_and_go():
     scene = scene_of(4, 2)
     assert 2 == group_count(scene)

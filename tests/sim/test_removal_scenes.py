@@ -26,10 +26,9 @@ def test_two_calls_at_once_get_the_codes_of_the_interface(targets, codes):
     assert codes == sorted(answers)
 
 
-@pytest.mark.parametrize("count", [2, pytest.param(1, marks=pytest.mark.long)])
-@pytest.mark.parametrize(
-    "step", [MoveStep.FENCE, *(pytest.param(step, marks=pytest.mark.long) for step in (None, MoveStep.INSTALL))]
-)
+@pytest.mark.long
+@pytest.mark.parametrize("count", [2, 1])
+@pytest.mark.parametrize("step", [MoveStep.FENCE, None, MoveStep.INSTALL])
 def test_the_replicas_are_lowered_in_the_middle_of_a_removal(step, count):
     scene = MovingScene(4, **FEW).boot()
     scene.write_everywhere()

@@ -252,6 +252,7 @@ class Edge(Site, RollbackScene):
         self.start_together()
 
 
+@pytest.mark.long
 def test_the_advice_for_an_unknown_database_keeps_the_present_points_the_results_and_the_centre(tmp_path):
     scene = Edge(loses_results=False)
     database, centre = scene.database, scene.sites.centre

@@ -43,6 +43,7 @@ def give_old_release(node):
 # ---- one slow disk ----
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("sync_ms", [500, *(pytest.param(ms, marks=long) for ms in (200, 1_000, 3_000))])
 def test_calls_through_the_other_nodes_take_their_usual_time_within_30_seconds(sync_ms):
     scene = SlowDiskScene().begin()

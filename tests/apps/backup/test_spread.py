@@ -108,6 +108,7 @@ def test_a_later_run_asks_the_same_replicas_through_any_node(trio, nodes, dest, 
         assert asked[:3] * 3 == asked
 
 
+@pytest.mark.long
 def test_a_restore_spreads_by_the_saved_limit_or_else_like_a_new_database(trio, server, dest):
     fill(server, "root.narrow")
     server.sql("CREATE DATABASE root.pair WITH DATA_REGION_GROUP_NUM=2")

@@ -92,6 +92,7 @@ def shown_status(nodes):
     return console.file.getvalue()
 
 
+@pytest.mark.long
 def test_the_advice_for_a_large_database_of_a_plain_client_evens_the_nodes_out(nodes, http, session):
     path, random = "root.`plant-1`", np.random.default_rng(1)
     with logged_in(nodes[0]) as plain:

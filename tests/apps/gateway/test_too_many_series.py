@@ -142,6 +142,7 @@ def test_a_pattern_that_ends_in_a_wildcard_deletes_only_what_it_matches(server):
     assert ["root.w.a.deep.s", "root.w.b.s"] == sorted(row[0] for row in server.sql("SHOW TIMESERIES"))
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("options", [[], ["--merge"]], ids=["restore", "merge"])
 def test_a_restore_says_that_it_meets_the_limit_and_goes_on_with_a_higher_one(small, server, tmp_path, options):
     with one_node(tmp_path / "large") as node, gateway([node.client_address]) as http:

@@ -133,6 +133,7 @@ def test_the_advice_for_a_kind_of_file_leads_to_its_points(follow, tmp_path, kin
 
 
 @pytest.mark.slow
+@pytest.mark.long
 def test_a_query_and_a_pipe_get_the_points_of_each_advice_and_none_of_a_refused_file(tmp_path, monkeypatch):
     monkeypatch.setenv("TZ", "UTC")
     file = tmp_path / "some.txt"

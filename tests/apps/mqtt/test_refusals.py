@@ -45,6 +45,7 @@ def test_the_words_of_an_earlier_release_are_enough(root, collector, monkeypatch
     assert STORED == stored_one_by_one(Plant(root, collector))
 
 
+@pytest.mark.long
 def test_the_kinds_are_enough_at_each_node_and_at_the_leaders(tmp_path, monkeypatch):
     nodes = new_nodes(tmp_path, 3, enable_auto_create_schema=True)
     with running(nodes), Session([nodes[0].client_address], dialect="current") as root:

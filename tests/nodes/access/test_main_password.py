@@ -23,6 +23,7 @@ def log_of(node):
 
 
 @pytest.mark.slow
+@pytest.mark.long
 def test_a_new_password_counts_on_all_nodes_and_after_restarts(tmp_path):
     with running(new_nodes(tmp_path, 3, password="initial")) as nodes:
         with logged_in(nodes[0], password="initial") as session:

@@ -74,6 +74,7 @@ def test_a_stopping_node_checks_its_files_once_more(server, monkeypatch):
     assert_survives_a_restart(server)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("fault", [flip, cut, remove])
 def test_a_backup_that_meets_a_damaged_schema_succeeds(server, tmp_path, fault):
     name = damage(server, "data/*/schema-*", fault)

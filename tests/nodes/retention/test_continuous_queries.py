@@ -180,6 +180,7 @@ def test_older_results_without_points_stay(db):
     becomes(db, "SELECT s FROM root.out.a, root.out.b ALIGN BY DEVICE", [(0, "root.out.a", 9), (HOUR, "root.out.a", 1)])
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("drop", ["DROP DATABASE root.raw", "DELETE TIMESERIES root.raw.d.s"])
 @pytest.mark.parametrize(("item", "fill"), [("sum(s)", ""), ("sum(s)", "FILL(0)"), ("count(s) * 1", "")])
 def test_results_stay_when_their_source_is_dropped_and_comes_again(db, drop, item, fill):

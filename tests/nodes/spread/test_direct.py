@@ -83,6 +83,7 @@ def test_a_user_with_few_rights_learns_the_positions_of_refused_rows(trio, serve
     assert [((DEVICES - 2) * TIMES,)] == server.sql(f"SELECT count(v) FROM {path}.* GROUP BY LEVEL = 1")
 
 
+@pytest.mark.long
 def test_an_import_and_a_merge_write_to_the_leaders(trio, server, path, groups_of_requests, tmp_path):
     rows = table().set_column(0, "time", [1_700_000_000_000 + np.arange(ROWS)])
     csv.write_csv(rows, tmp_path / "rows.csv")

@@ -323,6 +323,7 @@ def test_a_user_reads_only_what_was_granted(nodes, sessions, db):
         assert [(2, 12)] == rows(reader, f"SELECT count(a) FROM {db}.** GROUP BY LEVEL=1")
 
 
+@pytest.mark.long
 def test_a_continuous_query_follows_all_groups(sessions):
     session, raw = sessions[0], filled(sessions[0], "root.raw", 3)
     session.execute(

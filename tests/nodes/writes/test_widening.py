@@ -103,7 +103,7 @@ def test_each_query_answers_as_if_the_series_always_had_the_new_type(sessions, d
     assert expected == [answer(each, query, db) for each in sessions for query in OF_MIXED_TYPES]
 
 
-@pytest.mark.parametrize("query", QUERIES)
+@pytest.mark.parametrize("query", [*QUERIES[:3], *(pytest.param(each, marks=pytest.mark.long) for each in QUERIES[3:])])
 def test_a_query_that_has_found_the_old_type_begins_again(trio, sessions, db, monkeypatch, query):
     for number, session in enumerate(sessions):
         line = f"{db}.line{number}"

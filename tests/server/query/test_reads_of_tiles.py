@@ -87,7 +87,7 @@ class OrderedWorld(ScannedWorld):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seed", [*range(2), *(pytest.param(seed, marks=pytest.mark.long) for seed in range(2, 100))])
+@pytest.mark.parametrize("seed", [1, *(pytest.param(seed, marks=pytest.mark.long) for seed in (0, *range(2, 100)))])
 def test_a_store_that_orders_its_history_agrees_with_the_model(seed, monkeypatch):
     random = Random(seed)
     settings = replace(

@@ -121,7 +121,7 @@ def answers(monkeypatch):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seed", [*range(2), *(pytest.param(seed, marks=pytest.mark.long) for seed in range(2, 60))])
+@pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.long) for seed in range(1, 60))])
 def test_reads_with_summaries_agree_with_the_model(seed, monkeypatch, answers):
     settings = replace(
         world.SETTINGS,

@@ -47,6 +47,7 @@ def test_a_further_story_passes(seed):
     passed_story(seed)
 
 
+@pytest.mark.long
 def test_a_story_is_the_same_each_time():
     first, second = (play(Story.draw(0)) for _ in range(2))
     assert first.digest == second.digest

@@ -18,7 +18,7 @@ def write(bench, device, flush):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("expiring", [[], ["a", "b", "c"]])
+@pytest.mark.parametrize("expiring", [[], pytest.param(["a", "b", "c"], marks=pytest.mark.long)])
 def test_each_fourfold_age_adds_at_most_three_files(bench, expiring):
     for device in ("kept", *(f"raw.{name}" for name in expiring)):
         bench.device(f"root.sg.{device}", v=DataType.INT64)
