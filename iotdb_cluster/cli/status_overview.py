@@ -75,7 +75,7 @@ def _consequence(status: ClusterStatus) -> str:
     full_count = sum(problem.kind == "disk_full" for problem in status.problems)
     if full_count:
         return f" A full disk rejects writes on {counted(full_count, 'node')}."
-    return " Mend this before you stop a node." if len(status.nodes) > 1 else ""
+    return " Fix this before you stop a node." if len(status.nodes) > 1 else ""
 
 
 def _nodes(status: ClusterStatus) -> Table:

@@ -344,7 +344,7 @@ def test_a_terminal_gets_the_verdict_first_and_no_details_of_raft(answers, termi
 def test_a_terminal_gets_the_remedy_and_the_identifier_of_a_dead_node(answers, terminal):
     answers.update({each.node.meta_port: each for each in map(healthy, (1, 2))})
     verdict, problem, *rest = run_status().output.splitlines()
-    assert "1 fault: 2 of 3 nodes alive. Mend this before you stop a node." == verdict
+    assert "1 fault: 2 of 3 nodes alive. Fix this before you stop a node." == verdict
     assert problem.startswith("fault node_silent: 127.0.0.1:9003")
     assert any(line.split()[:2] == ["127.0.0.1:9003", "3"] for line in rest)
     assert "no backup yet: make one with 'iotdb-cluster backup DIRECTORY'" in rest

@@ -102,6 +102,6 @@ def _may_have_rows(path: Path) -> bool:
         try:
             return bool(pyarrow.parquet.read_metadata(path).num_rows)
         except (pa.ArrowException, OSError):
-            return True  # Somebody may be able to mend it.
+            return True  # Somebody may be able to repair it.
     is_heading = content.removeprefix(b'"').startswith(TIME.encode()) and len(content.splitlines()) == 1
     return not is_heading and b"".join(content.split()) not in (b"", b"[]")
