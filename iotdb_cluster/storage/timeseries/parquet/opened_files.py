@@ -149,7 +149,7 @@ class OpenedFiles:
         The columns at the positions that `text_leaves` returns are read as dictionary arrays.
         """
         file = self._idle.take((self._owner, path))
-        if isinstance(file, OpenedFile) and file.is_mapped and path in self._health.damaged:
+        if path in self._health.damaged and isinstance(file, OpenedFile) and file.is_mapped:
             # The damage was recorded after the file had been mapped, for example while another thread was reading it.
             file = None
         if file is None:
