@@ -1,6 +1,7 @@
 """Upgrades of real processes, from the earlier releases themselves."""
 
 import json
+import re
 import shutil
 import signal
 import subprocess
@@ -57,8 +58,15 @@ def status(machine, *flags):
 
 
 def upgrade_of(machine):
+    """Return the cluster's format, whether its upgrade is complete, and the nodes' releases with the oldest first."""
     found = json.loads(status(machine, "--json"))
-    return found["format"], found["upgrade_complete"], sorted(node["release"] for node in found["nodes"])
+    releases = sorted((node["release"] for node in found["nodes"]), key=release_numbers)
+    return found["format"], found["upgrade_complete"], releases
+
+
+def release_numbers(release):
+    """Return the numbers in the name of a release. Compared as text, 0.11.0 would come before 0.9.1."""
+    return [int(number) for number in re.findall(r"\d+", release or "")]
 
 
 def restart(machine, release, machines, log_keep_entries=SHORT_LOG, **settings):
