@@ -38,7 +38,8 @@ class NameLookup:
             return None
         problem = f"{self.text(prefix + below)} {NO_SERIES}"
         wider = f"{prefix.removesuffix('.*')}.{ANY_NODES}"
-        if ANY_NODES not in prefix and self._count(wider + below):
+        has_all_levels = ANY_NODES in prefix or suffix.startswith(ANY_NODES)
+        if not has_all_levels and self._count(wider + below):
             return f"{problem}; try {self.text(wider)}, which includes all levels below."
         similar = self.similar(prefix + below)
         # The series itself is found if it has been created in the meantime.
