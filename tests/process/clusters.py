@@ -95,9 +95,10 @@ def running(cluster):
 
 def has_settled(cluster, size):
     """True when so many nodes are members, and every group is on exactly the nodes that it should be on."""
-    nodes = running(cluster)
-    reports = [report_of(node) for node in nodes.values()]
-    if len(nodes) != size or any(each is None or each.blind or each.change for each in reports):
+    # Each node is asked only once, because a joining node may choose another identifier between two reports.
+    asked = [report_of(node) for node in cluster.nodes if node.is_running]
+    reports = [each for each in asked if each is not None]
+    if len(reports) != size or any(each.blind or each.change for each in reports):
         return False
     if any(len(each.members) != size or set(each.states.values()) != {"voter"} for each in reports):
         return False
@@ -105,7 +106,7 @@ def has_settled(cluster, size):
     wanted = reports[0].group_members
     return all(
         held[identifier] == {None, *(header for header, members in wanted.items() if identifier in members)}
-        for identifier in nodes
+        for identifier in held
     )
 
 
