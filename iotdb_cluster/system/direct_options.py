@@ -4,6 +4,7 @@ Recent versions of Typer pass the value of every option through pydantic, even i
 Importing pydantic takes longer than all the rest of `--help`. So our options accept absent values, texts and plain
 numbers directly, and leave everything else to Typer, which also reports all errors.
 
+This relies on attributes that Typer does not promise to keep. If one is missing, Typer converts all values itself.
 Some versions of Typer bring their own copy of Click, so Click's types have no name that works in all of them.
 """
 
@@ -12,13 +13,14 @@ from typing import Any
 from typer.core import TyperCommand, TyperGroup, TyperOption
 
 _LEFT_TO_TYPER = object()
+_DESCRIPTOR_ATTRIBUTES = ("annotation", "is_ranged")
 
 
 def _direct_value(value: Any, descriptor: Any) -> Any:
     """Return the value as Typer would convert it, or `_LEFT_TO_TYPER` if that is not obvious."""
     wanted = descriptor.annotation
     if value is None:
-        return () if descriptor.is_list else None
+        return None
     if wanted is str and _is_text(value):
         return value
     if wanted == list[str] and isinstance(value, list) and all(map(_is_text, value)):
@@ -50,7 +52,9 @@ def _made_direct(parameters: list[Any]) -> list[Any]:
     """
     for parameter in parameters:
         # The versions of Typer that do not use pydantic have no descriptors.
-        if type(parameter) is TyperOption and hasattr(parameter, "type_descriptor") and not parameter.required:
+        descriptor = getattr(parameter, "type_descriptor", None)
+        is_described = all(hasattr(descriptor, name) for name in _DESCRIPTOR_ATTRIBUTES)
+        if type(parameter) is TyperOption and is_described and not parameter.required:
             parameter.__class__ = _DirectOption
     return parameters
 
