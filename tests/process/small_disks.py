@@ -5,6 +5,8 @@ import shutil
 import subprocess
 from contextlib import ExitStack, contextmanager
 
+import numpy as np
+
 from iotdb_cluster.cli.local.running_clusters import note_cluster
 from iotdb_cluster.system.free_space import NO_SPACE
 from iotdb_cluster.types.helpers.sizes import MIB
@@ -20,6 +22,11 @@ MAKE_COMMANDS = {
     "quota": ("2G", "mkfs.btrfs -q"),
 }
 """The size of the image, and its format. With `quota`, `df` shows much more room than the files may take."""
+
+
+def incompressible_values(random, shape):
+    """Return finite doubles that take about eight bytes each in any encoding, so that a scene has its planned size."""
+    return random.integers(2**62, size=shape).view(np.float64) * random.choice([-1.0, 1.0], size=shape)
 
 
 def run(*words):

@@ -16,7 +16,7 @@ from iotdb_cluster.client.admin.node_changes import Removal
 from iotdb_cluster.client.session import Session
 from tests.process.clusters import Writer, all_written, has_settled, log_of, report_of
 from tests.process.conftest import wait_for
-from tests.process.small_disks import fill_to_80_percent, running_on_small_disks, small_disk
+from tests.process.small_disks import fill_to_80_percent, incompressible_values, running_on_small_disks, small_disk
 from tests.upgrade import short_partitions
 
 pytestmark = [pytest.mark.process, pytest.mark.long, pytest.mark.timeout(1_800)]
@@ -115,7 +115,7 @@ def times_of(day):
 
 def values_of(day):
     """By field, device and row."""
-    return np.random.default_rng(day).random((len(FIELDS), len(DEVICES), ROWS_A_DAY))
+    return incompressible_values(np.random.default_rng(day), (len(FIELDS), len(DEVICES), ROWS_A_DAY))
 
 
 def assert_has_day(session, day):

@@ -15,7 +15,7 @@ from iotdb_cluster.cli.local.cluster import LocalCluster
 from tests.process.clusters import log_of, report_of
 from tests.process.conftest import wait_for
 from tests.process.scenes import SceneNodes, wait_for_tiles_before
-from tests.process.small_disks import MAKE_COMMANDS, fill_to_80_percent, running_on_small_disks
+from tests.process.small_disks import MAKE_COMMANDS, fill_to_80_percent, incompressible_values, running_on_small_disks
 from tests.process.test_nearly_full_disks import CHANGE_TIMEOUT_S, DATABASE, DAY_MS, FIELDS, SETTINGS, Plant, data_files
 
 pytestmark = [pytest.mark.process, pytest.mark.long, pytest.mark.timeout(1_800)]
@@ -106,7 +106,7 @@ def times_of(day, rows):
 
 
 def values_of(day, rows):
-    return np.random.default_rng(day).random((len(FIELDS), rows))
+    return incompressible_values(np.random.default_rng(day), (len(FIELDS), rows))
 
 
 def is_complete(node):

@@ -7,11 +7,12 @@ from contextlib import suppress
 import numpy as np
 import pyarrow as pa
 
+from iotdb_cluster.cluster.datagroup.room import CHECK_INTERVAL_MS, REPORT_VALID_MS
 from iotdb_cluster.errors import Busy, RequestError
 from tests.apps.pipe.rig import SOURCE, Site
 from tests.process.clusters import report_of
 from tests.process.conftest import wait_for
-from tests.process.small_disks import OTHER_FILE, fill
+from tests.process.small_disks import OTHER_FILE, fill, incompressible_values
 from tests.years.plant import DAY_MS, HOUR_MS
 
 TTL_CHECK_MS = 1_000
@@ -59,6 +60,8 @@ def full_disks(plant):
     wait_for(lambda: not any(report_of(node).is_disk_full for node in nodes), "all nodes have room")
     for node in nodes:
         (node.directory / OTHER_FILE).unlink()
+    # Each leader refuses writes until its followers' last reports expire, and the presses may not be in all groups.
+    time.sleep((CHECK_INTERVAL_MS + REPORT_VALID_MS) / 1_000)
     wait_for(lambda: _takes_writes(plant), "writes resume")
 
 
@@ -93,7 +96,7 @@ def _load_experiment(plant, rows):
     random = np.random.default_rng(rows)
     for first in range(0, rows, 20_000):
         times = np.arange(first, first + 20_000)
-        values = {f"s{number}": random.random(len(times)) for number in range(10)}
+        values = {f"s{number}": incompressible_values(random, len(times)) for number in range(10)}
         table = pa.table({"time": times, "device": ["d"] * len(times), **values})
         plant.edge.insert_table(table, prefix="root.experiment")
 
