@@ -153,6 +153,12 @@ def test_one_user_cannot_fill_the_queue_of_imports() -> None:
             pass
 
 
+@pytest.mark.parametrize(("count", "taken"), [(2, [True, False, True]), (1, [True, False, False])])
+def test_one_user_leaves_a_place_for_others_on_a_small_machine_if_it_has_two(count: int, taken: list[bool]) -> None:
+    queue = imports.ImportQueue(count)
+    assert taken == [queue.take(user, 0) for user in ("anna", "anna", "root")]
+
+
 @pytest.mark.parametrize(
     ("line", "message"),
     [

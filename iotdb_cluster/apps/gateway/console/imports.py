@@ -29,7 +29,6 @@ An ordinary import takes about 200 MB of memory.
 """
 MACHINE_MB_PER_IMPORT = 2_048
 """The memory in MB that the machine must have for each concurrent import. A small machine runs fewer at once."""
-IMPORTS_OF_USER_AT_ONCE = 2
 REQUESTS_OF_USER_MAX_COUNT = 4
 """The maximum number of running and waiting imports of one user. Each occupies a thread of the gateway."""
 OPTIONS_MAX_BYTES = 1 * MIB
@@ -46,10 +45,14 @@ CPU_MAX_S = 3_600
 
 
 class ImportQueue:
-    """Limits how many imports run at once, in total and for each user. Any thread may use it."""
+    """Limits how many imports run at once. Any thread may use it.
+
+    If several imports may run, no user gets all of the permits.
+    """
 
     def __init__(self, count: int = IMPORTS_AT_ONCE) -> None:
         self._count = count
+        self._count_per_user = max(1, count - 1)
         self._changed = threading.Condition()
         self._requests: Counter[str] = Counter()
         self._running: Counter[str] = Counter()
@@ -74,7 +77,7 @@ class ImportQueue:
         """
 
         def has_room() -> bool:
-            return self._running.total() < self._count and self._running[user] < IMPORTS_OF_USER_AT_ONCE
+            return self._running.total() < self._count and self._running[user] < self._count_per_user
 
         with self._changed:
             if not self._changed.wait_for(has_room, timeout_s):
