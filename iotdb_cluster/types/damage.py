@@ -24,12 +24,25 @@ def read_stored(disk: Disk, path: str, offset: int = 0, length: int | None = Non
         if uncached:
             disk.uncache(path)
         return disk.read(path, offset, length)
-    except FileNotFoundError as error:
-        raise Corruption(path, 0, "the file is missing") from error
-    except StorageFailure as failure:
-        if failure.is_bad_sector:
-            raise Corruption(path, offset, f"it cannot be read: {failure}") from failure
+    except (FileNotFoundError, StorageFailure) as error:
+        _raise_if_damage(error, path, offset)
         raise
+
+
+def stored_size(disk: Disk, path: str) -> int:
+    """Return the size of a file that must exist. Raise `Corruption` if it is missing, or a bad sector hides it."""
+    try:
+        return disk.size(path)
+    except (FileNotFoundError, StorageFailure) as error:
+        _raise_if_damage(error, path, 0)
+        raise
+
+
+def _raise_if_damage(error: FileNotFoundError | StorageFailure, path: str, offset: int) -> None:
+    if isinstance(error, FileNotFoundError):
+        raise Corruption(path, 0, "the file is missing") from error
+    if error.is_bad_sector:
+        raise Corruption(path, offset, f"it cannot be read: {error}") from error
 
 
 def may_exist(disk: Disk, path: str) -> bool:

@@ -159,7 +159,7 @@ def test_a_bad_sector_counts_as_damage(server, monkeypatch, pattern):
         assert (True, before) == (said is not None, points_of(server))
 
 
-@pytest.mark.parametrize("pattern", ["identity", "data/*/manifest"])
+@pytest.mark.parametrize("pattern", ["identity", "data/*/manifest", "data/*/schema-*"])
 def test_a_file_that_cannot_be_looked_up_stops_neither_check_nor_rescue(server, monkeypatch, tmp_path, pattern):
     server.sql("INSERT INTO root.a.d(time, s) VALUES (1, 1)", "FLUSH")
     before = points_of(server)
@@ -169,6 +169,27 @@ def test_a_file_that_cannot_be_looked_up_stops_neither_check_nor_rescue(server, 
         assert "it cannot be read" in command("check", server.node.directory).out
         assert "continue like this" in command("backup", "rescued", "--from-dir", server.node.directory).out
     assert before == restored_points(tmp_path, "rescued")
+
+
+def test_a_log_that_cannot_be_looked_up_does_not_cost_the_flushed_points(server, monkeypatch, tmp_path):
+    server.sql("INSERT INTO root.a.d(time, s) VALUES (1, 1)", "FLUSH")
+    before = points_of(server)
+    server.node.stop()
+    with monkeypatch.context() as patch:
+        fail_look_ups(patch, only(server, "raft/*.log"))
+        assert "it cannot be read" in command("check", server.node.directory).out
+        assert "continue like this" in command("backup", "rescued", "--from-dir", server.node.directory).out
+    assert before == restored_points(tmp_path, "rescued")
+
+
+def test_a_data_file_that_cannot_be_looked_up_costs_only_its_own_points(server, monkeypatch, tmp_path):
+    server.sql("INSERT INTO root.a.d(time, s) VALUES (1, 1)", "INSERT INTO root.b.d(time, s) VALUES (2, 2)", "FLUSH")
+    server.node.stop()
+    with monkeypatch.context() as patch:
+        fail_look_ups(patch, only(server, "data/*/root.a/*.parquet"))
+        assert "it cannot be read" in command("check", server.node.directory).out
+        assert "lost:" in command("backup", "rescued", "--from-dir", server.node.directory).out
+    assert {("root.b.d.s", 2): 2} == restored_points(tmp_path, "rescued")
 
 
 def test_a_rescue_with_losses_saves_the_other_files_and_removes_no_earlier_backup(server, tmp_path):

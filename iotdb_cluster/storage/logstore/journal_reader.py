@@ -8,7 +8,7 @@ from iotdb_cluster.storage.logstore.newest_segment import noted_newest
 from iotdb_cluster.storage.logstore.records import decode_records
 from iotdb_cluster.storage.logstore.replay import Replay
 from iotdb_cluster.storage.logstore.segment import SegmentScan, read_segment, segment_name, sequence_of
-from iotdb_cluster.types.damage import read_stored
+from iotdb_cluster.types.damage import read_stored, stored_size
 from iotdb_cluster.types.disk import Disk
 from iotdb_cluster.types.identity import GroupId
 
@@ -47,7 +47,7 @@ def read_journal(disk: Disk, directory: str) -> Recovered:
     newest_scan = read_segment(_path(directory, newest), newest_data, newest)
     recovered.newest, recovered.newest_data = newest_scan, newest_data
     recovered.needed_from = newest_scan.needed_from
-    recovered.older = {sequence: disk.size(_path(directory, sequence)) for sequence in sequences[:-1]}
+    recovered.older = {sequence: stored_size(disk, _path(directory, sequence)) for sequence in sequences[:-1]}
     replay = Replay()
     previous: SegmentScan | None = None
     for sequence in range(recovered.needed_from, newest + 1):

@@ -12,7 +12,7 @@ from iotdb_cluster.storage.logstore.newest_segment import noted_newest
 from iotdb_cluster.storage.logstore.records import EntriesRecord, Record, decode_records
 from iotdb_cluster.storage.logstore.replay import Replay
 from iotdb_cluster.storage.logstore.segment import SEGMENT_HEADER_BYTES, intact_batches, segment_name
-from iotdb_cluster.types.damage import read_stored
+from iotdb_cluster.types.damage import read_stored, stored_size
 from iotdb_cluster.types.disk import Disk
 from iotdb_cluster.types.entries import Entry
 from iotdb_cluster.types.identity import BEFORE_FIRST, EntryId, GroupId
@@ -109,7 +109,11 @@ def _is_replayed(replay: Replay, records: Sequence[Record], sequence: int) -> bo
 
 
 def _readable_bytes(disk: Disk, path: str) -> bytes:
-    """The content of a file, with zeros in place of bad sectors."""
+    """Return the content of a file, with zeros in place of bad sectors. It is empty if even the size is unreadable."""
+    try:
+        size = stored_size(disk, path)
+    except Corruption:
+        return b""
 
     def page(offset: int) -> bytes:
         try:
@@ -117,4 +121,4 @@ def _readable_bytes(disk: Disk, path: str) -> bytes:
         except Corruption:
             return bytes(_PAGE_BYTES)
 
-    return b"".join(map(page, range(0, disk.size(path), _PAGE_BYTES)))
+    return b"".join(map(page, range(0, size, _PAGE_BYTES)))

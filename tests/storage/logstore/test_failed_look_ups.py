@@ -12,10 +12,12 @@ from iotdb_cluster.cluster.controllers.startup.group_maker import sweep_director
 from iotdb_cluster.cluster.controllers.startup.log_end import check_log_end
 from iotdb_cluster.errors import Corruption, StorageFailure
 from iotdb_cluster.server.node.reports.kept_directories import KeptDirectories
+from iotdb_cluster.storage.logstore import journal_reader
 from iotdb_cluster.storage.logstore.check import _meta_log_behind, check_directory
 from iotdb_cluster.storage.logstore.disk import RealDisk
 from iotdb_cluster.storage.logstore.earlier_node import earlier_stores
 from iotdb_cluster.storage.logstore.identity import IDENTITY_FILE, IdentityStore
+from iotdb_cluster.storage.logstore.segment import segment_name
 from iotdb_cluster.storage.logstore.snapshots import META_SNAPSHOT_FILE
 from iotdb_cluster.storage.timeseries.history.checksum_cache import ChecksumCache
 from iotdb_cluster.storage.timeseries.history.disputes import DISPUTES_FILE, Disputes
@@ -42,6 +44,16 @@ def test_a_directory_with_an_unreadable_identity_is_not_new(disk, monkeypatch, c
 def test_a_check_reports_the_file_as_unreadable(disk, monkeypatch, path):
     fail_look_ups(monkeypatch, disk.root / path)
     assert [(path, True)] == [(finding.path, "cannot be read" in finding.what) for finding in check_directory(disk)]
+
+
+def test_an_unreadable_older_segment_of_the_log_is_damaged(disk, monkeypatch):
+    older, newest = (f"raft/{segment_name(sequence)}" for sequence in (1, 2))
+    for path in (older, newest):
+        disk.write_durably(path, b"")
+    monkeypatch.setattr(journal_reader, "read_segment", Mock())
+    fail_look_ups(monkeypatch, disk.root / older)
+    with pytest.raises(Corruption, match=f"{older}.*it cannot be read"):
+        journal_reader.read_journal(disk, "raft")
 
 
 def test_the_log_is_not_blamed_for_an_unreadable_snapshot(disk, monkeypatch):

@@ -28,6 +28,7 @@ from iotdb_cluster.types.formats import NEWEST_FORMAT
 from iotdb_cluster.types.identity import EntryId
 from iotdb_cluster.types.plans import DeletePlan, DeleteStorageGroupPlan, DeleteTimeseriesPlan, SetStorageGroupPlan
 from iotdb_cluster.types.schema import DataType
+from tests.storage.logstore.look_ups import fail_look_ups
 from tests.storage.timeseries.content_hash import indexed_files
 from tests.storage.timeseries.timeseries_disk import Crash
 from tests.storage.timeseries.timeseries_model import create, read_all, tablet
@@ -84,6 +85,14 @@ def test_a_bad_sector_in_a_data_file_is_damage_to_that_file(
     else:
         with pytest.raises(StorageFailure, match=Path(path).name):
             flushed.reopen()
+
+
+def test_a_data_file_that_cannot_be_looked_up_is_damaged(flushed: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+    path = parquet_of(flushed)
+    fail_look_ups(monkeypatch, Path(path))
+    damage = flushed.opened().health.damage
+    assert path.endswith(damage.path)
+    assert "it cannot be read" in damage.what and "the node fetches it from a replica" in str(damage)
 
 
 def test_pandas_opens_a_data_file_as_it_is(flushed: Any) -> None:

@@ -44,7 +44,7 @@ from iotdb_cluster.storage.timeseries.parquet.opened_files import OpenedFile, Op
 from iotdb_cluster.storage.timeseries.parquet.read_caches import ReadCache
 from iotdb_cluster.storage.timeseries.parquet.statistics import read_table, statistics_in
 from iotdb_cluster.storage.timeseries.parquet.time_units import from_ticks
-from iotdb_cluster.types.damage import read_stored
+from iotdb_cluster.types.damage import read_stored, stored_size
 from iotdb_cluster.types.disk import Disk
 from iotdb_cluster.types.formats import release_too_old
 from iotdb_cluster.types.schema import DataType
@@ -62,7 +62,7 @@ def verify_file(disk: Disk, path: str, file: DataFile) -> None:
 
 def verify_footer(disk: Disk, path: str, file: DataFile) -> None:
     """Compare the size of a file and the blocks that hold its footer with the catalog. Raise `Corruption`."""
-    end = _bytes(disk, path, max(0, file.size - _END_BYTES), _END_BYTES) if disk.exists(path) else b""
+    end = _bytes(disk, path, max(0, file.size - _END_BYTES), _END_BYTES)
     footer = int.from_bytes(end[:4], "little")
     for _ in verified_blocks(disk, path, file, max(0, file.size - _END_BYTES - footer) // CHECK_BLOCK_BYTES):
         pass
@@ -74,17 +74,17 @@ def verified_blocks(disk: Disk, path: str, file: DataFile, first: int = 0) -> It
     The file is not memory-mapped, because a bad sector under a mapping would kill the process.
     """
     try:
-        size = disk.size(path)
-        if size != file.size:
-            raise Corruption(path, min(size, file.size), f"{size} bytes instead of {file.size}", WAY_OUT)
-        for number, expected in enumerate(file.block_checks[first:], first):
-            start = number * CHECK_BLOCK_BYTES
-            end = min(start + CHECK_BLOCK_BYTES, size)
-            if crc32(_bytes(disk, path, start, end - start)) != expected:
-                raise Corruption(path, start, f"the checksum of bytes {start} to {end} is wrong", WAY_OUT)
-            yield
-    except FileNotFoundError as error:
-        raise Corruption(path, 0, "the file is missing", WAY_OUT) from error
+        size = stored_size(disk, path)
+    except Corruption as damage:
+        raise Corruption(path, 0, damage.what, WAY_OUT) from damage
+    if size != file.size:
+        raise Corruption(path, min(size, file.size), f"{size} bytes instead of {file.size}", WAY_OUT)
+    for number, expected in enumerate(file.block_checks[first:], first):
+        start = number * CHECK_BLOCK_BYTES
+        end = min(start + CHECK_BLOCK_BYTES, size)
+        if crc32(_bytes(disk, path, start, end - start)) != expected:
+            raise Corruption(path, start, f"the checksum of bytes {start} to {end} is wrong", WAY_OUT)
+        yield
 
 
 def _bytes(disk: Disk, path: str, start: int, length: int) -> bytes:
