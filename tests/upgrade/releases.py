@@ -29,7 +29,7 @@ COMMITS = {
     8: "bdb013a9",
     9: "08377f7f",
     10: "628aa2e3",
-    11: "a153d924",
+    11: "5cfbe184",
 }
 """The last release of each format. A new format adds its commit, then runs `make_fixtures`.
 
