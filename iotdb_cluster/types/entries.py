@@ -17,6 +17,7 @@ from iotdb_cluster.types.formats import (
     FORMAT_9,
     FORMAT_10,
     FORMAT_11,
+    FORMAT_12,
 )
 from iotdb_cluster.types.helpers.frozen import value
 from iotdb_cluster.types.identity import EntryId, LogIndex, Term
@@ -87,6 +88,7 @@ class EntryKind(IntEnum):
     PLAN_9 = 73
     PLAN_10 = 74
     PLAN_11 = 75
+    PLAN_12 = 76
 
 
 PLAN_FORMATS: Mapping[int, int] = {
@@ -100,6 +102,7 @@ PLAN_FORMATS: Mapping[int, int] = {
     EntryKind.PLAN_9: FORMAT_9,
     EntryKind.PLAN_10: FORMAT_10,
     EntryKind.PLAN_11: FORMAT_11,
+    EntryKind.PLAN_12: FORMAT_12,
 }
 """The format whose rules apply to a plan (a logged change of data or schema), by the kind of its entry.
 

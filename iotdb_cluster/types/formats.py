@@ -22,8 +22,9 @@ FORMAT_8 = 8
 FORMAT_9 = 9
 FORMAT_10 = 10
 FORMAT_11 = 11
+FORMAT_12 = 12
 
-NEWEST_FORMAT = FORMAT_11
+NEWEST_FORMAT = FORMAT_12
 
 FIRST_RELEASES: Mapping[int, str] = {
     FORMAT_3: "0.2.0",
@@ -35,6 +36,7 @@ FIRST_RELEASES: Mapping[int, str] = {
     FORMAT_9: "0.8.0",
     FORMAT_10: "0.9.0",
     FORMAT_11: "0.11.0",
+    FORMAT_12: "0.12.0",
 }
 """The first release that reads each format."""
 
