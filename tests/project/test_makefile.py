@@ -15,7 +15,7 @@ from tests.project.pages import PROJECT
 @pytest.fixture
 def make(tmp_path):
     """Runs the Makefile in a directory without a virtual environment. Modules in there hide those of Python."""
-    for name in ("Makefile", "pyproject.toml", "constraints.txt"):
+    for name in ("Makefile", "pyproject.toml", "constraints.txt", "tests"):
         (tmp_path / name).symlink_to(PROJECT / name)
     environment = {"PATH": os.environ["PATH"], "PYTHON": sys.executable}
 
@@ -123,11 +123,16 @@ def test_the_integration_tests_are_all_quick_tests_that_make_test_leaves_out(mak
 
 
 @pytest.mark.parametrize("subject", ["consensus", "storage", "membership"])
-def test_a_subject_selects_files_of_scenes_that_exist(make, subject):
+def test_a_subject_selects_its_directory_of_scenes(make, subject):
     (command,) = pytest_commands(make, "test-scenes", f"SUBJECT={subject}")
 
-    assert paths_in(command)
-    assert [] == [path for path in paths_in(command) if not (PROJECT / path).is_file()]
+    assert [f"tests/sim/scenes/{subject}"] == paths_in(command)
+
+
+def test_each_file_of_scenes_belongs_to_a_subject():
+    simulator = PROJECT / "tests/sim"
+
+    assert set() == set(simulator.rglob("test_*_scenes.py")) - set(simulator.glob("scenes/*/*.py"))
 
 
 def test_all_scenes_run_without_a_subject_and_none_with_an_unknown_one(make):
@@ -136,7 +141,7 @@ def test_all_scenes_run_without_a_subject_and_none_with_an_unknown_one(make):
     done = make("--dry-run", "test-scenes", "SUBJECT=raft")
 
     assert 2 == done.returncode
-    assert "There is no subject 'raft'. Choose consensus, storage or membership" in done.stderr
+    assert "There is no subject 'raft'. Choose one of: consensus databases membership" in done.stderr
 
 
 def test_the_help_begins_with_the_commands_that_a_newcomer_needs(make):

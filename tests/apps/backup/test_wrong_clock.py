@@ -1,4 +1,4 @@
-"""What statements and commands do at a node whose clock jumps. `tests/sim/test_clock_scenes.py` has the rules."""
+"""What statements and commands do at a node whose clock jumps. `tests/sim/scenes/retention` has the rules."""
 
 import json
 import time

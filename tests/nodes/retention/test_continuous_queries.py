@@ -1,4 +1,4 @@
-"""CREATE, SHOW and DROP CONTINUOUS QUERY on a real node. tests/sim/test_continuous_query_scenes.py has the faults."""
+"""CREATE, SHOW and DROP CONTINUOUS QUERY on a real node. tests/sim/scenes/retention has the faults."""
 
 import threading
 import time

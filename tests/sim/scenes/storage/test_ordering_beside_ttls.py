@@ -3,12 +3,12 @@
 import pytest
 
 from iotdb_cluster.server.node import ordering_keeper
+from tests.sim.scenes.storage.test_ordering_scenes import HISTORY, LIMITS, hours_of_tiles, step_of
 from tests.sim.stories.changes import SetTtl
 from tests.sim.stories.ordering import Order
 from tests.sim.stories.questions import Points
 from tests.sim.stories.run import check
 from tests.sim.stories.setup import Setup
-from tests.sim.test_ordering_scenes import HISTORY, LIMITS, hours_of_tiles, step_of
 
 pytestmark = pytest.mark.slow
 

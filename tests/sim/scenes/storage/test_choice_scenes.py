@@ -11,7 +11,7 @@ from iotdb_cluster.cluster.datagroup.flushing import Flusher
 from iotdb_cluster.errors import Busy, CommandRefused
 from tests.sim.cluster.disputes import plant_wrong_value, shown_differences, take_side
 from tests.sim.cluster.history_scene import DATABASE, DEVICES
-from tests.sim.test_dispute_scenes import DEVICE, SERIES, WRONG, DisputeScene, PatientCalls
+from tests.sim.scenes.storage.test_dispute_scenes import DEVICE, SERIES, WRONG, DisputeScene, PatientCalls
 
 pytestmark = pytest.mark.slow
 

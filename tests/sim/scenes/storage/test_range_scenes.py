@@ -15,8 +15,8 @@ from iotdb_cluster.storage.timeseries.jobs.check import set_aside
 from iotdb_cluster.types.unknown_ranges import UnknownCause, UnknownRange
 from tests.sim.cluster.backup_calls import BackupCalls
 from tests.sim.cluster.history_scene import DATABASE, DAY_MS, DEVICES, HistoryScene
-from tests.sim.test_copy_known_bugs import connected_to
-from tests.sim.test_health_scenes import Operator
+from tests.sim.scenes.membership.test_health_scenes import Operator
+from tests.sim.scenes.storage.test_copy_known_bugs import connected_to
 
 pytestmark = pytest.mark.slow
 

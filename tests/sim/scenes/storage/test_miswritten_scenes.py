@@ -8,7 +8,7 @@ from iotdb_cluster.cluster.controllers.repairs import repair
 from iotdb_cluster.cluster.datagroup.flushing import Flusher
 from iotdb_cluster.cluster.transfer.offers import OfferedFiles
 from tests.sim.cluster.moving_scene import MovingScene
-from tests.sim.test_health_scenes import Operator
+from tests.sim.scenes.membership.test_health_scenes import Operator
 from tests.storage.timeseries.miswritten import MISTAKES, miswrite, wrong_page
 
 pytestmark = pytest.mark.slow

@@ -8,8 +8,8 @@ from iotdb_cluster.protocol.payloads.plans import encode_plan
 from iotdb_cluster.types.entries import Payload
 from iotdb_cluster.types.plans import DeletePlan
 from tests.sim.cluster.history_scene import DATABASE, DAY_MS, DEVICES
-from tests.sim.test_range_scenes import file_of_day, plant, replica_at, without_compaction  # noqa: F401
-from tests.sim.test_return_scenes import rescued
+from tests.sim.scenes.storage.test_range_scenes import file_of_day, plant, replica_at, without_compaction  # noqa: F401
+from tests.sim.scenes.storage.test_return_scenes import rescued
 
 pytestmark = pytest.mark.slow
 

@@ -8,13 +8,13 @@ from iotdb_cluster.storage.timeseries.jobs.compaction import CompactionJob
 from iotdb_cluster.storage.timeseries.ordering.jobs import OrderingJob
 from iotdb_cluster.system.machine_memory import PLENTY, Memory
 from tests.sim.disk import SimulatedCrash
+from tests.sim.scenes.membership.test_health_scenes import Operator, kinds
+from tests.sim.scenes.storage.test_ordering_scenes import HISTORY, LIMITS, ROUND_MS, step_of
 from tests.sim.stories.background import Flush, Spread
 from tests.sim.stories.questions import Points
 from tests.sim.stories.run import check
 from tests.sim.stories.setup import Setup
 from tests.sim.stories.writes import Write
-from tests.sim.test_health_scenes import Operator, kinds
-from tests.sim.test_ordering_scenes import HISTORY, LIMITS, ROUND_MS, step_of
 
 pytestmark = pytest.mark.slow
 

@@ -9,7 +9,7 @@ from iotdb_cluster.storage.slots.moves import MoveStep
 from iotdb_cluster.storage.timeseries.jobs.compaction import CompactionJob
 from iotdb_cluster.storage.timeseries.jobs.flush import FlushJob
 from tests.sim.cluster.moving_scene import MovingScene
-from tests.sim.test_health_scenes import Operator, kinds, subject
+from tests.sim.scenes.membership.test_health_scenes import Operator, kinds, subject
 from tests.storage.timeseries.faulty_jobs import dropped_last_row, plant_in_job
 
 pytestmark = pytest.mark.slow

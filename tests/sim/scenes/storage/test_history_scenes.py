@@ -9,7 +9,7 @@ from iotdb_cluster.storage.timeseries.history.checksums import PeriodChecksums
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.plans import InsertPlan
 from tests.sim.cluster.history_scene import DATABASE, DAY_MS, DEVICES, HistoryScene
-from tests.sim.test_health_scenes import Operator
+from tests.sim.scenes.membership.test_health_scenes import Operator
 
 pytestmark = pytest.mark.slow
 

@@ -17,7 +17,7 @@ from iotdb_cluster.errors import Busy, DiskNearlyFull
 from iotdb_cluster.types.formats import FORMAT_9
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.spans import MarkedSpan
-from tests.sim.test_archive_scenes import DEVICE, IN_MEMORY, AbsenceScene, small_logs  # noqa: F401
+from tests.sim.scenes.consensus.test_archive_scenes import DEVICE, IN_MEMORY, AbsenceScene, small_logs  # noqa: F401
 
 pytestmark = pytest.mark.slow
 

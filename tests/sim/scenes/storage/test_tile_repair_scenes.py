@@ -8,13 +8,13 @@ import pytest
 from iotdb_cluster.storage.timeseries.history.checksums import PeriodChecksums
 from iotdb_cluster.storage.timeseries.jobs.job import StoreDirectory
 from iotdb_cluster.types.periods import Checksum
+from tests.sim.scenes.storage.test_ordering_scenes import HISTORY, LIMITS, step_of
 from tests.sim.stories.background import Flush, Status, TurnOff
 from tests.sim.stories.ordering import Order
 from tests.sim.stories.questions import Points
 from tests.sim.stories.run import check
 from tests.sim.stories.setup import Setup
 from tests.sim.stories.writes import Write
-from tests.sim.test_ordering_scenes import HISTORY, LIMITS, step_of
 from tests.storage.timeseries.content_hash import content_hash
 
 pytestmark = pytest.mark.slow

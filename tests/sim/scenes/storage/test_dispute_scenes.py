@@ -16,7 +16,7 @@ from iotdb_cluster.errors import RequestError
 from tests.sim.cluster.backup_calls import BackupCalls
 from tests.sim.cluster.disputes import plant_wrong_value, shown_differences, take_side
 from tests.sim.cluster.history_scene import DATABASE, DAY_MS, DEVICES, HistoryScene
-from tests.sim.test_health_scenes import Operator
+from tests.sim.scenes.membership.test_health_scenes import Operator
 from tests.storage.timeseries.timeseries_model import read_all
 
 pytestmark = pytest.mark.slow

@@ -7,8 +7,8 @@ import pytest
 
 from iotdb_cluster.types.helpers.sizes import MIB
 from tests.sim.cluster.moving_scene import MovingScene
-from tests.sim.test_health_scenes import Operator, kinds, subject
-from tests.sim.test_series_limit_scenes import restart_with_limit
+from tests.sim.scenes.databases.test_series_limit_scenes import restart_with_limit
+from tests.sim.scenes.membership.test_health_scenes import Operator, kinds, subject
 
 pytestmark = pytest.mark.slow
 

@@ -10,7 +10,7 @@ from iotdb_cluster.cluster.replication.peers import REJECT
 from iotdb_cluster.settings import SeedNode
 from tests.sim.cluster.moving_scene import MovingScene
 from tests.sim.cluster.readiness import faults, until_faults, until_ready
-from tests.sim.test_one_cluster_scenes import GrownCluster, problems, watch_apart
+from tests.sim.scenes.membership.test_one_cluster_scenes import GrownCluster, problems, watch_apart
 
 pytestmark = pytest.mark.slow
 

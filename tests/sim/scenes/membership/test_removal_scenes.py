@@ -8,7 +8,7 @@ from iotdb_cluster.protocol.rpc.nodes import node_struct
 from iotdb_cluster.storage.slots.moves import MoveStep
 from iotdb_cluster.types.formats import FORMAT_6
 from tests.sim.cluster.moving_scene import MovingScene
-from tests.sim.test_replica_scenes import FEW, sizes, writing
+from tests.sim.scenes.membership.test_replica_scenes import FEW, sizes, writing
 
 pytestmark = pytest.mark.slow
 

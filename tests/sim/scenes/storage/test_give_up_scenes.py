@@ -6,9 +6,16 @@ from iotdb_cluster.cluster.datagroup.flushing import Flusher
 from iotdb_cluster.storage.timeseries.jobs.check import set_aside
 from tests.sim.cluster.disputes import shown_differences, take_side
 from tests.sim.cluster.history_scene import DAY_MS, DEVICES
-from tests.sim.test_dispute_scenes import PatientCalls, has_files_aside
-from tests.sim.test_health_scenes import Operator
-from tests.sim.test_range_scenes import are_undamaged, damage, file_of_day, plant, replica_at, without_repairs
+from tests.sim.scenes.membership.test_health_scenes import Operator
+from tests.sim.scenes.storage.test_dispute_scenes import PatientCalls, has_files_aside
+from tests.sim.scenes.storage.test_range_scenes import (
+    are_undamaged,
+    damage,
+    file_of_day,
+    plant,
+    replica_at,
+    without_repairs,
+)
 from tests.storage.timeseries.timeseries_model import read_all
 
 pytestmark = pytest.mark.slow

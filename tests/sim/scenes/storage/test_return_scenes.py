@@ -16,8 +16,8 @@ from iotdb_cluster.types.status.needed_members import group_that_needs
 from tests.sim.cluster.history_scene import DATABASE, DAY_MS, DEVICES
 from tests.sim.cluster.moving_scene import new_session
 from tests.sim.cluster.return_scene import ReturnScene
-from tests.sim.test_health_scenes import Operator
-from tests.sim.test_regression_scenes import exported
+from tests.sim.scenes.consensus.test_regression_scenes import exported
+from tests.sim.scenes.membership.test_health_scenes import Operator
 from tests.storage.timeseries.conftest import Bench
 from tests.storage.timeseries.timeseries_disk import MemoryDisk
 from tests.storage.timeseries.timeseries_model import read_all

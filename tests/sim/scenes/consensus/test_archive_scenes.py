@@ -14,7 +14,7 @@ from iotdb_cluster.storage.timeseries.store import GroupStore
 from iotdb_cluster.types.entries import EntryKind, Payload
 from iotdb_cluster.types.helpers.sizes import MIB
 from tests.sim.cluster.moving_scene import MovingScene
-from tests.sim.test_health_scenes import Operator
+from tests.sim.scenes.membership.test_health_scenes import Operator
 
 pytestmark = pytest.mark.slow
 
