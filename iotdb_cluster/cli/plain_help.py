@@ -6,9 +6,7 @@ Some versions of Typer bring their own copy of Click, so Click's types have no n
 import re
 from typing import Any
 
-from typer.core import TyperArgument
-
-from iotdb_cluster.system.direct_options import DirectCommand
+from typer.core import TyperArgument, TyperCommand
 
 _VALUE_NAMES = {"str": "TEXT", "int": "N", "float": "NUMBER", "path": "PATH"}
 
@@ -26,7 +24,7 @@ def _in_words(text: str) -> str:
     return re.sub(r"\bx>=([\d.]+)", r"at least \1", text)
 
 
-class PlainHelpCommand(DirectCommand):
+class PlainHelpCommand(TyperCommand):
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
         flags = {flag for parameter in self.params for flag in parameter.opts}
         if "--meta" in flags and "--node" not in flags and any(word.partition("=")[0] == "--node" for word in args):

@@ -10,9 +10,9 @@ from importlib import import_module
 from typing import Any, NamedTuple
 
 import typer
+from typer.core import TyperGroup
 
 from iotdb_cluster.cli.plain_help import PlainHelpCommand
-from iotdb_cluster.system.direct_options import DirectGroup
 from iotdb_cluster.system.linux import require_linux
 
 
@@ -161,7 +161,7 @@ class _LoadedOnUse(Mapping[str, Any]):
         return len(SUBCOMMANDS)
 
 
-class Subcommands(DirectGroup):
+class Subcommands(TyperGroup):
     """The top-level command group, which lists the subcommands without importing them.
 
     Some versions of Typer bring their own copy of Click, so Click's types have no name that works in all of them.

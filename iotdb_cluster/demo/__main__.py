@@ -6,12 +6,11 @@ from typing import Annotated, Literal
 import typer
 
 from iotdb_cluster.examples import EXAMPLES
-from iotdb_cluster.system.direct_options import DirectCommand
 
 app = typer.Typer(add_completion=False, pretty_exceptions_enable=False, rich_markup_mode=None)
 
 
-@app.command(cls=DirectCommand, context_settings={"help_option_names": ["-h", "--help"]})
+@app.command(context_settings={"help_option_names": ["-h", "--help"]})
 def demo(
     scene: Annotated[
         Literal["load-and-lose", "grow-shrink", "disaster", "two-sites"],

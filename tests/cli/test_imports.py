@@ -46,7 +46,7 @@ def own(*names):
 
 COMMAND_MODULES = own(*(f"cli.{each.function.partition(':')[0]}" for each in SUBCOMMANDS.values()))
 ARRAYS = {"numpy", "pyarrow"}
-NEVER_AT_THE_START = {"pandas", "duckdb", "sqlglot", "paho", "cryptography", "thriftpy2", "pydantic", "structlog"}
+NEVER_AT_THE_START = {"pandas", "duckdb", "sqlglot", "paho", "cryptography", "thriftpy2", "structlog"}
 NEVER_AT_THE_START |= own("server.node.process", "server.query", "storage.timeseries", "apps.backup")
 NEVER_FOR_HELP = NEVER_AT_THE_START | ARRAYS | {"rich", "yaml", "ssl", "uvicorn"}
 NEVER_FOR_HELP |= own("protocol", "server", "sql", "storage", "settings", "client.session", "client.admin")

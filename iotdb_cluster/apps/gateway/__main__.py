@@ -12,7 +12,6 @@ import typer
 
 from iotdb_cluster.client.connections.tls_flags import with_tls_flags
 from iotdb_cluster.errors import ClusterError, StartRefused
-from iotdb_cluster.system.direct_options import DirectCommand
 from iotdb_cluster.system.journald import LogHandler, is_journal, print_error, with_priority
 from iotdb_cluster.system.machine_memory import read_memory
 from iotdb_cluster.types.dates.time_zones import normalised
@@ -27,7 +26,7 @@ DEFAULT_NODE = "127.0.0.1:55560"
 app = typer.Typer(add_completion=False, pretty_exceptions_enable=False, rich_markup_mode=None)
 
 
-@app.command(cls=DirectCommand, context_settings={"help_option_names": ["-h", "--help"]})
+@app.command(context_settings={"help_option_names": ["-h", "--help"]})
 @with_tls_flags
 def gateway(
     node: Annotated[
