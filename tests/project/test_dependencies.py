@@ -53,14 +53,29 @@ def test_every_dependency_has_a_lower_bound_and_a_pin():
     assert set() == {canonicalize_name(each.name) for each in REQUIREMENTS} - set(map(canonicalize_name, pins))
 
 
-@pytest.mark.parametrize(
-    ("name", "untested"), [("sqlglot", "{0}.{1}.{2}.1"), ("duckdb", "{0}.{3}.0"), ("paho-mqtt", "{0}.{3}.0")]
-)
-def test_the_libraries_whose_changes_could_go_unnoticed_are_bound_to_tested_releases(name, untested):
+FIRST_UNTESTED_RELEASES = {
+    "duckdb": "2.1.0",
+    "paho-mqtt": "2.3.0",
+    "pyarrow": "28.0.0",
+    "sqlglot": "30.41.1",
+    "thriftpy2": "0.8.0",
+    "typer": "0.37.0",
+    "uvicorn": "0.60.0",
+}
+
+
+@pytest.mark.parametrize(("name", "untested"), FIRST_UNTESTED_RELEASES.items())
+def test_a_library_whose_private_parts_we_use_is_bound_to_tested_releases(name, untested):
     (requirement,) = [each for each in REQUIREMENTS if each.name == name]
-    tested = Version(re.search(rf"(?m)^{name}==(.*)", (PROJECT / "constraints.txt").read_text())[1])
-    assert tested in requirement.specifier
-    assert untested.format(*tested.release, tested.minor + 1) not in requirement.specifier
+    pinned = Version(re.search(rf"(?m)^{name}==(.*)", (PROJECT / "constraints.txt").read_text())[1])
+    assert pinned in requirement.specifier
+    assert untested not in requirement.specifier
+
+
+def test_only_one_module_uses_the_undocumented_reader_of_parquet_files():
+    use = re.compile(r"\.reader\.(read_row_group|read_all|iter_batches|column_paths)")
+    users = [file.name for file in (PROJECT / "iotdb_cluster").rglob("*.py") if use.search(file.read_text())]
+    assert ["parquet_leaves.py"] == users
 
 
 WITHOUT_PRIVATE_MODULE = """

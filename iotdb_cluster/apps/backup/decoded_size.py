@@ -12,6 +12,7 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 
 from iotdb_cluster.errors import MalformedInput
+from iotdb_cluster.storage.columns.parquet_leaves import leaf_batches, read_leaves
 from iotdb_cluster.storage.timeseries.parquet.reader import LONG_TEXT_BYTES
 from iotdb_cluster.system.option_defaults import DECODED_USUAL_MB
 from iotdb_cluster.types.helpers.sizes import MIB
@@ -72,10 +73,10 @@ def _row_group_bytes(file: Any, coded: Any, number: int, strings: list[int], lim
         if chunk_bytes > LONG_TEXT_BYTES and not file.metadata.schema.column(at).max_repetition_level:
             # pyarrow holds four copies of a dictionary. No string exceeds its chunk, so these rows fit the limit.
             rows = max(1, limit_bytes // chunk_bytes)
-            batches = file.reader.iter_batches(rows, [number], column_indices=[at], use_threads=False)
+            batches = leaf_batches(file, number, [at], rows)
             arrays = (batch.column(0) for batch in batches)
         else:
-            arrays = coded.reader.read_row_group(number, column_indices=[at], use_threads=False).column(0).chunks
+            arrays = read_leaves(coded, number, [at]).column(0).chunks
         for array in arrays:
             size += sum(map(_string_bytes, _leaves(array)))
             if size > limit_bytes:

@@ -323,7 +323,7 @@ def test_only_the_calling_thread_reads_a_file_that_is_not_mapped():
     file = WatchedFile()
     pq.write_table(pa.table({"a": [1, 2]}), file)
     opened = OpenedFile(pa.PythonFile(file, mode="r"))
-    assert 2 == opened.reader.read_row_group(0, use_threads=False).num_rows
+    assert 2 == opened.read_row_group(0, use_threads=False).num_rows
     assert [1, 1] == [table.num_rows for table in opened.batches(0, [0], 1)]
     assert {threading.get_ident()} == threads
 

@@ -196,7 +196,7 @@ class _OldFile:
         positions = {key: at for at, key in enumerate(self.columns, len(FIXED_COLUMNS))}
         for row_group, counts in self._row_counts.items():
             if not devices.isdisjoint(counts):
-                table = self._parquet.reader.read_row_group(row_group, use_threads=False)
+                table = self._parquet.read_row_group(row_group, use_threads=False)
                 times = column_from_arrow(table.column(1), None).values
                 columns = {key: column_from_arrow(table.column(positions[key]), key[1]) for key in keys}
                 ends = np.cumsum(list(counts.values()), dtype=ENDS)

@@ -15,6 +15,7 @@ import pyarrow as pa
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.storage.columns.arrow_arrays import ARROW, CELL_FIELDS
 from iotdb_cluster.storage.columns.blocks import ColumnKey
+from iotdb_cluster.storage.columns.parquet_leaves import read_leaves
 from iotdb_cluster.storage.timeseries.parquet.format import FIXED_COLUMNS, Fill, Signature
 from iotdb_cluster.types.schema import DataType
 
@@ -53,7 +54,7 @@ def _types_of_cells(parquet: Any, stored: Sequence[DataType], count: int) -> lis
     for row_group in range(parquet.num_row_groups):
         for at, data_type in enumerate(stored):
             leaf = len(FIXED_COLUMNS) + len(CELL_FIELDS) * at
-            lists = parquet.reader.read_row_group(row_group, column_indices=[leaf], use_threads=False).column(0)
+            lists = read_leaves(parquet, row_group, [leaf]).column(0)
             for chunk in lists.chunks:
                 for column in np.unique(chunk.values.field(0).to_numpy()).tolist():
                     types[column] = data_type

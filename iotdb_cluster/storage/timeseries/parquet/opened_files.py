@@ -11,6 +11,7 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 
 from iotdb_cluster.errors import Corruption
+from iotdb_cluster.storage.columns.parquet_leaves import leaf_batches
 from iotdb_cluster.storage.timeseries.parquet.file_health import FileHealth
 from iotdb_cluster.storage.timeseries.parquet.format import STATISTICS_KEY
 from iotdb_cluster.types.disk import Disk
@@ -51,7 +52,7 @@ class OpenedFile(pq.ParquetFile):  # type: ignore[misc]
     def batches(self, row_group: int, leaves: Sequence[int], rows: int) -> Iterator[Any]:
         """Read some leaf columns of a row group, as Arrow tables of `rows` rows. No column is a dictionary array."""
         plain = OpenedFile(self._source, metadata=self.metadata)
-        for batch in plain.reader.iter_batches(rows, [row_group], column_indices=leaves, use_threads=False):
+        for batch in leaf_batches(plain, row_group, leaves, rows):
             yield pa.Table.from_batches([batch])
 
     @cached_property

@@ -21,6 +21,7 @@ from iotdb_cluster.storage.columns.arrow_arrays import cells_from_arrow, column_
 from iotdb_cluster.storage.columns.blocks import ENDS, ColumnKey, DeviceRows, joined_column
 from iotdb_cluster.storage.columns.compact_ints import CompactInts
 from iotdb_cluster.storage.columns.frames import Column, Mask
+from iotdb_cluster.storage.columns.parquet_leaves import read_leaves
 from iotdb_cluster.storage.columns.runs import Positions, RunStatistics
 from iotdb_cluster.storage.columns.sparse import Cells, SparseColumns
 from iotdb_cluster.storage.columns.values import NATIVE, NUMBERS, Times, text_bytes_of
@@ -491,7 +492,7 @@ class FileReader:
 
     def _read(self, row_group: int, leaves: list[int]) -> Any:
         with self._parquet() as parquet:
-            table = parquet.reader.read_row_group(row_group, column_indices=leaves, use_threads=False)
+            table = read_leaves(parquet, row_group, leaves)
             self._check_rows(row_group, len(table))
             return table
 

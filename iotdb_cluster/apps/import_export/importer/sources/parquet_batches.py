@@ -14,6 +14,7 @@ import pyarrow.compute as pc
 import pyarrow.parquet
 
 from iotdb_cluster.apps.import_export.importer.sources.csv_table import RECORD_MAX_BYTES
+from iotdb_cluster.storage.columns.parquet_leaves import leaf_batches, leaf_paths
 
 READ_BYTES = 1024 * 1024
 """Columns are read in pieces of this size, because row groups may be large."""
@@ -57,7 +58,7 @@ def batches_of(source: Path, file: Any) -> Iterator[pa.RecordBatch]:
             _check_metadata(file, number, leaves)
             _check_unpacked_size(file.metadata.row_group(number), leaves, source.stat().st_size)
             step_rows = _step_rows(with_dictionaries, number, leaves)
-            for step in file.reader.iter_batches(step_rows, [number], column_indices=leaves, use_threads=False):
+            for step in leaf_batches(file, number, leaves, step_rows):
                 step = _without_dictionaries(step)
                 if steps and (rows + len(step) > BATCH_ROWS or size + step.nbytes > BATCH_BYTES):
                     yield _take_all(steps)
@@ -84,7 +85,7 @@ def _flat_leaves(file: Any) -> list[int]:
 
     No series can hold the other columns, and the size of a list has no bound.
     """
-    paths = file.reader.column_paths
+    paths = leaf_paths(file)
     return [at for at, path in enumerate(paths) if len(path) == 1 and not file.schema.column(at).max_repetition_level]
 
 
@@ -93,7 +94,7 @@ def _check_metadata(file: Any, number: int, leaves: list[int]) -> None:
 
     A reader of no rows checks the same metadata, and unpacks no page.
     """
-    next(file.reader.iter_batches(0, [number], column_indices=leaves, use_threads=False), None)
+    next(leaf_batches(file, number, leaves, 0), None)
 
 
 def _check_unpacked_size(row_group: Any, leaves: list[int], file_bytes: int) -> None:
@@ -125,7 +126,7 @@ def _longest_repeated_string(file: Any, number: int, at: int) -> int:
         is_repeated = chunk.has_dictionary_page or "DELTA_BYTE_ARRAY" in chunk.encodings
         return min(max(0, int(chunk.total_uncompressed_size)), _SHARED_PREFIX_MAX_BYTES) if is_repeated else 0
     # The first row comes with the whole dictionary.
-    first = next(file.reader.iter_batches(1, [number], column_indices=[at], use_threads=False), None)
+    first = next(leaf_batches(file, number, [at], 1), None)
     if first is None:
         return 0
     if not pa.types.is_dictionary(first.column(0).type):
