@@ -1,6 +1,6 @@
 """Checks the directory of a stopped node, and sets damaged data files aside."""
 
-from collections.abc import Container, Iterator, Sequence
+from collections.abc import Container, Iterable, Iterator, Sequence
 from contextlib import closing
 from dataclasses import dataclass
 from functools import partial
@@ -30,9 +30,11 @@ from iotdb_cluster.types.damage import (
     DATA_FILE_SUFFIX,
     REWRITE_ADVICE,
     advice_after_setting_aside,
+    is_unreachable,
     may_exist,
     rescue_advice,
     set_aside_advice,
+    unreachable_advice,
 )
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import META_GROUP, GroupId, NodeId
@@ -132,6 +134,8 @@ def advice_for(directory: Path, findings: Sequence[Finding]) -> str:
     if _is_unfit(directory):
         return f"do what the line about {IDENTITY_FILE} says"
     paths = [finding.path for finding in findings if finding.is_damage]
+    if _unreachable_files(directory, paths):
+        return unreachable_advice(str(directory))
     miswritten = [finding for finding in findings if isinstance(finding, _MiswrittenFile)]
     if all(path.startswith("data/") for path in paths) and _has_replicas(directory):
         return _REPAIRED_IF_OTHERS_ARE_RIGHT if miswritten else _REPAIRED_BY_OTHERS
@@ -152,6 +156,11 @@ def _is_unfit(directory: Path) -> bool:
     return identity is not None and identity.unfit is not None
 
 
+def _unreachable_files(directory: Path, paths: Iterable[str]) -> list[str]:
+    disk = RealDisk(directory, read_only=True)
+    return sorted(path for path in paths if path.endswith(DATA_FILE_SUFFIX) and is_unreachable(disk, path))
+
+
 def _has_replicas(directory: Path) -> bool:
     logs = _of_data(_readable_logs(RealDisk(directory, read_only=True)))
     memberships = [log_of(log).membership for log in logs.values()]
@@ -168,13 +177,15 @@ def set_damaged_aside(directory: Path, findings: Sequence[Finding], given_up: Se
 
     `findings` is the result of `check_node`. Raises `CommandRefused` if other nodes may have the points, unless
     `given_up` names the files, and then only the named files are moved. Nothing is moved if some of the damage is
-    outside the data files.
+    outside the data files, or if one of the files cannot be moved.
     """
     damaged = {finding.path for finding in findings if finding.is_damage}
     if intact := sorted(set(given_up) - damaged):
         raise CommandRefused(f"{directory} has no damaged file {intact[0]}: pass the path that 'status' shows")
     if not _is_only_in_data_files(findings):
         return ["nothing is set aside, because that helps only if all damage is in data files"]
+    if unreachable := _unreachable_files(directory, damaged):
+        return [f"nothing is set aside, because a bad sector prevents moving {unreachable[0]}"]
     if _has_replicas(directory) and not given_up:
         raise CommandRefused(f"{directory}: {_REPAIRED_BY_OTHERS}")
     with closing(RealDisk(directory)) as disk:

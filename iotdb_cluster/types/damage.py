@@ -66,6 +66,11 @@ def is_known_to_exist(disk: Disk, path: str) -> bool:
         return False
 
 
+def is_unreachable(disk: Disk, path: str) -> bool:
+    """Tell whether a bad sector prevents even the look-up of a path. Such a file cannot be moved or replaced."""
+    return may_exist(disk, path) and not is_known_to_exist(disk, path)
+
+
 def rescue_advice(data_dir: str) -> str:
     """Return the advice for a node that cannot start because of damaged files.
 
@@ -75,6 +80,14 @@ def rescue_advice(data_dir: str) -> str:
         "delete nothing. If two other nodes run with replicas of its data, run 'iotdb-cluster rejoin'. Otherwise run "
         f"'iotdb-cluster backup rescued --from-dir {shell_word(data_dir)}', which saves what the other files hold, "
         "and prints the next steps"
+    )
+
+
+def unreachable_advice(data_dir: str) -> str:
+    """Return the advice for a node with a data file that `is_unreachable`."""
+    return (
+        f"{rescue_advice(data_dir)}. The file system cannot even look up a damaged file, so that file can be neither "
+        "set aside nor repaired. Once the data is safe, replace the disk"
     )
 
 
@@ -99,9 +112,11 @@ def advice_after_setting_aside(data_dir: str) -> str:
     )
 
 
-def with_advice(damage: Corruption, data_dir: str) -> Corruption:
+def with_advice(damage: Corruption, disk: Disk, data_dir: str) -> Corruption:
     """Return the error for damage that has prevented a start, extended by the command that helps."""
-    advice = set_aside_advice if damage.path.endswith(DATA_FILE_SUFFIX) else rescue_advice
+    advice = rescue_advice
+    if damage.path.endswith(DATA_FILE_SUFFIX):
+        advice = unreachable_advice if is_unreachable(disk, damage.path) else set_aside_advice
     return Corruption(damage.path, damage.offset, damage.what, advice(data_dir))
 
 

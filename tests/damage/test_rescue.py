@@ -1,7 +1,9 @@
 """What `backup --from-dir` saves of a damaged directory, and what it says."""
 
 import errno
+import re
 import shutil
+import subprocess
 
 import numpy as np
 import pytest
@@ -9,7 +11,7 @@ import pytest
 from iotdb_cluster.errors import StorageFailure
 from iotdb_cluster.storage.logstore.disk import RealDisk
 from tests.apps.backup.conftest import Server, command, fill_plant
-from tests.damage.advice import brought_back
+from tests.damage.advice import brought_back, words_of
 from tests.damage.faults import cut, flip, remove
 from tests.damage.history import points_of
 from tests.nodes.rig import code, logged_in, new_nodes, one_node, running
@@ -190,6 +192,23 @@ def test_a_data_file_that_cannot_be_looked_up_costs_only_its_own_points(server, 
         assert "it cannot be read" in command("check", server.node.directory).out
         assert "lost:" in command("backup", "rescued", "--from-dir", server.node.directory).out
     assert {("root.b.d.s", 2): 2} == restored_points(tmp_path, "rescued")
+
+
+def test_the_advice_for_a_data_file_that_cannot_be_looked_up_works(server, monkeypatch):
+    """Such a file cannot be moved either, so it cannot be set aside."""
+    server.sql("INSERT INTO root.a.d(time, s) VALUES (1, 1)", "INSERT INTO root.b.d(time, s) VALUES (2, 2)", "FLUSH")
+    server.node.stop()
+    fail_look_ups(monkeypatch, only(server, "data/*/root.a/*.parquet"))
+    insisted = command("check", server.node.directory, "--set-aside")
+    assert (1, True) == (insisted.status, "nothing is set aside" in insisted.out), insisted.out + insisted.err
+    assert "replace the disk" in insisted.out
+
+    rescue = command(*words_of("(?:check|backup)", command("check", server.node.directory).out))
+    (put_aside,) = re.findall("mkdir .*", rescue.out)
+    subprocess.run(["sh", "-c", put_aside], check=True)
+    with running([server.node]):
+        server.run(*words_of("restore rescued", rescue.out))
+        assert {("root.b.d.s", 2): 2} == points_of(server)
 
 
 def test_a_rescue_with_losses_saves_the_other_files_and_removes_no_earlier_backup(server, tmp_path):

@@ -14,6 +14,7 @@ from tests.damage.faults import flip, remove
 from tests.damage.history import points_of
 from tests.damage.test_rescue import restored_points
 from tests.nodes.rig import new_nodes, running, wait_for
+from tests.storage.logstore.look_ups import fail_look_ups
 
 pytestmark = pytest.mark.slow
 
@@ -102,3 +103,9 @@ def test_a_replica_gives_up_only_a_damaged_file_that_a_person_names(directories)
     assert "lost: 1 row of root.a" in command("check", directory, "--give-up", named.relative_to(directory)).out
     assert [other, intact] == data_files(directory)[:2]
     assert (directory / "damaged" / named.relative_to(directory)).exists()
+
+
+def test_a_replica_is_not_promised_the_repair_of_a_file_that_cannot_be_looked_up(directories, monkeypatch):
+    fail_look_ups(monkeypatch, data_files(directories[0])[0])
+    advice = command("check", directories[0]).out
+    assert ("iotdb-cluster rejoin" in advice, "it is repaired" in advice) == (True, False), advice

@@ -283,7 +283,7 @@ class ClusterNode:
         try:
             self._open()
         except Corruption as damage:
-            raise with_advice(damage, self._settings.data_dir) from damage
+            raise with_advice(damage, self.context.disk, self._settings.data_dir) from damage
 
     def _open(self) -> None:
         if not self._directory.open_identity(self._options):
