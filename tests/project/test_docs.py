@@ -1,8 +1,6 @@
 """What the pages of the manual name exists."""
 
-import io
 import re
-from contextlib import redirect_stdout
 from dataclasses import fields
 
 import pytest
@@ -70,13 +68,10 @@ def test_the_reference_has_every_metric_that_a_node_reports_or_a_page_names(metr
 
 
 @pytest.mark.parametrize("name", commands())
-def test_the_reference_has_every_flag_that_help_shows(name):
-    (row,) = re.findall(rf"(?m)^\| `{name}[ `].*", REFERENCE.read_text().partition("## Settings")[0])
-    listed = set(re.findall(r"`(-[\w-]+)`", row))
-    with redirect_stdout(io.StringIO()) as output:
-        commands()[name].main(["--help"], name, standalone_mode=False)
-    shown = set(re.findall(r"(?<![\w-])--?[a-zA-Z][\w-]*", output.getvalue()))
-    assert listed == shown - {"-h", "--help"}
+def test_every_argument_and_option_has_a_meaning(name):
+    """The page of commands shows these texts, and a test above checks that it is current."""
+    shown = [parameter for parameter in commands()[name].params if not parameter.hidden]
+    assert [] == [parameter.name for parameter in shown if not parameter.help]
 
 
 def test_the_performance_page_shows_the_recorded_figures():
