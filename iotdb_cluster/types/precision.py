@@ -3,6 +3,7 @@
 from enum import StrEnum
 
 from iotdb_cluster.errors import ValueRefused
+from iotdb_cluster.types.dates.digit_dates import digit_date_format
 
 LEAST_TIME = -(1 << 63)
 GREATEST_TIME = (1 << 63) - 1
@@ -78,4 +79,6 @@ def wrong_unit(time: int, unit: str) -> str:
     """Return a message that a time is far too large for `unit`, which names the unit that the sender probably used."""
     units = (("seconds", 10), ("milliseconds", 13), ("microseconds", 16), ("nanoseconds", 19))
     likely = next((f"it looks like {name}" for name, digits in units if abs(time) < 10**digits), "no unit fits it")
+    if digit_date_format(time):
+        likely = "it looks like a date that is written as digits"
     return f"the time {time} is centuries away with {unit}; {likely}"

@@ -89,6 +89,7 @@ ONLY_NUMBERS = "insert_columns rest"
 NO_LOCAL_TIMES = f"{ONLY_NUMBERS} line_protocol"
 LAST_WINS = "a series has one value for each time, and the last one counts"
 FIRST_HOUR = "a local time that exists twice is the first one, as for Python's datetimes and in IoTDB's SQL"
+NEARER_HOUR = "a local time that exists twice is the one that is nearer to the arrival of its message"
 
 FAST = numbered(datetime(2025, 3, 5, 8, tzinfo=UTC) + timedelta(microseconds=500 * step) for step in range(4))
 FAST_KEPT = [(T, 1.5), (T + 1, 3.5)]
@@ -96,6 +97,11 @@ SPRING = numbered(local("2025-03-30", "01:30", "02:00", "02:30"))
 SPRING_SHIFTED = numbered(ms(2025, 3, 30, 0, 30) + HALF_HOUR * step for step in range(3))
 AUTUMN = numbered(local("2025-10-26", "01:30", "02:00", "02:30", "02:00", "02:30", "03:00"))
 AUTUMN_RIGHT = numbered(ms(2025, 10, 25, 23, 30) + HALF_HOUR * step for step in range(6))
+NO_SUMMER_TIME = numbered(local("2025-10-26", "01:30", "02:00", "02:30", "03:00"))
+WITH_FALSE_GAP = numbered([time for time, _ in AUTUMN_RIGHT[:3] + AUTUMN_RIGHT[5:]])
+SPARSE = numbered(local("2025-10-26", "00:00", "02:00", "04:00"))
+SPARSE_RIGHT = numbered([ms(2025, 10, 25, 22), ms(2025, 10, 26, 0), ms(2025, 10, 26, 3)])
+DIGITS = numbered([202503050900, 202503050901])
 SECONDS = numbered([T // 1000, T // 1000 + 60])
 NANOSECONDS = numbered([T * 10**6, (T + 60_000) * 10**6])
 TWO_MINUTES = at_steps(0.5, 1.5)
@@ -161,6 +167,46 @@ CASES = {
             "mqtt": warned("replaces the value of an earlier message", autumn_with(0.5, None, None, 1.5, 2.5, 5.5)),
         },
     ),
+    "an autumn night of a logger without summer time": Case(
+        NO_SUMMER_TIME,
+        warned(r"the clocks repeat an hour on 2025-10-26, but .* no summer time.*time.zone='?\+01:00", WITH_FALSE_GAP),
+        {
+            NO_LOCAL_TIMES: CANNOT_SAY,
+            "insert_row insert_statement": specified(FIRST_HOUR, WITH_FALSE_GAP),
+            "mqtt": specified(NEARER_HOUR, autumn_with(0.5, None, None, 1.5, 2.5, 3.5)),
+        },
+    ),
+    "rows that begin in the second of the repeated hours": Case(
+        AUTUMN[3:],
+        warned("too few to show when the clocks", AUTUMN_RIGHT[3:]),
+        {
+            NO_LOCAL_TIMES: CANNOT_SAY,
+            "insert_row insert_statement": specified(FIRST_HOUR, autumn_with(None, 3.5, 4.5, None, None, 5.5)),
+            "mqtt": specified(NEARER_HOUR, AUTUMN_RIGHT[3:]),
+        },
+    ),
+    "rows that all lie in the repeated hour": Case(
+        AUTUMN[1:3],
+        warned("too few to show when the clocks", AUTUMN_RIGHT[1:3]),
+        {
+            NO_LOCAL_TIMES: CANNOT_SAY,
+            "insert_row insert_statement": specified(FIRST_HOUR, AUTUMN_RIGHT[1:3]),
+            "mqtt": specified(NEARER_HOUR, autumn_with(None, None, None, 1.5, 2.5, None)),
+        },
+    ),
+    "rows that end in the first of the repeated hours": Case(
+        AUTUMN[:3],
+        stored(AUTUMN_RIGHT[:3]),
+        {NO_LOCAL_TIMES: CANNOT_SAY, "mqtt": specified(NEARER_HOUR, autumn_with(0.5, None, None, 1.5, 2.5, None))},
+    ),
+    "rows too sparse to show the repeated hour": Case(
+        SPARSE,
+        stored(SPARSE_RIGHT),
+        {
+            NO_LOCAL_TIMES: CANNOT_SAY,
+            "mqtt": specified(NEARER_HOUR, [SPARSE_RIGHT[0], (ms(2025, 10, 26, 1), 1.5), SPARSE_RIGHT[2]]),
+        },
+    ),
     "the second hour, marked by fold": Case(
         [(AUTUMN[3][0].replace(fold=1), 3.5)],
         stored([AUTUMN_RIGHT[3]]),
@@ -173,6 +219,19 @@ CASES = {
             "insert_statement line_protocol rest": specified("the request or the cluster states the unit", SECONDS),
             "mqtt import_csv": stored(TWO_MINUTES),
         },
+    ),
+    "dates that are written as digits": Case(
+        DIGITS,
+        warned("look like dates that are written as digits.*on 1976-06-01.*format='%Y%m%d%H%M'", DIGITS),
+        {
+            "insert_statement line_protocol rest": specified("the request or the cluster states the unit", DIGITS),
+            "mqtt import_csv": stored(TWO_MINUTES),
+        },
+    ),
+    "dates that are written as digits, with seconds": Case(
+        [(time * 100, value) for time, value in DIGITS],
+        refused("it looks like a date that is written as digits"),
+        {"mqtt import_csv": stored(TWO_MINUTES)},
     ),
     "nanoseconds": Case(
         NANOSECONDS,

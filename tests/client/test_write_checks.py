@@ -65,6 +65,7 @@ def rows_of(session, device, names="v"):
         ),
         (lambda s: s.insert_row("root.a.d", T * 10**6, ["v"], [1]), "look like nanoseconds.*Divide by 1,000,000"),
         (lambda s: s.insert_row("root.a.d", pd.Timestamp("2025-03-30 02:30"), ["v"], [1]), "do not exist"),
+        (lambda s: s.delete_data("root.a.d.v", 202405011000), "written as digits.*no recent point would be deleted"),
         (lambda s: s.delete_data("root.a.d.v", T * 10**6), "looks like nanoseconds.*all points would be deleted"),
         (
             lambda s: s.insert_tablet(
@@ -116,6 +117,22 @@ def test_the_remedy_for_hours_that_are_labelled_by_their_ends_works(session, dev
         session.insert_tablet(device, totals)
     session.insert_tablet(device, totals.shift(freq="-1h"))
     assert [3_600_000] * 3 == np.diff([time for time, _ in rows_of(session, device)]).tolist()
+
+
+@pytest.mark.parametrize("form", ["%Y%m%d", "%Y%m%d%H", "%Y%m%d%H%M", "%Y%m%d%H%M%S", "%Y%m%d%H%M%S%f"])
+def test_the_remedy_for_dates_that_are_written_as_digits_works(node, device, form):
+    days = pd.date_range("2024-04-30", periods=3, tz="UTC")
+    frame = pd.DataFrame({"time": [int(text[:17]) for text in days.strftime(form)], "v": 1.5})
+    with Session([node.client_address], dialect="2020", time_zone="UTC") as session:
+        with pytest.raises(DataWarning, match=f"3 of 3 rows look like dates.*format='{form}'"):
+            session.insert_tablet(device, frame)
+        session.insert_tablet(device, frame.assign(time=pd.to_datetime(frame["time"].astype(str), format=form)))
+        assert days.as_unit("ms").asi8.tolist() == [time for time, _ in rows_of(session, device)]
+
+
+def test_a_history_that_passes_through_1976_is_not_taken_for_digits(session, device):
+    times = np.arange(202_405_011_000, 203_000_000_000, 3_600_000)
+    assert len(times) == session.insert_tablet(device, {"time": times, "v": times})
 
 
 def test_the_remedies_for_elapsed_times_work(session, device):

@@ -15,12 +15,13 @@ from iotdb_cluster.apps.mqtt.message import Message
 from iotdb_cluster.apps.mqtt.remarks import About, Remarks
 from iotdb_cluster.client.encoding.time_texts import format_timestamp
 from iotdb_cluster.client.tables.local_times import is_skipped, offset_before_gap
-from iotdb_cluster.client.tables.time_units import unit_of
+from iotdb_cluster.client.tables.time_units import SECONDS, unit_of
 from iotdb_cluster.errors import CommandRefused
 from iotdb_cluster.storage.columns.frames import Mask
 from iotdb_cluster.storage.columns.values import Times
+from iotdb_cluster.types.dates.digit_dates import digit_date_format
 from iotdb_cluster.types.messages.wording import duration_in_words
-from iotdb_cluster.types.precision import FIRST_SET_TIME_S, LEAST_TIME, Precision
+from iotdb_cluster.types.precision import FIRST_SET_TIME_S, GREATEST_TIME, LEAST_TIME, Precision
 
 _LEAST_EPOCH = 10**8
 """The smallest number that is taken for a Unix timestamp.
@@ -29,11 +30,6 @@ A smaller one is before 1974 in any unit, and is probably the sensor's uptime.
 """
 _NUMBER = re.compile(r"\d{1,19}(\.\d{1,20})?")
 _ISO_DATE = re.compile(r"\d{4}-\d\d-\d\d|\d{8}T\d{4}")
-_LEAST_DATE_IN_DIGITS, _END_OF_DATES_IN_DIGITS = 1970 * 10**10, 2200 * 10**10
-"""The range of numbers that are read as a date with a time, such as 20251009120000.
-
-As milliseconds, they would be after the year 2500.
-"""
 _FIRST_LIKELY_S = int(datetime(2001, 1, 1, tzinfo=UTC).timestamp())
 """The earliest plausible timestamp, in seconds. A clock that was never set starts in 1970, 1980 or 2000."""
 _AHEAD_S = 60
@@ -78,7 +74,9 @@ def form_of(time: object) -> str | None:
             return "ymd"
         time = float(time) if _NUMBER.fullmatch(time) else time
     if (type(time) is int or type(time) is float) and time >= _LEAST_EPOCH:
-        return "ymd" if _LEAST_DATE_IN_DIGITS <= time < _END_OF_DATES_IN_DIGITS else unit_of(time)
+        # A date with only its hour, such as 2025100912, could as well be seconds since 1970.
+        is_date = SECONDS.stop <= time <= GREATEST_TIME and digit_date_format(int(time))
+        return "ymd" if is_date else unit_of(time)
     return None
 
 

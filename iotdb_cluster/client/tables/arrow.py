@@ -11,7 +11,7 @@ import pyarrow as pa
 from numpy.typing import ArrayLike, NDArray
 
 from iotdb_cluster.client.tables.given_times import GivenTimes, read_single_times
-from iotdb_cluster.client.tables.local_times import NO_ROWS, DeviceNumbers, place_local_times
+from iotdb_cluster.client.tables.local_times import DeviceNumbers, place_local_times
 from iotdb_cluster.client.tables.missing_values import holds_objects, is_missing, is_of_pandas, nan_as_gaps
 from iotdb_cluster.errors import ValueRefused
 from iotdb_cluster.storage.columns.arrow_functions import call_function
@@ -133,8 +133,6 @@ def read_times(
     if not is_local(kind):
         return GivenTimes(times, rests_ns=rests_ns)
     times, changes = place_local_times(times, zone, precision, devices)
-    # Where the clocks skip midnight, the day rightly begins after the change.
-    changes = changes._replace(skipped=NO_ROWS) if pa.types.is_date(kind) else changes
     return GivenTimes(times, rests_ns=rests_ns, clock_changes=changes)
 
 

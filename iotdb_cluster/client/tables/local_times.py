@@ -5,15 +5,17 @@ When the clocks are set back, one hour of local time occurs twice: the *repeated
 two successive rows, and a *step back* is a negative one. A *night* stands for one change of the clocks.
 """
 
+import re
 from collections.abc import Callable
 from dataclasses import dataclass, field
-from datetime import UTC, datetime, timedelta, tzinfo
+from datetime import UTC, datetime, time, timedelta, tzinfo
 from typing import Any, NamedTuple
 
 import numpy as np
 import pyarrow as pa
 from numpy.typing import NDArray
 
+from iotdb_cluster.client.tables.single_passes import HourNeighbours, SinglePass, judge_single_pass
 from iotdb_cluster.types.dates.datetimes import datetime_at
 from iotdb_cluster.types.dates.time_zones import zone_of
 from iotdb_cluster.types.precision import Precision
@@ -45,22 +47,27 @@ DeviceNumbers = Callable[[], NDArray[Any] | None]
 
 
 def utc_times(
-    local: NDArray[np.int64], zone: tzinfo, precision: Precision = Precision.MS, *, fold: int = 0
-) -> NDArray[np.int64]:
-    """Convert local times to times since 1970 UTC, by the rule of `sql.times.timestamp_of`.
+    local: NDArray[np.int64], zone: tzinfo, precision: Precision = Precision.MS
+) -> tuple[NDArray[np.int64], NDArray[np.int64]]:
+    """Convert local times to times since 1970 UTC, once as Python does for `fold=0`, and once as for `fold=1`.
 
-    When the clocks are set back, some local times come twice; `fold` 1 selects the second one. The offset is looked up
-    once a day, and once a minute on days when the clocks change.
+    The first result follows the rule of `sql.times.timestamp_of`. The second is later for a local time that exists
+    twice, and earlier for one that the clocks skip. The offset is looked up once a day, and once a minute on days when
+    the clocks change.
     """
     days, place = np.unique(local // precision.per_day, return_inverse=True)
-    begins, ends = (_offsets_s((days + later) * _DAY_S, zone, fold) for later in (0, 1))
-    offsets = begins[place]
-    rows = np.flatnonzero((begins != ends)[place])
-    if len(rows):
-        minutes, at = np.unique(local[rows] // (_MINUTE_S * precision.per_second), return_inverse=True)
-        offsets[rows] = _offsets_s(minutes * _MINUTE_S, zone, fold)[at]
-    found: NDArray[np.int64] = local - offsets * precision.per_second
-    return found
+
+    def convert(fold: int) -> NDArray[np.int64]:
+        begins, ends = (_offsets_s((days + later) * _DAY_S, zone, fold) for later in (0, 1))
+        offsets = begins[place]
+        rows = np.flatnonzero((begins != ends)[place])
+        if len(rows):
+            minutes, at = np.unique(local[rows] // (_MINUTE_S * precision.per_second), return_inverse=True)
+            offsets[rows] = _offsets_s(minutes * _MINUTE_S, zone, fold)[at]
+        times: NDArray[np.int64] = local - offsets * precision.per_second
+        return times
+
+    return convert(0), convert(1)
 
 
 def _offsets_s(local_s: NDArray[np.int64], zone: tzinfo, fold: int) -> NDArray[np.int64]:
@@ -74,6 +81,8 @@ class _RepeatedRows:
     """Rows whose local times exist twice, in the order in which they came."""
 
     local: NDArray[np.int64]
+    later: NDArray[np.int64]
+    """The times since 1970 UTC that the rows have if they are in the second hour."""
     devices: NDArray[np.int64]
     nights: NDArray[np.int64]
     """For each row, the number of its night. The rows of one change of the clocks have the same number."""
@@ -81,12 +90,25 @@ class _RepeatedRows:
     """How far the clocks go back, in the unit of the times."""
 
 
+@dataclass(slots=True)
+class HourDoubts:
+    """The reasons why the rows around a repeated hour may be stored an hour off. Each deserves a warning."""
+
+    is_out_of_order: bool = False
+    """The rows of some night are not in the order in which they happened."""
+    is_unclear: bool = False
+    """The order of the rows in some night has another plausible explanation, such as a late row."""
+    is_partial: bool = False
+    """The rows of some device begin in the repeated hour, and do not include the change of the clocks."""
+    not_repeated: int | None = None
+    """A time in winter time, in an hour that a logger did not repeat. That logger probably has no summer time."""
+
+
 class _Judgement(NamedTuple):
-    """A mask of the rows in the second of two repeated hours, with the flags that `RepeatedHours.settle` sets."""
+    """A mask of the rows in the second of two repeated hours, with the doubts about it."""
 
     is_second: NDArray[np.bool_]
-    is_guessed: bool
-    is_unclear: bool
+    doubts: HourDoubts
 
 
 @dataclass(slots=True)
@@ -111,17 +133,24 @@ class RepeatedHours:
     """True if rows outside the repeated hour support `is_descending`. Otherwise, the repeated rows may overrule it."""
     span: tuple[int, int] | None = None
     """The least and the greatest local time of the table so far."""
-    is_guessed: bool = False
-    """Set by `settle`: the rows of some night are not in the order in which they happened."""
-    is_unclear: bool = False
-    """Set by `settle`: the order of the rows in some night has another plausible explanation, such as a late row."""
-    first_skipped: int | None = None
-    """The time that was returned for the first local time which does not exist, because the clocks skip it."""
+    doubts: HourDoubts = field(default_factory=HourDoubts)
+    """Set by `settle`."""
+    _first_skipped: int | None = None
+    _are_daily: bool = True
+    _neighbours: HourNeighbours = field(default_factory=HourNeighbours)
     _pieces: list[_RepeatedRows] = field(default_factory=list)
     _answers: list[NDArray[np.bool_]] = field(default_factory=list)
     _settled: NDArray[np.bool_] | None = None
     """For all rows of all pieces whose times exist twice: whether they are in the second hour."""
     _position: int = 0
+
+    @property
+    def first_skipped(self) -> int | None:
+        """The time that was returned for the first local time which does not exist, because the clocks skip it.
+
+        It is None for daily rows: where the clocks skip midnight, the day rightly begins after the change.
+        """
+        return None if self._are_daily else self._first_skipped
 
     def utc_times(
         self, local: NDArray[np.int64], zone: tzinfo, precision: Precision, devices: pa.Array | None
@@ -130,22 +159,38 @@ class RepeatedHours:
 
         `devices` has the device of each row; None means the same for all. Across pieces, devices must be integers.
         """
-        times = utc_times(local, zone, precision)
-        later = utc_times(local, zone, precision, fold=1)
-        if self.first_skipped is None and len(skipped := times[later < times]):
-            self.first_skipped = int(skipped[0])
-        rows = np.flatnonzero(later > times)
-        self.knows_direction |= len(rows) < len(local)
+        times, later = utc_times(local, zone, precision)
+        if self._first_skipped is None and len(skipped := times[later < times]):
+            self._first_skipped = int(skipped[0])
+        self._are_daily = self._are_daily and _are_midnights(local, precision)
+        self.knows_direction |= bool((later <= times).any())
+        return self.choose(local, times, later, precision, _device_numbers(devices, len(local)))
+
+    def choose(
+        self,
+        local: NDArray[np.int64],
+        times: NDArray[np.int64],
+        later: NDArray[np.int64],
+        precision: Precision,
+        devices: NDArray[np.int64],
+    ) -> NDArray[np.int64]:
+        """Choose one of the two results of the function `utc_times` for each row of the next piece.
+
+        `devices` numbers the devices from 0. The result is `times`, changed in place.
+        """
+        is_repeated = later > times
+        rows = np.flatnonzero(is_repeated)
         if len(local):
             ends = (int(local.min()), int(local.max()), *(self.span or ()))
             self.span = min(ends), max(ends)
+        if self._settled is None:
+            self._neighbours.take(local, is_repeated, devices)
         if not len(rows):
             return times
         if self._settled is None:
             # A night is counted from noon to noon, because some zones change their clocks at midnight.
             nights = (local[rows] + precision.per_day // 2) // precision.per_day
-            hour = int(later[rows[0]] - times[rows[0]])
-            piece = _RepeatedRows(local[rows], _device_numbers(devices, rows), nights, hour)
+            piece = _RepeatedRows(local[rows], later[rows], devices[rows], nights, int(later[rows[0]] - times[rows[0]]))
             is_second = self._judged(piece).is_second
             self._pieces.append(piece)
             self._answers.append(is_second)
@@ -159,9 +204,10 @@ class RepeatedHours:
     def rewind(self) -> None:
         """Start over, so that the next piece counts as the first one again."""
         self._pieces, self._answers, self._position = [], [], 0
+        self._neighbours = HourNeighbours()
 
     def settle(self) -> bool:
-        """Judge the rows of all pieces together, after the last piece.
+        """Judge the rows of all pieces together, after the last piece, and set `doubts`.
 
         Returns True if that changes a time that was returned.
         """
@@ -169,35 +215,46 @@ class RepeatedHours:
             return False
         whole = _RepeatedRows(
             np.concatenate([each.local for each in self._pieces]),
+            np.concatenate([each.later for each in self._pieces]),
             np.concatenate([each.devices for each in self._pieces]),
             np.concatenate([each.nights for each in self._pieces]),
             self._pieces[0].hour,
         )
-        self._settled, self.is_guessed, self.is_unclear = self._judged(whole)
+        self._settled, self.doubts = self._judged(whole)
         has_changed = not np.array_equal(self._settled, np.concatenate(self._answers))
         self.rewind()
         return has_changed
 
     def _judged(self, rows: _RepeatedRows) -> _Judgement:
         """Find the rows in the second occurrence of the repeated hour, separately for each device and night."""
-        is_second, is_guessed = np.zeros(len(rows.local), np.bool_), False
+        is_second, doubts = np.zeros(len(rows.local), np.bool_), HourDoubts()
         order = np.lexsort((rows.nights, rows.devices))
         is_next = (np.diff(rows.nights[order]) != 0) | (np.diff(rows.devices[order]) != 0)
         nights = np.split(order, np.flatnonzero(is_next) + 1)
-        is_descending, is_unclear = self.is_descending, False
+        is_descending = self.is_descending
         if not self.knows_direction:
             steps = [np.diff(rows.local[night]) for night in nights]
-            is_descending, is_unclear = _direction_within_hour(steps, rows.hour, is_descending=is_descending)
+            is_descending, doubts.is_unclear = _direction_within_hour(steps, rows.hour, is_descending=is_descending)
+        earliest = rows.local.argmin()
+        begins_in_hour = self.span is not None and self.span[0] == rows.local[earliest]
         for night in nights:
             oldest_first = night[::-1] if is_descending else night
             local = rows.local[oldest_first]
             found = _in_second_hour(local) if self.splits_equal_times else _after_step_back(local)
-            is_guessed |= bool((np.diff(local + found * np.ptp(local)) < 0).any())
-            may_be_late = bool(found.any()) and self._may_be_late_row(local, rows.hour)
-            is_unclear |= may_be_late
-            if not (may_be_late and self.expects_late_rows):
-                is_second[oldest_first] = found
-        return _Judgement(is_second, is_guessed, is_unclear)
+            doubts.is_out_of_order |= bool((np.diff(local + found * np.ptp(local)) < 0).any())
+            if found.any():
+                may_be_late = self._may_be_late_row(local, rows.hour)
+                doubts.is_unclear |= may_be_late
+                is_second[oldest_first] = found & (not (may_be_late and self.expects_late_rows))
+                continue
+            neighbours = self._neighbours.of(int(rows.devices[night[0]]))
+            begins_table = begins_in_hour and rows.nights[night[0]] == rows.nights[earliest]
+            verdict = judge_single_pass(local, neighbours, rows.hour, begins_table=begins_table)
+            is_second[night] = verdict is SinglePass.SECOND_HOUR
+            doubts.is_partial |= verdict in (SinglePass.SECOND_HOUR, SinglePass.EITHER_HOUR)
+            if verdict is SinglePass.NO_SUMMER_TIME and doubts.not_repeated is None:
+                doubts.not_repeated = int(rows.later[night[0]])
+        return _Judgement(is_second, doubts)
 
     def _may_be_late_row(self, local: NDArray[np.int64], hour: int) -> bool:
         """Tell whether a late or repeated row could explain the longest step back in some local times.
@@ -236,12 +293,17 @@ def _direction_within_hour(steps: list[NDArray[np.int64]], hour: int, *, is_desc
     return is_descending, True
 
 
-def _device_numbers(devices: pa.Array | None, rows: NDArray[np.intp]) -> NDArray[np.int64]:
+def _device_numbers(devices: pa.Array | None, count: int) -> NDArray[np.int64]:
+    """Number the devices of `count` rows from 0. Rows with a null or with -1 have no device, and count as one more."""
     if devices is None:
-        return np.zeros(len(rows), np.int64)
+        return np.zeros(count, np.int64)
     if not pa.types.is_integer(devices.type):
         devices = devices.dictionary_encode().indices
-    return np.asarray(devices.take(rows).cast(pa.int64()).fill_null(-1), np.int64)
+    return np.asarray(devices.cast(pa.int64()).fill_null(-1), np.int64) + 1
+
+
+def _are_midnights(local: NDArray[np.int64], precision: Precision) -> bool:
+    return not (local % precision.per_day).any()
 
 
 def _in_second_hour(local: NDArray[np.int64]) -> NDArray[np.bool_]:
@@ -288,6 +350,11 @@ def offset_before_gap(time_s: int, zone: tzinfo) -> str:
     return before.isoformat()[-6:] if (before.utcoffset() or timedelta()) < (after.utcoffset() or timedelta()) else ""
 
 
+def offset_at(time_s: int, zone: tzinfo) -> str:
+    """Return the offset of a zone at a time, such as `+01:00`."""
+    return re.sub(r"([-+]\d\d)(\d\d).*", r"\1:\2", f"{datetime_at(time_s, zone):%z}")
+
+
 def ends_repeated_hour(time_s: int, zone: tzinfo) -> bool:
     """Return True for the first second after the local times that exist twice, in the 200 years from 1970 on."""
     return 0 < time_s < _ADVISED_END_S and datetime_at(time_s - 1, zone).fold > datetime_at(time_s, zone).fold
@@ -320,14 +387,19 @@ class ClockChanges(NamedTuple):
     repeated: NDArray[np.int64] = NO_ROWS
     """The rows whose local times exist twice."""
     is_guessed: bool = False
-    """True if the order of the repeated rows does not clearly tell which hour each one is in."""
+    """True if the repeated rows do not clearly tell which hour each one is in."""
+    not_repeated: int | None = None
+    """As in `HourDoubts`."""
 
 
 def is_skipped(moment: datetime, zone: tzinfo) -> bool:
-    """Return True if the clocks skip a datetime. `zone` applies if it has none of its own."""
+    """Return True if the clocks skip a datetime. `zone` applies if it has none of its own.
+
+    Midnight never counts as skipped, because a single one stands for the start of its day.
+    """
     local = datetime.combine(moment.date(), moment.time(), moment.tzinfo or zone)
     before, after = (local.replace(fold=fold).utcoffset() or timedelta() for fold in (0, 1))
-    return before < after
+    return before < after and moment.time() != time.min
 
 
 def place_local_times(
@@ -346,9 +418,10 @@ def place_local_times(
     """
     if zone is UTC:
         return local, ClockChanges()
-    times = utc_times(local, zone, precision)
-    later = utc_times(local, zone, precision, fold=1)
+    times, later = utc_times(local, zone, precision)
     skipped, repeated = np.flatnonzero(later < times), np.flatnonzero(later > times)
+    if len(skipped) and _are_midnights(local, precision):
+        skipped = NO_ROWS  # Where the clocks skip midnight, the day rightly begins after the change.
     if not len(repeated):
         return times, ClockChanges(skipped)
     # Equal neighbours are two hours only in hourly data. Otherwise they are rather two rows of one moment.
@@ -360,12 +433,13 @@ def place_local_times(
         splits_equal_times=are_hourly,
         expects_late_rows=expects_late_rows,
         knows_direction=bool(outside.any()),
-        span=(int(local.min()), int(local.max())),
     )
-    of_repeated = None if numbers is None else pa.array(numbers[repeated])
-    times[repeated] = hours.utc_times(local[repeated], zone, precision, of_repeated)
+    numbers = np.zeros(len(local), np.int64) if numbers is None else numbers.astype(np.int64)
+    times = hours.choose(local, times, later, precision, numbers)
     hours.settle()
-    return times, ClockChanges(skipped, repeated, hours.is_guessed or hours.is_unclear)
+    doubts = hours.doubts
+    is_guessed = doubts.is_out_of_order or doubts.is_unclear or doubts.is_partial
+    return times, ClockChanges(skipped, repeated, is_guessed, doubts.not_repeated)
 
 
 def _steps_of_devices(

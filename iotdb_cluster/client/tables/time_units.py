@@ -2,6 +2,7 @@
 
 from iotdb_cluster.storage.columns.mistaken_units import UNITS_NS
 from iotdb_cluster.storage.columns.values import Times
+from iotdb_cluster.types.dates.digit_dates import digit_date_format
 from iotdb_cluster.types.precision import Precision
 
 SECONDS = range(10**8, 10**11)
@@ -34,6 +35,12 @@ def unit_mistaken_for(number: int, cluster: Precision) -> str | None:
     unit = unit_of(number)
     is_likely = SECONDS.start <= number * UNITS_NS[unit] // 10**9 < _LIKELY_END_S
     return unit if is_likely and unit != cluster else None
+
+
+def find_digit_dates(numbers: Times) -> str | None:
+    """Return the format of `strptime` if all numbers of a column are dates written as digits, such as 202405011030."""
+    form = digit_date_format(int(numbers[0])) if len(numbers) else None
+    return form if form and all(digit_date_format(int(number)) == form for number in numbers) else None
 
 
 def find_other_unit(numbers: Times, cluster: Precision) -> tuple[str, Times] | None:

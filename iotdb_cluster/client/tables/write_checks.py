@@ -19,11 +19,19 @@ from iotdb_cluster.client.tables.collisions import (
     unit_that_keeps_apart,
 )
 from iotdb_cluster.client.tables.given_times import GivenTimes, read_single_times
-from iotdb_cluster.client.tables.local_times import ends_repeated_hour, is_skipped, offset_before_gap, zone_that_repeats
-from iotdb_cluster.client.tables.time_units import find_other_unit, unit_mistaken_for
+from iotdb_cluster.client.tables.local_times import (
+    ends_repeated_hour,
+    is_skipped,
+    offset_at,
+    offset_before_gap,
+    zone_that_repeats,
+)
+from iotdb_cluster.client.tables.time_units import find_digit_dates, find_other_unit, unit_mistaken_for
 from iotdb_cluster.errors import PathIllegal
 from iotdb_cluster.storage.columns.mistaken_units import UNITS_NS
+from iotdb_cluster.storage.columns.values import Times
 from iotdb_cluster.types.dates.datetimes import exact_time_text
+from iotdb_cluster.types.dates.digit_dates import digit_date_format
 from iotdb_cluster.types.messages.wording import plural
 from iotdb_cluster.types.paths import series_path, stored_node, stored_path
 from iotdb_cluster.types.precision import Precision
@@ -123,7 +131,12 @@ def warnings_about(rows: CheckedRows, zone: tzinfo, precision: Precision, *, ref
     if refuses_late_times and times.numbers.max(initial=0) > precision.latest:
         times = replace(times, numbers=times.numbers[times.numbers <= precision.latest])
     words = _Wording(times, zone, precision)
-    messages = [words.other_unit(), words.skipped_times(), words.guessed_hours(), _collisions(rows, words)]
+    messages = [
+        words.digit_dates() or words.other_unit(),
+        words.skipped_times() or words.hour_not_repeated(),
+        _collisions(rows, words),
+        words.guessed_hours(),
+    ]
     return [message for message in messages if message]
 
 
@@ -134,16 +147,23 @@ def may_be_misplaced(given: object, time: int, zone: tzinfo, precision: Precisio
     """
     if time > precision.latest:
         return True
-    return is_skipped(given, zone) if isinstance(given, datetime) else unit_mistaken_for(time, precision) is not None
+    if isinstance(given, datetime):
+        return is_skipped(given, zone)
+    return bool(unit_mistaken_for(time, precision) or digit_date_format(time))
 
 
 def warning_about_deletion(time: int, precision: Precision) -> str | None:
-    """Return a message if the end of a deletion looks like a time in another unit."""
+    """Return a message if the end of a deletion looks like a time in another unit, or like a date."""
+    effect = "all points" if time > precision.latest else "no recent point"
+    if digit_date_format(time):
+        return (
+            f"the time looks like a date that is written as digits, but this cluster counts {_UNIT_WORDS[precision]} "
+            f"since 1970, so {effect} would be deleted. Pass a datetime"
+        )
     found = find_other_unit(np.array([time], np.int64), precision)
     if found is None:
         return None
     unit, _ = found
-    effect = "all points" if time > precision.latest else "no recent point"
     return (
         f"the time looks like {_UNIT_WORDS[unit]} since 1970, but this cluster counts {_UNIT_WORDS[precision]}, so "
         f"{effect} would be deleted. {_conversion(unit, precision)}, or pass a datetime"
@@ -199,17 +219,25 @@ class _Wording:
     zone: tzinfo
     precision: Precision
 
+    def digit_dates(self) -> str | None:
+        numbers = self.times.numbers
+        form = find_digit_dates(numbers)
+        if form is None:
+            return None
+        return (
+            f"the times of {self._count(len(numbers))} look like dates that are written as digits, but this cluster "
+            f"counts {_UNIT_WORDS[self.precision]} since 1970, so they would be stored {self._place(numbers)}. "
+            f"Pass datetimes, as from pandas.to_datetime(numbers.astype(str), format='{form}')"
+        )
+
     def other_unit(self) -> str | None:
         found = find_other_unit(self.times.numbers, self.precision)
         if found is None:
             return None
         unit, numbers = found
-        # Python shows equal warnings only once. An exact time would repeat this one for each row of a logger.
-        is_early = numbers[0] <= self.precision.latest
-        place = f"on {self._text(int(numbers[0]))[:10]}" if is_early else "centuries ahead, and hide all newer values"
         return (
             f"the times of {self._count(len(numbers))} look like {_UNIT_WORDS[unit]} since 1970, but this cluster "
-            f"counts {_UNIT_WORDS[self.precision]}, so they would be stored {place}. "
+            f"counts {_UNIT_WORDS[self.precision]}, so they would be stored {self._place(numbers)}. "
             f"{_conversion(unit, self.precision)}, or pass datetimes, as from pandas.to_datetime(numbers, "
             f"unit='{unit}', utc=True)"
         )
@@ -222,9 +250,18 @@ class _Wording:
         winter = offset_before_gap(time // self.precision.per_second, self.zone) or "+01:00"
         return (
             f"the local times of {self._count(len(changes.skipped))} do not exist, because the clocks skip them on "
-            f"{self._text(time)[:10]}. These rows would be stored after the change of the clocks. If the logger has "
-            f"no summer time, give its zone, as in Session(..., time_zone='{winter}') or frame.tz_localize('{winter}')"
-            f". {_ENDS_OF_INTERVALS}"
+            f"{self._text(time)[:10]}. These rows would be stored after the change of the clocks. "
+            f"{_advice_on_fixed_zone(winter)}"
+        )
+
+    def hour_not_repeated(self) -> str | None:
+        changes = self.times.clock_changes
+        if changes is None or (time := changes.not_repeated) is None:
+            return None
+        winter = offset_at(time // self.precision.per_second, self.zone)
+        return (
+            f"the clocks repeat an hour on {self._text(time)[:10]}, but the local times of the rows do not. The rows "
+            f"before that change may be stored too early, with a false gap after them. {_advice_on_fixed_zone(winter)}"
         )
 
     def guessed_hours(self) -> str | None:
@@ -235,8 +272,8 @@ class _Wording:
         return (
             f"the local times of {self._count(len(changes.repeated))} exist twice, because the clocks go back on "
             f"{day}. The rows are not in the order of time, or too few to show when the clocks changed, so some may be "
-            "stored in the wrong hour. Pass them in the order in which they were measured, or with their offsets "
-            "from UTC"
+            "stored in the wrong hour. Pass the whole night in one call and in the order in which it was measured, "
+            "or pass the times with their offsets from UTC"
         )
 
     def collisions(self, count: int, series: str, rivals: Rows) -> str:
@@ -271,12 +308,24 @@ class _Wording:
             "device='sensor', prefix=...). If the last value is the right one, remove the earlier rows"
         )
 
+    def _place(self, numbers: Times) -> str:
+        # Python shows equal warnings only once. An exact time would repeat the warning for each row of a logger.
+        is_early = numbers[0] <= self.precision.latest
+        return f"on {self._text(int(numbers[0]))[:10]}" if is_early else "centuries ahead, and hide all newer values"
+
     def _count(self, count: int) -> str:
         total = len(self.times.values)
         return f"{count:,} of {total:,} {plural(total, 'row')}"
 
     def _text(self, time: int) -> str:
         return exact_time_text(time, self.zone, self.precision) or str(time)
+
+
+def _advice_on_fixed_zone(winter: str) -> str:
+    return (
+        f"If the logger has no summer time, give its zone, as in Session(..., time_zone='{winter}') or "
+        f"frame.tz_localize('{winter}'). {_ENDS_OF_INTERVALS}"
+    )
 
 
 def _conversion(unit: str, cluster: Precision) -> str:

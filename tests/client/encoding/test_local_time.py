@@ -36,7 +36,7 @@ near_changes = st.builds(
 def test_columns_and_statements_read_local_times_alike(zone, times):
     texts = [at.isoformat(timespec="milliseconds") for at in times]
     local_ms = np.array([np.datetime64(text, "ms") for text in texts], "datetime64[ms]").astype(np.int64)
-    assert [timestamp_of(text, ZoneInfo(zone)) for text in texts] == utc_times(local_ms, ZoneInfo(zone)).tolist()
+    assert [timestamp_of(text, ZoneInfo(zone)) for text in texts] == utc_times(local_ms, ZoneInfo(zone))[0].tolist()
 
 
 def test_one_rule_for_all_that_a_session_takes_and_gives(node: RunningNode):
@@ -105,8 +105,15 @@ def hours_of(times, local) -> str:
         ("02:58 02:59 02:00", "112", "112", False),
         ("02:00 02:59 02:58", "211", "211", False),
         ("02:59 02:00", "12", "12", False),
-        ("02:10 02:50", "11", "11", False),
-        ("02:11 02:10", "11", "11", False),
+        ("02:10 02:50", "11", "11", True),
+        ("02:11 02:10", "11", "11", True),
+        ("02:00 02:30 03:00 03:30", "2222", "2222", True),
+        ("03:30 03:00 02:30", "222", "222", True),
+        ("02:10 02:20 09:00", "112", "112", True),
+        ("01:30 02:00 02:30", "111", "111", False),
+        ("02:30", "1", "1", False),
+        ("02:30 08:30", "12", "12", False),
+        ("00:10 02:10 02:50 06:00", "1112", "1112", False),
         ("02:00 02:30 02:00 02:30", "1122", "1122", False),
         ("02:01 02:30 02:02 02:31", "1122", "1122", False),
         ("01:10 02:10 02:09 03:10", "1122", "1122", False),

@@ -20,7 +20,7 @@ from iotdb_cluster.apps.import_export.importer.series_types import type_for, uni
 from iotdb_cluster.apps.import_export.importer.sources.table import ignore_row
 from iotdb_cluster.apps.import_export.importer.survey import ImportProfile
 from iotdb_cluster.apps.import_export.importer.time_formats import zone_notes
-from iotdb_cluster.client.tables.local_times import offset_before_gap
+from iotdb_cluster.client.tables.local_times import offset_at, offset_before_gap
 from iotdb_cluster.sql.names import path_text
 from iotdb_cluster.types.messages.wording import counted
 from iotdb_cluster.types.paths import path_above
@@ -56,23 +56,7 @@ def summarise(survey: ImportProfile) -> Layout:
         )
     layout.lines = with_excluded(reader.fates, layout.emptied_lines)
     layout.account = account_of(layout.lines, reader.table.unit, "to store")
-    if (skipped := reader.times.hours.first_skipped) is not None:
-        winter = offset_before_gap(skipped // reader.precision.per_second, reader.times.zone)
-        layout.notes.append(
-            "some local times do not exist, because the clocks skip them. They are stored after the change, such as at "
-            f"{reader.format_time(skipped)}. If the logger has no summer time, pass --time-zone={winter}"
-        )
-    if reader.times.hours.is_guessed:
-        earlier = "second" if reader.times.hours.is_descending else "first"
-        layout.notes.append(
-            "the rows of the hour that the clocks repeat are not in the order of time. Of two equal times, the "
-            f"{earlier} is taken as summer time, and so is a single one"
-        )
-    elif reader.times.hours.is_unclear:
-        layout.notes.append(
-            "the order of the rows does not clearly show when the clocks went back: a row may be late or repeated. "
-            "Some rows of the repeated hour may then be stored an hour off. To be sure, give the times with offsets"
-        )
+    layout.notes += _notes_on_clock_changes(reader)
     if survey.rows:
         layout.first, layout.last = reader.format_time(survey.first), reader.format_time(survey.last)
         devices = {reader.keys[key].device for key in survey.used_keys} - {""}
@@ -82,6 +66,39 @@ def summarise(survey: ImportProfile) -> Layout:
         if reader.times.has_numbers and 0 <= survey.first < 365 * reader.precision.per_day:
             layout.notes.append(NOTE_ON_1970)
     return layout
+
+
+def _notes_on_clock_changes(reader: Reader) -> Iterator[str]:
+    """Yield notes on local times that may be stored an hour off because the clocks change."""
+    hours, zone, per_second = reader.times.hours, reader.times.zone, reader.precision.per_second
+    advice = "If the logger has no summer time, pass --time-zone="
+    if (time := hours.first_skipped) is not None:
+        yield (
+            "some local times do not exist, because the clocks skip them. They are stored after the change, such as at "
+            f"{reader.format_time(time)}. {advice}{offset_before_gap(time // per_second, zone)}"
+        )
+    elif (time := hours.doubts.not_repeated) is not None:
+        yield (
+            f"the clocks repeat an hour on {reader.format_time(time)[:10]}, but the local times do not. The rows "
+            f"before that change may be stored too early, with a false gap after them. {advice}"
+            f"{offset_at(time // per_second, zone)}"
+        )
+    if hours.doubts.is_out_of_order:
+        earlier = "second" if hours.is_descending else "first"
+        yield (
+            "the rows of the hour that the clocks repeat are not in the order of time. Of two equal times, the "
+            f"{earlier} is taken as summer time, and so is a single one"
+        )
+    elif hours.doubts.is_unclear:
+        yield (
+            "the order of the rows does not clearly show when the clocks went back: a row may be late or repeated. "
+            "Some rows of the repeated hour may then be stored an hour off. To be sure, give the times with offsets"
+        )
+    elif hours.doubts.is_partial:
+        yield (
+            "the rows begin in the hour that the clocks repeat, and are too few to show when the clocks went back. "
+            "Some may be stored an hour off. To be sure, join the files of that night, or give the times with offsets"
+        )
 
 
 def _notes_on_prefix(prefix: str, devices: set[str]) -> Iterator[str]:

@@ -120,7 +120,7 @@ class TimeReader:
         self.is_local |= is_local(first.type)
         times, bad = np.zeros(len(first), np.int64), mask_of(first.is_null())
         times[~bad] = times_of("time", pa.chunked_array([first.drop_null()]), UTC, self.precision)
-        return self._utc(times, devices) if self.is_local else times, bad
+        return self._utc_where(~bad, times, devices) if self.is_local else times, bad
 
     def read(self, texts: pa.Array, devices: pa.Array | None = None) -> tuple[Times, Mask]:
         """Convert texts to timestamps, and return a mask of the texts that are not timestamps."""
@@ -168,7 +168,7 @@ class TimeReader:
             if offset is not None:
                 has_offset[row], offsets[row] = True, offset // timedelta(seconds=1) * self.precision.per_second
         self.is_local |= not (has_offset | bad).all()
-        return np.where(has_offset, local - offsets, self._utc(local * ~has_offset, devices)), bad
+        return np.where(has_offset, local - offsets, self._utc_where(~has_offset & ~bad, local, devices)), bad
 
     def _times_of_day(self, first_day: date, texts: pa.Array, devices: pa.Array | None) -> tuple[Times, Mask]:
         if self._days is None:
@@ -205,7 +205,8 @@ class TimeReader:
             whole_ms = np.round(exact_ms / step_ms) * step_ms
             found_ms = np.where(abs(whole_ms - exact_ms) <= error_ms, whole_ms, found_ms)
         self.is_local = True
-        return self._utc(found_ms.astype(np.int64) * self.precision.per_ms, devices), mask_of(parts.is_null())
+        bad = mask_of(parts.is_null())
+        return self._utc_where(~bad, found_ms.astype(np.int64) * self.precision.per_ms, devices), bad
 
     def _parsed(self, texts: pa.Array, devices: pa.Array | None) -> tuple[Times, Mask]:
         """Read any mixture of numbers and dates as timestamps, and also return a mask of the bad strings."""
@@ -220,7 +221,7 @@ class TimeReader:
         is_real &= is_known & ~is_number
         is_local = is_real & ~has_offset
         self.is_local |= bool(is_local.any())
-        times = np.where(is_local, self._utc(local * is_local, devices), local - offsets * self.precision.per_second)
+        times = self._utc_where(is_local, local - offsets * self.precision.per_second * ~is_local, devices)
         if is_number.any():
             times[is_number], does_not_fit = self._exact(numbers.filter(pa.array(is_number)))
             is_number[is_number] = ~does_not_fit
@@ -254,6 +255,13 @@ class TimeReader:
         billionths = pc.utf8_slice_codeunits(digits, 0, 9).cast(pa.int64()).to_numpy()
         times += self.scaled(billionths)[0] // 10**9
         return np.where(mask_of(pc.equal(pc.struct_field(parts, "sign"), "-")), -times, times), too_large
+
+    def _utc_where(self, is_local: Mask, times: Times, devices: pa.Array | None) -> Times:
+        """Convert the marked times to UTC. The others stay as they are, and say nothing about the order of the rows."""
+        rows = np.flatnonzero(is_local)
+        converted = times.copy()
+        converted[rows] = self._utc(times[rows], None if devices is None else devices.take(rows))
+        return converted
 
     def _utc(self, local: Times, devices: pa.Array | None) -> Times:
         if self.zone is UTC:
