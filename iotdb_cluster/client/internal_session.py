@@ -10,6 +10,7 @@ from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import RequestError, StatusCode
 from iotdb_cluster.tls import Tls
 from iotdb_cluster.types.devices import STRONG_READS, DeviceScan
+from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.status.refused_writes import CAUSE_MAX_CHARACTERS, ONLY_WRITES, REPORTS_REFUSALS
 
 Route = Failover[Login]
@@ -104,17 +105,23 @@ class InternalSession(Session):
     def report_refusal(self, causes: Sequence[str], code: StatusCode = RequestError.code) -> None:
         """Add an entry to SHOW REFUSED WRITES. A failure is only logged, so that it cannot hide the refusal itself."""
         shown = [cause[:CAUSE_MAX_CHARACTERS].encode(errors="replace").decode() for cause in causes]
+        self._report("reportRefusal", shown, dict(self._forwarded), int(code))
+
+    def report_overwrites(self, points: int, finer_unit: Precision | None) -> None:
+        """Tell the node that lines of a request have overwritten each other, so that `status` warns of it.
+
+        A failure is only logged, because the request itself has succeeded.
+        """
+        self._report("reportOverwrites", points, finer_unit.value if finer_unit else "")
+
+    def _report(self, method: str, *arguments: object) -> None:
         try:
-            self._call(
-                "reportRefusal",
-                lambda at: (at, shown, dict(self._forwarded), int(code)),
-                check_answer=lambda answer: None,
-            )
+            self._call(method, lambda at: (at, *arguments), check_answer=lambda answer: None)
         except RequestError as error:
-            # Nodes before 0.4.0 lack this method. Most commands never log, and start faster without structlog.
+            # Nodes of earlier releases lack these methods. Most commands never log, and start faster without structlog.
             import structlog
 
-            structlog.get_logger().debug("refusal_not_reported", reason=error.message)
+            structlog.get_logger().debug("refusal_not_reported", method=method, reason=error.message)
 
 
 class TransferSession(InternalSession):

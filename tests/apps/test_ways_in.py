@@ -123,7 +123,8 @@ CASES = {
         [(T, 0.5), (T + 1, 1.5), (T, 2.5)],
         warned("1 of 3 rows would be overwritten.*its own device", [(T, 2.5), (T + 1, 1.5)]),
         {
-            "insert_row insert_statement line_protocol rest": specified(LAST_WINS, [(T, 2.5), (T + 1, 1.5)]),
+            "insert_row insert_statement rest": specified(LAST_WINS, [(T, 2.5), (T + 1, 1.5)]),
+            "line_protocol": warned("different values for one timestamp", [(T, 2.5), (T + 1, 1.5)]),
             "mqtt": warned("replaces the value of an earlier message", [(T, 2.5), (T + 1, 1.5)]),
             "import_csv": refused("1 of 3 rows would be overwritten"),
         },
@@ -133,9 +134,8 @@ CASES = {
         warned("2 of 4 rows would be overwritten.*timestamp_precision: us", FAST_KEPT),
         {
             ONLY_NUMBERS: CANNOT_SAY,
-            "insert_row insert_statement line_protocol": specified(
-                f"finer digits are cut off, and {LAST_WINS}", FAST_KEPT
-            ),
+            "insert_row insert_statement": specified(f"finer digits are cut off, and {LAST_WINS}", FAST_KEPT),
+            "line_protocol": warned("different values for one timestamp.*timestamp_precision: us", FAST_KEPT),
             "mqtt": warned("replaces the value of an earlier message.*send finer times", FAST_KEPT),
             "import_csv": refused("2 of 4 rows would be overwritten.*timestamp_precision: us"),
         },
@@ -286,7 +286,7 @@ def doors(tmp_path_factory):
             gateway(nodes) as http,
         ):
             session.execute(f"CREATE DATABASE root.{DATABASE}")
-            yield Doors(session, importer, subscriber, http, directory)
+            yield Doors(session, importer, subscriber, http, directory, node)
 
 
 def points_of(doors, device):

@@ -24,12 +24,14 @@ from iotdb_cluster.apps.mqtt.decoder import Decoder
 from iotdb_cluster.apps.mqtt.mapping import Mapping
 from iotdb_cluster.apps.mqtt.session import SubscriberSession
 from iotdb_cluster.apps.mqtt.sinks import ClusterSink
+from iotdb_cluster.client.admin.status import ask_cluster
 from iotdb_cluster.client.internal_session import TransferSession
 from iotdb_cluster.client.tables.mixed_rows import DeviceColumns
 from iotdb_cluster.errors import ValueRefused
 from iotdb_cluster.types.precision import Precision
 from tests.apps.gateway.rig import Http
 from tests.apps.mqtt.messages import message
+from tests.nodes.rig import RunningNode
 
 ZONE = "Europe/Berlin"
 DATABASE = "ways"
@@ -47,6 +49,7 @@ class Doors:
     subscriber: SubscriberSession
     http: Http
     directory: Path
+    node: RunningNode
 
 
 def _times(rows):
@@ -171,7 +174,11 @@ def line_protocol(doors, device, rows):
         f"{device.rpartition('.')[2]} {field(value)}beside=0 {time if are_numbers else pd.Timestamp(time).value}"
         for time, value in rows
     ]
-    return _answered(doors.http.post("/write", "\n".join(lines), db=DATABASE, precision="ms" if are_numbers else "n"))
+    before = doors.node.report().overwrites.points
+    _answered(doors.http.post("/write", "\n".join(lines), db=DATABASE, precision="ms" if are_numbers else "n"))
+    if doors.node.report().overwrites.points == before:
+        return []
+    return [problem.message for problem in ask_cluster(doors.node.meta_address).problems]
 
 
 def rest(doors, device, rows):

@@ -71,6 +71,15 @@ def test_questdb(http: Http, session: Session) -> None:
     assert [(NEW_YEAR_MS, 2615.54, 7, True)] == list(found)
 
 
+@pytest.mark.parametrize("text", ["a\nb", "a\r\nb", "C:\\dir", "C:\\", 'a\\, ="b'])
+def test_questdb_gets_its_tags_and_strings_back(http: Http, session: Session, text: str) -> None:
+    host, port = http.address
+    tag = repr(text) if "\n" in text else text  # No path can contain a line break.
+    with Sender.from_conf(f"http::addr={host}:{port};username=root;password=root;") as sender:
+        sender.row("notes", symbols={"tag": tag}, columns={"s": text}, at=TimestampNanos(NEW_YEAR_MS * 1_000_000))
+    assert [(NEW_YEAR_MS, text)] == list(session.query(f"SELECT s FROM root.metrics.notes.`{tag}`"))
+
+
 def test_the_shell_of_influxdb(http: Http, session: Session) -> None:
     assert shutil.which("influx"), "influx is missing: install Debian's influxdb-client"
     host, port = http.address

@@ -13,6 +13,7 @@ from typing import NamedTuple
 
 import numpy as np
 
+from iotdb_cluster.apps.line_protocol.overwrites import find_overwrites
 from iotdb_cluster.apps.line_protocol.parser import PRECISIONS, Batch, parse
 from iotdb_cluster.apps.line_protocol.recordings import Recordings
 from iotdb_cluster.apps.line_protocol.values import INT64
@@ -28,6 +29,7 @@ A larger body has so many values that the fixed costs of its request no longer m
 """
 
 _NO_TIME_NS = INT64.start
+_LINE = re.compile(rb"^[ \t\r]*+[^\s#]", re.MULTILINE)
 _OPEN_STRING = re.compile(rb'="(?:[^"\\\n]|\\[^\n])*+(?!")')
 
 
@@ -56,20 +58,21 @@ def write_joined(
 ) -> list[Outcome | RequestError | None]:
     """Write several request bodies together, and return for each what `LineWriter.write` would return or raise.
 
-    All bodies must have passed `is_joinable`. The outcomes contain only the refusals, not the counts.
+    All bodies must have passed `is_joinable`. The outcomes contain the refusals and overwrites, but no counts.
 
     None means that nothing of the body was written, and that the caller must write it alone. That happens if the parser
-    refuses one of its lines, because the refusal may depend on the rest of the body.
+    refuses one of its lines, because the refusal may depend on the rest of the body, and if the body has no lines.
     """
     results: list[Outcome | RequestError | None] = [None] * len(bodies)
-    chosen = list(range(len(bodies)))
-    joined = _Joined(bodies, precision, session.precision)
-    while joined.doubtful:
-        chosen = [position for at, position in enumerate(chosen) if at not in joined.doubtful]
-        if not chosen:
-            return results
+    chosen = [position for position, body in enumerate(bodies) if _LINE.search(body.data)]
+    while chosen:
         joined = _Joined([bodies[position] for position in chosen], precision, session.precision)
-    outcome = Outcome(failures={})
+        if not joined.doubtful:
+            break
+        chosen = [position for at, position in enumerate(chosen) if at not in joined.doubtful]
+    else:
+        return results
+    outcome = Outcome(failures={}, stored=[])
     try:
         path = writer.paths.database_path(session, database, policy)
         row_errors = [writer.write_batch(session, path, batch, outcome) for batch in joined.batches]
@@ -88,6 +91,7 @@ class _Joined:
     def __init__(self, bodies: Sequence[Body], precision: str, cluster: Precision) -> None:
         texts = [body.data if body.data.endswith(b"\n") else body.data + b"\n" for body in bodies]
         self._first_lines = list(accumulate([text.count(b"\n") for text in texts], initial=1))[:-1]
+        self._cluster = cluster
         now_ns = bodies[-1].arrival_ns
         # The times of one request must not excuse those of another.
         no_recordings = Recordings(tuple, PRECISIONS[precision], now_ns)
@@ -100,10 +104,12 @@ class _Joined:
         return bisect_right(self._first_lines, line) - 1
 
     def _with_arrivals(self, batch: Batch, bodies: Sequence[Body], cluster: Precision) -> Batch:
-        times = batch.rows.times.copy()
-        for row in np.flatnonzero(times == cluster.from_ns(_NO_TIME_NS)).tolist():
-            times[row] = cluster.from_ns(bodies[self._body_of(batch.line_numbers[row])].arrival_ns)
-        return replace(batch, rows=replace(batch.rows, times=times))
+        assert batch.times_ns is not None, "the parser keeps the exact timestamps"
+        times_ns = batch.times_ns.copy()
+        for row in np.flatnonzero(times_ns == _NO_TIME_NS).tolist():
+            times_ns[row] = bodies[self._body_of(batch.line_numbers[row])].arrival_ns
+        times = times_ns // (10**9 // cluster.per_second)
+        return replace(batch, rows=replace(batch.rows, times=times), times_ns=times_ns)
 
     def divided(
         self, outcome: Outcome, row_errors: Sequence[dict[int, RequestError]], may_write: Callable[[], bool | None]
@@ -118,6 +124,8 @@ class _Joined:
             own_line = line - self._first_lines[body] + 1
             outcomes[body].refused[own_line] = reason
             outcomes[body].codes[own_line] = outcome.codes[line]
+        for body, overwrites in find_overwrites(outcome.stored or (), self._cluster, self._first_lines).items():
+            outcomes[body].overwrites = overwrites
         results: list[Outcome | RequestError] = list(outcomes)
         if any(row_errors):
             errors_of: list[list[RequestError | None]] = [[] for _ in outcomes]

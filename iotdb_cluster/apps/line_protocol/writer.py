@@ -9,6 +9,7 @@ from typing import NamedTuple
 
 import numpy as np
 
+from iotdb_cluster.apps.line_protocol.overwrites import Overwrites, StoredRows, find_overwrites
 from iotdb_cluster.apps.line_protocol.parser import Batch, parse
 from iotdb_cluster.apps.line_protocol.paths import DevicePaths
 from iotdb_cluster.apps.line_protocol.values import add_reason
@@ -67,11 +68,21 @@ class Outcome:
 
     A caller that can store such values in other series passes an empty list.
     """
+    stored: list[StoredRows] | None = None
+    """The rows that the cluster has stored. A caller that looks for `overwrites` passes an empty list."""
+    overwrites: Overwrites | None = None
+    """The points that later lines of the same request have overwritten with other values, if there are any."""
 
     @property
     def code(self) -> StatusCode:
         """The status of one of the refusals, for the metrics."""
         return next(reversed(self.codes.values()), RequestError.code)
+
+    def note_stored(self, rows: MixedRows, batch: Batch, places: Positions) -> None:
+        """Count the points of rows that the cluster has stored. `places` has the position of each row in `batch`."""
+        self.points += int(rows.shapes.widths[rows.shape_of].sum())
+        if self.stored is not None:
+            self.stored.append(StoredRows(rows, batch, places))
 
     def note_failures(self, errors: Mapping[int, RequestError]) -> None:
         """Record transient errors by line number, or raise the first one if the caller does not collect them."""
@@ -114,24 +125,43 @@ class LineWriter:
         self.paths = paths or DevicePaths()
         self._may_pass = may_pass
 
-    def write(self, session: Session, database: str, data: bytes, precision: str = "ns", policy: str = "") -> Outcome:
+    def write(
+        self,
+        session: Session,
+        database: str,
+        data: bytes,
+        precision: str = "ns",
+        policy: str = "",
+        *,
+        is_of_questdb: bool = False,
+    ) -> Outcome:
         """Parse and write line protocol, and return which lines were refused. `data` must consist of whole lines.
 
-        For each series and timestamp, the last value counts. Raises `RequestError` if the user may write nowhere in the
-        database, or if the lines should be sent again. Sending them again is harmless even if some were written, except
-        that a line without a timestamp then gets a new one, and may be stored twice.
+        For each series and timestamp, the last value counts, and the outcome reports the values that it replaces.
+        Raises `RequestError` if the user may write nowhere in the database, even if `data` has no lines, or if the
+        lines should be sent again. Sending them again is harmless even if some were written, except that a line without
+        a timestamp then gets a new one, and may be stored twice.
         """
         path = self.paths.database_path(session, database, policy)
-        outcome = Outcome()
+        stored: list[StoredRows] = []
+        outcome = Outcome(stored=stored)
         row_errors: list[RequestError] = []
         row_count = 0
         now_ns = time.time_ns()
-        for batch in parse(data, precision, now_ns, session.precision, recent_ns=now_ns):
+        for batch in parse(data, precision, now_ns, session.precision, recent_ns=now_ns, is_of_questdb=is_of_questdb):
             outcome.line_count += batch.line_count
             outcome.refused |= batch.refused
             row_count += len(batch.rows)
             row_errors += self.write_batch(session, path, batch, outcome).values()
         check_permitted(row_errors, row_count, partial(self.paths.may_write, session, path))
+        # Tools test their settings with an empty write.
+        if not outcome.line_count and self.paths.may_write(session, path) is False:
+            raise RequestError(
+                f"this user may write nowhere in {path}: correct the name of the database, or grant the user the "
+                "privilege INSERT_TIMESERIES on it",
+                code=StatusCode.NO_PERMISSION_ERROR,
+            )
+        outcome.overwrites = find_overwrites(stored, session.precision).get(0)
         return outcome
 
     def write_batch(self, session: Session, path: str, batch: Batch, outcome: Outcome) -> dict[int, RequestError]:
@@ -142,7 +172,7 @@ class LineWriter:
         """
         rows, places, errors, refused = self._send(session, path, batch, outcome)
         if not errors and not refused:
-            outcome.points += int(rows.shapes.widths[rows.shape_of].sum())
+            outcome.note_stored(rows, batch, places)
             return {}
         failed = {row: error for row, error in refused.items() if self._may_pass(error)}
         outcome.note_failures({batch.line_numbers[places[row]]: error for row, error in failed.items()})
@@ -156,9 +186,8 @@ class LineWriter:
         if doubtful:
             is_done[:] = [device not in doubtful for device in rows.devices]
         errors |= {int(places[row]): error for row, error in refused.items() if is_done[row]}
-        widths = rows.shapes.widths[rows.shape_of]
-        widths[list(refused)] = 0
-        outcome.points += int(widths[is_done].sum())
+        written = np.setdiff1d(is_done.nonzero()[0], np.array(list(refused), np.intp))
+        outcome.note_stored(rows.take(written), batch, places[written])
         if doubtful:
             values, origins = rows.take((~is_done).nonzero()[0]).single_values()
             self._write_values(session, path, values, places[~is_done][origins].tolist(), batch, outcome)
@@ -202,7 +231,8 @@ class LineWriter:
         refused = _refused(session, values)
         failed = {batch.line_numbers[origins[row]]: error for row, error in refused.items() if self._may_pass(error)}
         outcome.note_failures(failed)
-        outcome.points += len(values) - len(refused)
+        written = np.delete(np.arange(len(values)), list(refused))
+        outcome.note_stored(values.take(written), batch, np.array(origins, np.intp)[written])
         moved: dict[int, str] = {}
         for row, error in refused.items():
             is_taken = error.code == StatusCode.PATH_ALREADY_EXIST_ERROR

@@ -1,4 +1,4 @@
-"""Finds points that overwrite each other, for both `Session` and the command `import`.
+"""Finds points that overwrite each other, for `Session`, the command `import` and the gateway.
 
 A series holds one value per timestamp, and the last one that is written wins. Two points *collide* if they have the
 same series and timestamp. That only loses data if their values differ.
@@ -13,8 +13,6 @@ from numpy.typing import NDArray
 from iotdb_cluster.storage.columns.frames import Mask
 from iotdb_cluster.storage.columns.values import Times
 from iotdb_cluster.types.precision import Precision
-
-_UNIT_NAMES = {Precision.MS: "millisecond", Precision.US: "microsecond"}
 
 
 def find_replaced(times: Times, *keys: NDArray[Any]) -> tuple[NDArray[np.intp], Mask]:
@@ -72,11 +70,3 @@ def unit_that_keeps_apart(times_ns: Sequence[int], cluster: Precision) -> Precis
     rests = [time % (10**9 // cluster.per_second) for time in times_ns]
     finer = (unit for unit in (Precision.US, Precision.NS) if unit.per_second > cluster.per_second)
     return next((unit for unit in finer if 1 < len(rests) == len(set(map(unit.from_ns, rests)))), None)
-
-
-def advice_on_unit(present: Precision, finer: Precision, action: str) -> str:
-    """Explain a collision of times that only a finer unit keeps apart. `action` is such as "import the file"."""
-    return (
-        f"Their times differ only below the {_UNIT_NAMES[present]}, which is the unit of this cluster. "
-        f"To keep them all, {action} into a new cluster with the setting timestamp_precision: {finer.value}"
-    )

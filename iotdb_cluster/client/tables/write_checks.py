@@ -13,7 +13,6 @@ import numpy as np
 from numpy.typing import NDArray
 
 from iotdb_cluster.client.tables.collisions import (
-    advice_on_unit,
     find_replaced,
     rows_that_share_a_time,
     unit_that_keeps_apart,
@@ -32,6 +31,7 @@ from iotdb_cluster.storage.columns.mistaken_units import UNITS_NS
 from iotdb_cluster.storage.columns.values import Times
 from iotdb_cluster.types.dates.datetimes import exact_time_text
 from iotdb_cluster.types.dates.digit_dates import digit_date_format
+from iotdb_cluster.types.messages.overwrites import advice_on_unit
 from iotdb_cluster.types.messages.wording import plural
 from iotdb_cluster.types.paths import series_path, stored_node, stored_path
 from iotdb_cluster.types.precision import Precision

@@ -13,6 +13,7 @@ from iotdb_cluster.cluster.replication.group_client import GroupClient
 from iotdb_cluster.errors import Overloaded, SlotMoving
 from iotdb_cluster.server.query.caches import QueryCaches
 from iotdb_cluster.server.query.context import BATCH_DIVISOR, QueryContext
+from iotdb_cluster.server.query.overwrite_log import OverwriteLog
 from iotdb_cluster.server.query.refusal_log import RefusalLog
 from iotdb_cluster.server.query.remote.calls import FragmentCalls, ReadRequest
 from iotdb_cluster.types.helpers.sizes import MIB
@@ -38,6 +39,7 @@ class NodeParts:
     agreed_time_ns: Callable[[], int]
     """A function that estimates the time on which most nodes agree, while there are jobs or continuous queries."""
     refusals: RefusalLog
+    overwrites: OverwriteLog
     caches: QueryCaches = field(default_factory=QueryCaches)
     remote_query_ids: Iterator[int] = field(default_factory=lambda: count(1))
     """A source of ids for the readers that this node opens on other nodes."""

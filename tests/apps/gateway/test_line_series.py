@@ -13,7 +13,7 @@ from iotdb_cluster.errors import RemoteError
 from iotdb_cluster.protocol.wire.codec import ApplicationError
 from iotdb_cluster.server.requests import databases
 from iotdb_cluster.types.paths import stored_path
-from tests.apps.gateway.rig import Http
+from tests.apps.gateway.rig import ROOT, Http
 
 
 def write(http: Http, database: str, lines: str, **more: str) -> str:
@@ -240,3 +240,21 @@ def test_a_claim_is_answered_with_its_additions_unless_another_writer_has_change
     assert (None, [("b", "area")]) == (names(second.found), names(second.added))
     late = claim("b", first.version, key="zone")
     assert ([("a", "area"), ("b", "area")], None) == (names(late.found), names(late.added))
+
+
+@pytest.mark.parametrize(
+    ("agent", "names_database", "tag", "string"),
+    [
+        ("questdb/python/6.0.0", False, "C:\\dir", "a\nb"),
+        ("Go-http-client/1.1", False, "C:\\dir", "a\nb"),
+        (None, False, "C:\\dir", "a\nb"),
+        (None, True, "C:\\\\dir", "a\\\nb"),
+        ("curl/8.5.0", False, "C:\\\\dir", "a\\\nb"),
+    ],
+)
+def test_only_clients_of_questdb_get_its_escapes(http, session, database, agent, names_database, tag, string):
+    headers = ROOT | ({"User-Agent": agent} if agent else {})
+    parameters = {"db": "metrics"} if names_database else {}
+    body = f'{database},path=C:\\\\dir s="a\\\nb"'
+    assert 204 == http.post("/write", body, headers=headers, **parameters).status
+    assert [string] == [value for _, value in session.query(f"SELECT s FROM root.metrics.{database}.`{tag}`")]

@@ -163,6 +163,7 @@ def test_only_a_user_who_may_write_nowhere_in_the_database_gets_403(
 
     assert [204, 400, 400] == [write("press,line=a v=1"), write("oven v=1"), write("oven,line=a v=1")]
     assert [403, 403] == [write("press v=1", "other"), write("press v=1\nbroken", "other")]
+    assert [204, 403, 403] == [write(""), write("", "other"), write("\n", "other")]
     assert 400 == write("press,machine=b v=1")
     grant = f"GRANT USER {user} PRIVILEGES INSERT_TIMESERIES ON root.{database}.`press,machine`"
     assert 1 == len(listed(session, grant))

@@ -23,10 +23,10 @@ class Line(NamedTuple):
     fields: dict[str, Any]
 
 
-def parsed(body: str | bytes, precision: str = "ms") -> tuple[dict[int, Line], dict[int, str]]:
+def parsed(body: str | bytes, precision: str = "ms", **options: bool) -> tuple[dict[int, Line], dict[int, str]]:
     """The lines that have values, and the reasons for refusals, both by line number."""
     lines, refused = {}, {}
-    for batch in parse(body if isinstance(body, bytes) else body.encode(), precision, NOW_MS * 1_000_000):
+    for batch in parse(body if isinstance(body, bytes) else body.encode(), precision, NOW_MS * 1_000_000, **options):
         rows = batch.rows
         refused |= batch.refused
         for row, number in enumerate(batch.line_numbers):
@@ -389,3 +389,22 @@ def test_a_device_with_an_unset_clock_does_not_hide_a_forgotten_precision(unset_
 def test_a_single_elapsed_time_is_accepted_in_the_unit_that_its_refusal_names():
     assert [1_200 * SECOND_NS] == refused_times([("run", 1_200 * SECOND_NS)])
     assert [] == refused_times([("run", 1_200_000)], precision="ms")
+
+
+def as_questdb_sends(text, special):
+    return "".join(f"\\{each}" if each in f"{special}\\\r\n" else each for each in text)
+
+
+@given(st.lists(st.text('\\\n\r", =an#ä', min_size=1, max_size=5), min_size=3, max_size=3))
+def test_the_tags_and_strings_of_questdb_arrive_unchanged(texts):
+    first, last, string = texts
+    head = f"m,a={as_questdb_sends(first, ', =')},b={as_questdb_sends(last, ', =')}"
+    line = '{} s="{}",v=1 5\n'.format(head, as_questdb_sends(string, '"'))
+    expected = Line(Head("m", ("a", "b"), (first, last)), 5, {"s": string, "v": 1.0})
+    assert ({1: expected, 2: expected}, {}) == parsed(2 * line, is_of_questdb=True)
+
+
+@pytest.mark.parametrize("fields", ["a\\\nb=1", "a\\\\b=1", "a=1\\\n2", 'a=1,b="\\\n'])
+def test_an_escape_of_questdb_outside_tags_and_strings_refuses_only_its_line(fields):
+    lines, refused = parsed(f"m {fields} 5\nm v=1 6", is_of_questdb=True)
+    assert ({2}, {1}) == (set(lines), set(refused))

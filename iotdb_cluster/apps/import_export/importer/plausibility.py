@@ -15,9 +15,10 @@ from iotdb_cluster.apps.import_export.importer.sources.table import ignore_row
 from iotdb_cluster.apps.import_export.importer.survey import ImportProfile
 from iotdb_cluster.apps.import_export.importer.time_columns import TIME_NAMES, YEAR_S, advice_on_start
 from iotdb_cluster.apps.import_export.importer.time_formats import time_cells, time_reader
-from iotdb_cluster.client.tables.collisions import advice_on_unit, unit_that_keeps_apart
+from iotdb_cluster.client.tables.collisions import unit_that_keeps_apart
 from iotdb_cluster.client.tables.local_times import offset_before_gap, zone_that_repeats
 from iotdb_cluster.errors import ValueRefused
+from iotdb_cluster.types.messages.overwrites import advice_on_unit
 from iotdb_cluster.types.messages.wording import plural
 from iotdb_cluster.types.precision import Precision
 
