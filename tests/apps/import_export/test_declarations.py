@@ -33,6 +33,62 @@ def test_a_later_part_keeps_its_own_zone(read, monkeypatch, size, label, later):
     assert ms("2024-03-30 10:00", "2024-04-01 10:00") == read(text, time_zone="UTC").times[:2]
 
 
+@pytest.mark.parametrize("size", [10, 1_000])
+@pytest.mark.parametrize(
+    ("heading", "row"),
+    [("time,a,b", "{time},1,2"), ("time,a", "{time},1"), ("n,time,a", "7,{time},1"), ("who,time,a", "x,{time},1")],
+)
+@pytest.mark.parametrize(
+    "settings",
+    [
+        "Start,{time}",
+        "Start,{time},",
+        "Start time: {time},channel {day}",
+        "{time}",
+        "Tester,T{day}\nOperator,{name}\n\nDate,2024-03-{day}\nCell,{name},{day}",
+    ],
+)
+def test_the_settings_of_a_later_part_may_have_other_values(read, monkeypatch, size, heading, row, settings):
+    monkeypatch.setattr(csv_table, "PIECE_BYTES", size)
+    part = f"{settings}\n{heading}\n{row}\n" + row.replace("{time}", "{time}:30") + "\n"
+    parts = [part.format(time=f"2024-03-{day} 10:00", day=day, name=name) for day, name in ((14, "Al"), (15, "Bo"))]
+    store = read("".join(parts))
+    assert read(parts[0]).times + read(parts[1]).times == store.times
+    assert (4, "".join(parts).count("\n")) == (len(store.times), sum(store.result.lines.values()))
+
+
+def test_only_a_later_part_may_have_settings(read):
+    assert 2 == len(read("time,a,b\n2024-03-14,1,2\nStart,2024-03-15 10:00\ntime,a,b\n2024-03-15,1,2\n").times)
+
+
+@pytest.mark.parametrize("size", [10, 1_000])
+@pytest.mark.parametrize(
+    ("lines_between", "bad_line"),
+    [
+        ("Start,2024-03-15 10:00\n", 4),
+        ("2024-03-14 10:05,1\nStart,2024-03-15 10:00\ntime,a,b\n", 4),
+        ("Start,2024-03-15 10:00\n2024-03-14 10:05,1\ntime,a,b\n", 5),
+        ("NaT,1,2\ntime,a,b\n", 4),
+    ],
+)
+def test_a_bad_row_is_not_taken_for_a_setting(read, monkeypatch, tmp_path, size, lines_between, bad_line):
+    monkeypatch.setattr(csv_table, "PIECE_BYTES", size)
+    text = f"Start,2024-03-14 10:00\ntime,a,b\n2024-03-14 10:00,1,2\n{lines_between}2024-03-15 10:00,1,2\n"
+    for last_part in ("", "time,a,b\n"):
+        assert [bad_line] == [line for line, _ in read(text + last_part, bad_rows=tmp_path / "bad.csv").bad]
+
+
+def test_another_header_is_not_taken_for_a_setting(read, tmp_path):
+    text = "time,a\n2024-03-14,1\n2024-03-15,1\ntime,a,b\n2024-03-16,1,2\ntime,a\n2024-03-17,1\n"
+    with pytest.raises(ValueRefused, match="line 4: 'time,a,b' is another header"):
+        read(text, bad_rows=tmp_path / "bad.csv")
+
+
+def test_a_setting_at_the_end_of_a_file_is_a_bad_row(read):
+    with pytest.raises(ValueRefused, match="line 4: it begins like a setting"):
+        read("Start,2024-03-14 10:00\nn,time,a\n1,2024-03-14 10:00,1\nStart,2024-03-15 10:00,\n")
+
+
 def test_a_zone_that_a_later_part_only_mentions_must_agree(read):
     with pytest.raises(ValueRefused, match="says 'Times in UTC', but its times would be read in Europe/Berlin"):
         read(f"{WINTER}Times in UTC\n{SUMMER}", zone=BERLIN)

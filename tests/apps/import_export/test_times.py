@@ -378,3 +378,38 @@ def test_times_without_a_year_go_on_over_new_year(read, monkeypatch, step, year)
 def test_an_incomplete_time_is_never_completed_by_a_guess(read, time, options, message):
     with pytest.raises(ValueRefused, match=message):
         read(file_of("time", time), **options)
+
+
+@pytest.mark.parametrize("between", [" ", "_", "T", ";"])
+@pytest.mark.parametrize(
+    ("form", "clocks", "expected"),
+    [
+        ("%H%M%S%f", ["0", "250", "13000000", "130000500"], ["00:00", "00:00:00.25", "01:30", "13:00:00.5"]),
+        ("%H%M%S%f", ["13000000", "93000500"], ["01:30", "09:30:00.5"]),
+        ("%H%M%S%f", ["13000000", "13070050"], ["13:00", "13:07:00.5"]),
+        ("%H%M%S%f", ["9300050", "13070050"], ["09:30:00.5", "13:07:00.5"]),
+        ("%H%M%S%f", ["0130005", "130000250"], ["01:30:00.5", "13:00:00.25"]),
+        ("%H%M%S%f", ["13000250000", "130000000000"], ["01:30:00.25", "13:00"]),
+        ("%H%M%S%3f", ["13000000"], ["01:30"]),
+        ("%H%M%S.%f", ["13000.5", "130000.25"], ["01:30:00.5", "13:00:00.25"]),
+        ("%H%M", ["130", "1300"], ["01:30", "13:00"]),
+    ],
+)
+def test_a_compact_clock_with_a_fraction_may_lack_its_leading_zeros(read, between, form, clocks, expected):
+    text = file_of("date;time" if between == ";" else "time", *(f"2024-03-14{between}{clock}" for clock in clocks))
+    store = read(text, time_format=f"%Y-%m-%d{between.replace(';', ' ')}{form}")
+    assert ms(*(f"2024-03-14 {clock}" for clock in expected)) == store.times
+
+
+@pytest.mark.parametrize("day", ["%Y%m%d ", "%Y%m%d"])
+@pytest.mark.parametrize("bad", ["240100000", "250000000", "106100000"])
+def test_a_compact_clock_that_does_not_exist_is_a_bad_row(read, day, bad):
+    date, form = day.replace("%Y%m%d", "20240310"), f"{day}%H%M%S%f"
+    good = [f"{date}235959000", f"{date}240000000"]
+    assert ms("2024-03-10 23:59:59", "2024-03-11") == read(file_of("time", *good), time_format=form).times
+    with pytest.raises(ValueRefused, match=f"line 4, .*{bad}' is not a time"):
+        read(file_of("time", *good, date + bad), time_format=form)
+
+
+def test_a_compact_clock_with_too_many_digits_is_no_time():
+    assert [TEN, None] == times_of("20240201 100000000", "20240201 1000000000", form="%Y%m%d %H%M%S%3f")

@@ -204,3 +204,22 @@ def test_the_guard_of_an_export_is_removed_unless_it_is_switched_off(read):
     text = table(x=["'=1+1", "''-5", "'quoted'"])
     assert ["=1+1", "'-5", "'quoted'"] == read(text).values["x"]
     assert ["'=1+1", "''-5", "'quoted'"] == read(text, guard=False).values["x"]
+
+
+@pytest.mark.parametrize(
+    ("cells", "expected"),
+    [
+        (["+ 21.5", "-  3.25", "+ 0", "7"], [21.5, -3.25, 0, 7]),
+        (["+ 21,5", "− 3,25"], [21.5, -3.25]),
+        (["+ 1.5E+01 V", "- 2.5E-01 V"], [15, -0.25]),
+        (["+ 21.5", "- 999", "-", "+ 999.0"], [21.5]),
+    ],
+)
+def test_blanks_may_follow_the_sign(read, cells, expected):
+    rows = "".join(f"2024-03-14 10:0{minute};{cell};{cell}\n" for minute, cell in enumerate(cells))
+    assert {"a": expected, "b": expected} == read(f"time;a;b\n{rows}", no_value=["-999", "999"]).values
+
+
+def test_decimal_commas_between_blanks_separate_no_cells(read):
+    text = "time temp size\n1710410400   20,5   0,25\n1710410460   21,5   0,5\n"
+    assert {"temp": [20.5, 21.5], "size": [0.25, 0.5]} == read(text).values

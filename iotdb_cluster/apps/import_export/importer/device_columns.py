@@ -115,7 +115,7 @@ def _candidates(layout: Layout, columns: dict[str, pa.Array], free_count: int) -
             layout.device_columns = [name]
             return []
         is_names = not is_paths and 2 * sum(
-            bool(re.match(r"\s*(?:[-+.]?\d[^a-zA-Z]*|true|false)$", text, re.IGNORECASE)) for text in texts
+            bool(re.match(r"\s*(?:[-+.]? *\d[^a-zA-Z]*|true|false)$", text, re.IGNORECASE)) for text in texts
         ) < len(texts)
         is_likely = is_names and has_value_word and _NAME_WORD.fullmatch(name) is not None
         # A file that is sorted by name may show only one in its first rows.

@@ -33,8 +33,8 @@ from iotdb_cluster.apps.import_export.importer.influx_tags import InfluxTags
 from iotdb_cluster.apps.import_export.importer.layout import INFLUX, IOTDB, STORED_AS, TOOL, Layout, shown
 from iotdb_cluster.apps.import_export.importer.sources.iotdb_export import NAN
 from iotdb_cluster.apps.import_export.importer.sources.later_parts import LaterParts
-from iotdb_cluster.apps.import_export.importer.sources.other_lines import OtherLines, TextTable
 from iotdb_cluster.apps.import_export.importer.sources.table import BadRow, Batch, Table, UnreadableRow
+from iotdb_cluster.apps.import_export.importer.sources.unread_lines import UnreadLine, UnreadLines
 from iotdb_cluster.apps.import_export.importer.time_formats import time_cells, time_reader
 from iotdb_cluster.apps.import_export.tool_form import unquoted
 from iotdb_cluster.client.encoding.time_texts import cast_in_zone, format_timestamp
@@ -47,6 +47,7 @@ from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.schema import DataType
 
 _BETWEEN_NAMES = "\x1f"
+_LONE_SETTING = "it begins like a setting above the header, but no header follows it"
 _GAPS_AMONG_STRINGS = frozenset(["\\N", " "])
 """The strings that SQL dumps and HOBO loggers write into empty cells.
 
@@ -152,22 +153,14 @@ class Reader:
         rows, such as comments and repeated headers, are skipped.
         """
         self.times.rewind()
-        header = self.table.header if isinstance(self.table, TextTable) else None
-        fates = Counter(header.fates if header else ())
-        other_lines = OtherLines(header, self.layout) if header else None
-        parts = LaterParts(header, self.layout.separator) if header and not self.layout.is_of_influxdb else None
-        self.later_parts = parts
+        lines = UnreadLines(self.table, self.layout, on_bad or self._refuse)
+        self.later_parts, fates = lines.parts, lines.fates
         unread: list[tuple[int, Sequence[str], str]] = []
 
         def judge_unread(good_rows_above: Callable[[int], int]) -> None:
             # In file order, another header is noticed before the rows that it makes unreadable.
             for number, cells, reason in sorted(unread, key=lambda record: record[0]):
-                fate = other_lines.fate_of(number, cells) if other_lines else self._fate_without_header(cells)
-                fates[fate] += 1
-                if parts:
-                    parts.take(number, cells, fate, fates[Fate.STORED] + good_rows_above(number))
-                if fate is Fate.REFUSED:
-                    (on_bad or self._refuse)(number, cells, reason)
+                lines.take(UnreadLine(number, cells, reason, fates[Fate.STORED] + good_rows_above(number)))
             unread.clear()
 
         for batch in self.table.batches(lambda *record: unread.append(record)):
@@ -181,24 +174,21 @@ class Reader:
                 )
                 advice = f"column {place + 1} has a value but no name; pass --names or {self.layout.skipping(place)}"
                 faults = dict.fromkeys(np.flatnonzero(mask_of(filled)).tolist(), advice) | faults
+            if labels := lines.setting_labels:
+                are_settings = mask_of(pc.is_in(batch.columns[0], value_set=pa.array(labels)))
+                faults = dict.fromkeys(np.flatnonzero(are_settings).tolist(), _LONE_SETTING) | faults
             values = [each for column in self.readings for each in self._values(column, batch, keys, faults)]
             unread.extend((*batch.record(row), reason) for row, reason in faults.items())
             judge_unread(partial(_good_rows_above, batch, sorted(faults)))
             fates.update(batch.fates)
             fates[Fate.STORED] += len(times) - len(faults)
+            lines.pass_rows(fates[Fate.STORED])
             rows = Rows(batch, np.arange(len(times)), times, keys, values)
             if len(faults) < len(times):
                 yield rows.take(np.delete(rows.places, list(faults))) if faults else rows
         judge_unread(lambda line: 0)
-        if other_lines:
-            other_lines.finish(fates)
-        if parts:
-            parts.finish(fates[Fate.STORED])
+        lines.finish()
         self.fates = fates
-
-    @staticmethod
-    def _fate_without_header(cells: Sequence[str]) -> Fate:
-        return Fate.REFUSED if any(cells) else Fate.BLANK
 
     def _refuse(self, number: int, cells: Sequence[str], reason: str) -> None:
         where = f"{self.layout.file}, {self.table.unit} {number}{',' if reason.startswith('column') else ':'}"

@@ -27,6 +27,7 @@ from iotdb_cluster.apps.import_export.importer.cells.times import (
     parse_time,
 )
 from iotdb_cluster.apps.import_export.importer.columns import is_series_heading
+from iotdb_cluster.apps.import_export.importer.compact_clocks import with_places
 from iotdb_cluster.apps.import_export.importer.layout import Layout, listed, quoted
 from iotdb_cluster.client.tables.time_units import unit_of
 from iotdb_cluster.errors import ValueRefused
@@ -326,8 +327,8 @@ def _counts_up(column: pa.Array) -> bool:
 
 
 def _fit(pattern: str, columns: list[pa.Array]) -> bool:
-    """True if some of the first rows have this format of `strptime`."""
-    return (
-        all(map(first_texts, columns))
-        and not TimeReader(UTC, pattern, year=LEAP_YEAR).read(as_texts([c[:5] for c in columns]))[1].all()
+    """True if some of the first rows have this format of `strptime`, with or without their leading zeros."""
+    readers = [TimeReader(UTC, form, year=LEAP_YEAR) for form in {pattern, with_places(pattern, 3)}]
+    return all(map(first_texts, columns)) and not all(
+        reader.read(as_texts([column[:5] for column in columns]))[1].all() for reader in readers
     )

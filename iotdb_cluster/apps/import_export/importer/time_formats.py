@@ -25,6 +25,7 @@ from iotdb_cluster.apps.import_export.importer.cells.times import (
     is_pattern,
 )
 from iotdb_cluster.apps.import_export.importer.cells.times_of_day import likely_steps
+from iotdb_cluster.apps.import_export.importer.compact_clocks import OPEN_FRACTION, find_fraction_digits
 from iotdb_cluster.apps.import_export.importer.layout import Layout, printable, shown
 from iotdb_cluster.apps.import_export.importer.sources.table import Table, ignore_row
 from iotdb_cluster.apps.import_export.importer.stated_orders import stated_order
@@ -79,6 +80,9 @@ def find_times(layout: Layout, table: Table, sample: Sequence[pa.Array], zone: s
     if sample and not layout.time_format:
         layout.time_format = day_of_year_pattern(places, layout.headings, sample)
     _check_format(layout)
+    pieces = (as_texts(time_cells(layout, batch.columns)) for batch in table.batches(ignore_row))
+    if OPEN_FRACTION in layout.time_format:
+        find_fraction_digits(layout, pieces)
     if layout.time_format or not sample or (len(places) == 1 and pa.types.is_temporal(sample[places[0]].type)):
         return
     texts = as_texts(time_cells(layout, sample))
@@ -94,7 +98,6 @@ def find_times(layout: Layout, table: Table, sample: Sequence[pa.Array], zone: s
     if numbers and content not in (Content.MOMENT, Content.DATE):
         layout.time_format = EXCEL if are_excel_days(numbers, heading) else unit_of(numbers[0])
         return
-    pieces = (as_texts(time_cells(layout, batch.columns)) for batch in table.batches(ignore_row))
     stated = stated_order(description, texts) or stated_order(layout.date_form_above, texts)
     try:
         layout.time_format = stated or order_of(pieces)

@@ -1,18 +1,19 @@
 """Reads times in a format of `strptime`, and handles what that function gets wrong.
 
-These cases are a missing year, 24:00, and a time of day without leading zeros.
+These cases are a missing year, 24:00, and a *compact clock*, which is a time of day without separators. Loggers write a
+compact clock as a number without leading zeros, so that 130 is 01:30, which `strptime` would read as 13:00. That
+function also takes a single digit wherever two digits are too large, and so reads 2501 as 02:50:01.
+
+The pattern may give the number of digits in the fraction of a second, as in `%H%M%S%3f`.
 """
 
 import re
 from collections.abc import Hashable
+from dataclasses import dataclass
 from datetime import date, datetime, time, timedelta
 
-_COMPACT_CLOCKS = {"%H%M": 4, "%H%M%S": 6}
-"""The formats of a time of day without separators, with their number of digits.
-
-Loggers write these as numbers without leading zeros, so that 130 is 01:30. `strptime` would read it as 13:00.
-"""
-_END_OF_DAY = re.compile(r"24[0:.]*")
+_COMPACT_CLOCK = re.compile(r"(?P<whole>(?P<day>(?:%[Yymdj])*)%H%M(?P<seconds>%S)?)(?:%(?P<places>[1-6])f)?")
+_DIGITS = re.compile("[0-9]+")
 LEAP_YEAR = 2000
 """Every day and month exists in this year."""
 _HALF_YEAR_MONTHS = 6
@@ -30,6 +31,53 @@ def _codes(pattern: str) -> set[str]:
     return set(re.findall("%(.)", pattern))
 
 
+def _plain(pattern: str) -> str:
+    """Rewrite `%3f` and the like as `%f`, which is all that `strptime` knows."""
+    return re.sub("(%%)|%[1-6]f", lambda code: code[1] or "%f", pattern)
+
+
+@dataclass(frozen=True, slots=True)
+class CompactClock:
+    """Where the texts of a pattern have a time of day without separators, and how many digits it has."""
+
+    place: int
+    """The number of groups of digits that stand before the one with the clock."""
+    codes: str
+    """The codes with which that group begins, up to the minutes or the whole seconds."""
+    width: int
+    """The number of digits in the group. It is 0 if the group has the date, too, or a fraction of any length."""
+
+    @classmethod
+    def of(cls, pattern: str) -> "CompactClock | None":
+        """Find the compact clock of a pattern. Returns None if there is none, or if another number runs into it."""
+        found = _COMPACT_CLOCK.search(pattern)
+        if found is None or not pattern.isprintable():
+            return None
+        before = datetime.min.replace(year=LEAP_YEAR).strftime(_plain(pattern[: found.start()]))  # noqa: DTZ901
+        if before[-1:].isdigit():
+            return None
+        is_open = found["day"] or re.match("%[fYymdj]", pattern[found.end() :])
+        width = 0 if is_open else (6 if found["seconds"] else 4) + int(found["places"] or 0)
+        return cls(len(_DIGITS.findall(before)), found["whole"], width)
+
+    def digits_in(self, text: str) -> str:
+        """Return the group of digits in which a text has its clock, or "" if it has too few groups."""
+        return "".join(_DIGITS.findall(text)[self.place : self.place + 1])
+
+    def padded(self, text: str) -> str:
+        """Add the leading zeros that the clock in a text lacks."""
+        groups = list(_DIGITS.finditer(text))
+        if self.place >= len(groups):
+            return text
+        group = groups[self.place]
+        return text[: group.start()] + group[0].zfill(self.width) + text[group.end() :]
+
+    def shows(self, text: str, moment: datetime) -> bool:
+        """Tell whether a padded text has exactly the digits of the moment that `strptime` has made of it."""
+        digits = self.digits_in(text)
+        return digits.startswith(moment.strftime(self.codes)) and self.width in (0, len(digits))
+
+
 class PatternReader:
     """Reads the times of one file with a format of `strptime`, in the order of the rows.
 
@@ -38,11 +86,10 @@ class PatternReader:
     """
 
     def __init__(self, pattern: str, year: int, *, is_descending: bool) -> None:
-        self._pattern = pattern
-        self._end_of_day_pattern = re.sub("%.", lambda code: "24" if code[0] == "%H" else code[0], pattern)
+        self._pattern = _plain(pattern)
+        self._end_of_day_pattern = re.sub("%.", lambda code: "24" if code[0] == "%H" else code[0], self._pattern)
         """The pattern with a literal 24 for the hour, because `%H` ends at 23."""
-        self._parts = pattern.split()
-        self._clock_place = next((at for at, part in enumerate(self._parts) if part.startswith("%H")), None)
+        self._clock = CompactClock.of(pattern)
         self._has_year = has_year(pattern)
         self._year = year
         self._direction = -1 if is_descending else 1
@@ -53,10 +100,11 @@ class PatternReader:
 
         The result has a zone only if the text has one.
         """
-        text, clock = self._with_leading_zeros(text.strip())
-        # With `%H%M%S%f`, strptime would take 240000000 for 02:40.
-        moment = None if _END_OF_DAY.fullmatch(clock) else self._parse(text, self._pattern, device)
+        text = self._clock.padded(text.strip()) if self._clock else text.strip()
+        moment = self._parse(text, self._pattern, device)
         days_later = 0
+        if moment is not None and self._clock and not self._clock.shows(text, moment):
+            moment = None
         if moment is None:
             moment, days_later = self._parse(text, self._end_of_day_pattern, device), 1
             if moment is None or moment.time() != time.min or moment.date() == date.max:
@@ -72,19 +120,6 @@ class PatternReader:
             return _in_year(text, pattern, self._year_of(text, pattern, device))
         except (ValueError, OverflowError, re.error):
             return None
-
-    def _with_leading_zeros(self, text: str) -> tuple[str, str]:
-        """Add the leading zeros of a compact time of day. Return the new text, and its word with the time of day.
-
-        That word is found only if the pattern has `%H` at its start or after a blank, and the text has as many words
-        as the pattern. Otherwise it is empty, and the text stays as it is.
-        """
-        parts = text.split()
-        if self._clock_place is None or len(parts) != len(self._parts):
-            return text, ""
-        digits = _COMPACT_CLOCKS.get(self._parts[self._clock_place], 0)
-        parts[self._clock_place] = parts[self._clock_place].zfill(digits)
-        return " ".join(parts), parts[self._clock_place]
 
     def _year_of(self, text: str, pattern: str, device: Hashable) -> int:
         before = self._last.get(device)

@@ -80,7 +80,7 @@ After a blank or in brackets, any word is a unit. Directly after the digits only
 3rd are names.
 """
 _NUMBER = re.compile(
-    rf"(?P<open>\()?(?P<sign>[{_MINUS}+])?(?P<money>[$€£¥])?(?(money) ?-?)"
+    rf"(?P<open>\()?(?:(?P<sign>[{_MINUS}+])(?P<blanks> *))?(?P<money>[$€£¥])?(?(money) ?-?)"
     rf"(?P<digits>[.,]?[0-9](?:[0-9.,{_GROUPING}]*[0-9])?\.?)"
     rf"(?P<exponent>[eE][-+]?[0-9]+)?(?(sign)|(?P<minus>-)?)(?(open)\))(?P<unit>{_UNIT})?"
 )
@@ -153,10 +153,13 @@ def are_given_marks(texts: pa.Array, no_value: Sequence[str]) -> Mask:
 def _pattern_of(mark: str) -> str:
     """Make a regular expression for a string that marks a missing value.
 
-    A whole number such as -999 also matches -999.0.
+    A whole number such as -999 also matches -999.0 and `- 999`.
     """
-    number = re.fullmatch(r"(-?\d+)(?:[.,]0+)?", mark)
-    return rf"{number[1]}(?:[.,]0*)?" if number else re.escape(mark)
+    number = re.fullmatch(r"(-?)(\d+)(?:[.,]0+)?", mark)
+    if number is None:
+        return re.escape(mark)
+    sign = "- *" if number[1] else r"(?:\+ *)?"
+    return rf"{sign}{number[2]}(?:[.,]0*)?"
 
 
 def _shapes(texts: pa.Array) -> pa.Array:
@@ -195,7 +198,7 @@ def _kind_of(text: str) -> tuple[int, str]:
     unit = (found["money"] or "") + (found["unit"] or "").strip()
     if found["exponent"]:
         kind = {MAYBE_POINT: POINT, MAYBE_COMMA: COMMA}.get(kind, kind if kind & FRACTIONS else REAL)
-    if unit or found["open"] or found["minus"] or found["sign"] not in (None, "+", "-"):
+    if unit or found["blanks"] or found["open"] or found["minus"] or found["sign"] not in (None, "+", "-"):
         kind |= DECORATED
     if re.match(r"0\d", digits) and (kind & COMMA or (kind & WHOLE and not found["sign"])):
         kind |= ZEROS

@@ -39,6 +39,8 @@ _SHORT_TIME_NAME = re.compile(
     r"[#/ ]*(?:t|ts|utc|yy+(?:\W?mm\W?dd\w*)?|yr|year|jahr|day|doy|(?:observation )?period|interval)(?:[\W_].*)?",
     re.IGNORECASE,
 )
+_DECIMAL_COMMA = re.compile(r"(?<!\S)[-+]?\d+,\d+(?:[eE][-+]?\d+)?(?!\S)")
+"""Matches a number with a decimal comma that stands between blanks."""
 _UNIT_LINES_MAX = 20
 _DATES_ABOVE_MAX = 4
 
@@ -153,7 +155,7 @@ def _likeliest_header(head: Sequence[str], layout: Layout) -> Header:
 
 def _has_rows_with_blanks(head: Sequence[str]) -> bool:
     """True if only blanks separate the values of the rows, whatever separates the names above them."""
-    rows = [line for line in head if DATA.match(line.lstrip())]
+    rows = [_DECIMAL_COMMA.sub("0", line) for line in head if DATA.match(line.lstrip())]
     # A date and a time alone are two cells, too.
     return bool(rows) and all(len(row.split()) > 2 and not set(row) & set(SEPARATORS) for row in rows)
 

@@ -62,23 +62,50 @@ class OtherLines:
         self._first_title: tuple[int, str] | None = None
         """The first line below the header that was skipped although nothing marks it as a comment."""
         self._forms_above = Counter(_form_of(cells) for cells in header.above)
+        settings = [cells for cells, fate in header.above.items() if fate is Fate.PREAMBLE]
+        self._labels = {_label_of(cells) for cells in settings}
+        self._rows_begin_with_data = data_count(header.first_row[:1]) > 0
+        self._values = data_count(header.first_row[1:])
+        """The number of cells with numbers or times that follow the first cell of a row."""
+        may_read_as_rows = self._rows_begin_with_data and 0 not in self._time_places
+        self.setting_labels = [cells[0] for cells in settings if may_read_as_rows and _has_label(cells)]
+        """The first cells of the settings above the header, if a row with such a cell could be read by mistake."""
         self._zone_labels = {cells[0] for cells in header.above if is_zone_label(cells[0])}
         time = header.first_row[header.anchor] if header.anchor < len(header.first_row) else ""
         self._own_timestamp = _pattern_like(time) if DATE.fullmatch(time) else TIMESTAMP
 
-    def fate_of(self, number: int, record: Sequence[str]) -> Fate:
+    def is_header(self, record: Sequence[str]) -> bool:
+        """True if a record repeats the headings."""
+        names = tuple(map(_name_in, _cells_of(record)))
+        # Between blanks, the sign of a comment is a cell of its own.
+        return bool(names) and (names == self._names or (record[0].strip() == "#" and names[1:] == self._names))
+
+    def may_be_setting(self, record: Sequence[str]) -> bool:
+        """Tell whether a record is a setting, and not a damaged row, provided that the header follows it.
+
+        It is one if it resembles a line of the first preamble, or if it begins with a word where the rows have a
+        number or a time, and has fewer values than they have.
+        """
+        cells = _cells_of(record)
+        if not cells or cells in self._header.above:
+            return False
+        if _label_of(cells) in self._labels:
+            return True
+        is_unlike_rows = self._rows_begin_with_data and _has_label(cells) and data_count(cells[1:]) < self._values
+        return is_unlike_rows and not self._are_names(cells)
+
+    def fate_of(self, number: int, record: Sequence[str], *, is_above_header: bool) -> Fate:
         """Classify a record that cannot be read as a row: as blank, header, comment, preamble or refused.
 
-        Raises `ValueRefused` for the header of another table.
+        `is_above_header` says that the headings are repeated before the next row. Raises `ValueRefused` for the header
+        of another table.
         """
-        cells = trimmed([cell.strip(' \t\ufeff\x1a\0"') for cell in record])
+        cells = _cells_of(record)
         if not cells:
             return Fate.BLANK
         if self._doubtful and number - self._doubtful[0] >= self._header.line:
             raise self._other_header(*self._doubtful)
-        names = tuple(map(_name_in, cells))
-        # Between blanks, the sign of a comment is a cell of its own.
-        if names == self._names or (cells[0] == "#" and names[1:] == self._names):
+        if self.is_header(cells):
             self._names_line = number
             self._doubtful = None
             return Fate.HEADER
@@ -88,6 +115,8 @@ class OtherLines:
                 self._doubtful = self._doubtful or (number, cells)
             return fate
         if cells[0] in self._zone_labels:
+            return Fate.PREAMBLE
+        if is_above_header and self.may_be_setting(cells) and not self._is_comment(cells):
             return Fate.PREAMBLE
         if self._are_names(cells):
             raise self._other_header(number, cells)
@@ -191,6 +220,19 @@ class OtherLines:
             f"the tables one by one: pass --skip-lines '{first_line}-', and then --skip-lines {first_line - 1}. If the "
             f"columns stay the same, pass {remedy}. Nothing was written"
         )
+
+
+def _cells_of(record: Sequence[str]) -> tuple[str, ...]:
+    return trimmed([cell.strip(' \t\ufeff\x1a\0"') for cell in record])
+
+
+def _has_label(cells: Sequence[str]) -> bool:
+    return cells[0] != "" and not DATA.match(cells[0])
+
+
+def _label_of(cells: Sequence[str]) -> str:
+    """Return what stays the same when a setting gets another value: its label, or else the form of the whole line."""
+    return _form_of([re.split("[:=]", cells[0])[0]] if _has_label(cells) else cells)
 
 
 def _form_of(cells: Sequence[str]) -> str:
