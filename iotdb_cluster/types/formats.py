@@ -162,6 +162,8 @@ class Feature(Enum):
     TAKEOVERS = FORMAT_11, "replacements in which the new node never votes beside the old one"
     COMPACT_ENCODINGS = FORMAT_11, "data files with time units, scaled registers and scaled 32-bit floats"
 
+    VOTE_SWAPS = FORMAT_12, "joint memberships in which an outgoing voter becomes a learner"
+
     def __init__(self, first_format: int, description: str) -> None:
         self.first_format = first_format
         self.description = description

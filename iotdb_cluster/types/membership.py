@@ -14,18 +14,25 @@ MAX_MEMBERS = 1024
 class Membership:
     """The voters and learners of a Raft group. `outgoing` are the previous voters while a joint change runs.
 
-    Invariants: there is a voter; no learner is a voter, old or new.
+    Invariants: there is a voter; no learner is a voter, old or new; each demoted node is an old voter, but no new one.
     """
 
     voters: frozenset[NodeId]
     learners: frozenset[NodeId] = frozenset()
     outgoing: frozenset[NodeId] = frozenset()
+    demoted: frozenset[NodeId] = frozenset()
+    """The outgoing voters that become learners when the joint change ends. Until then they are full voters.
+
+    Only nodes with `Feature.VOTE_SWAPS` can read a membership that has any.
+    """
 
     def __post_init__(self) -> None:
         if not self.voters:
             raise MalformedInput("a membership needs voters")
         if self.learners & (self.voters | self.outgoing):
             raise MalformedInput(f"learners {sorted(self.learners)} are also voters")
+        if not self.demoted <= self.outgoing - self.voters:
+            raise MalformedInput(f"the nodes {sorted(self.demoted)} become learners, but not all of them lose a vote")
 
     @property
     def is_joint(self) -> bool:
@@ -45,9 +52,12 @@ class Membership:
         return all(2 * len(half & who) > len(half) for half in (self.voters, self.outgoing) if half)
 
     def encode(self) -> bytes:
-        """Encode the voters, learners and outgoing voters as three sorted lists of i32, each after a u16 count."""
+        """Encode the voters, learners and outgoing voters as three sorted lists of i32, each after a u16 count.
+
+        A demoted node is listed both as a learner and as an outgoing voter.
+        """
         parts: list[bytes] = []
-        for half in (self.voters, self.learners, self.outgoing):
+        for half in (self.voters, self.learners | self.demoted, self.outgoing):
             parts.append(_COUNT.pack(len(half)))
             parts.append(struct.pack(f">{len(half)}i", *sorted(half)))
         return b"".join(parts)
@@ -68,4 +78,5 @@ class Membership:
             if list(ids) != sorted(set(ids)):
                 raise MalformedInput("members that are not in ascending order")
             halves.append(frozenset(NodeId(i) for i in ids))
-        return cls(voters=halves[0], learners=halves[1], outgoing=halves[2]), offset
+        voters, learners, outgoing = halves
+        return cls(voters, learners - outgoing, outgoing, demoted=learners & outgoing), offset

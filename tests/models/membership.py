@@ -32,6 +32,11 @@ CONFIGS = {
     "1>123": ([{0}, {0, 1, 2}], set()),
     "123>1": ([{0, 1, 2}, {0}], set()),
     "1": ([{0}], set()),
+    "1+L2": ([{0}], {1}),
+    "1>2": ([{0}, {1}], set()),
+    "2+L1": ([{1}], {0}),
+    "12>13": ([{0, 1}, {0, 2}], set()),
+    "13+L2": ([{0, 2}], {1}),
 }
 
 DEFAULT = dict(
@@ -481,6 +486,16 @@ REMOVE = dict(nodes=4, start="1234", script={"1234": ("123+L4",)}, writes=0, len
 REPLACE = dict(
     nodes=4, start="123+L4", script={"123+L4": ("123>124",), "123>124": ("124",)}, writes=0, length=4, terms=2
 )
+
+
+def swap(nodes, start, joint, end):
+    """A joint change whose outgoing voters become learners."""
+    return dict(nodes=nodes, start=start, script={start: (joint,), joint: (end,)}, writes=0, length=4, terms=1)
+
+
+SWAP = swap(4, "123+L4", "123>124", "124+L3")
+SWAP_ONE_VOTER = swap(2, "1+L2", "1>2", "2+L1")
+SWAP_ONE_OF_TWO = swap(3, "12+L3", "12>13", "13+L2")
 # the number of replicas changes
 RAISE = dict(nodes=3, start="1+L23", script={"1+L23": ("1>123",), "1>123": ("123",)}, writes=0, length=4, terms=2)
 LOWER = dict(nodes=3, start="123", script={"123": ("123>1",), "123>1": ("1",)}, writes=0, length=4, terms=2)
@@ -537,6 +552,7 @@ WRITTEN = {
     "old-term entries (3.2)": FIGURE8,
     "two single changes in two terms (4.2)": TWO,
     "replace 3 by 4 (joint)": dict(REPLACE, **FIXED),
+    "swap 3 for 4, and 3 stays a learner (joint)": dict(SWAP, terms=2, length=5, **FIXED),
     "from one replica to three (joint)": dict(RAISE, **FIXED),
     "from three replicas to one (joint)": dict(LOWER, **FIXED),
 }

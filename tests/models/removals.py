@@ -135,7 +135,7 @@ class Model:
         elif roster.node(self.successor) is None:
             yield "the successor is added", state.with_roster(roster.after_adding(_node(self.successor)))
         elif self.takes_over:
-            successions = Successions().after_arrival(self.successor, frozenset({self.full}))
+            successions = self.successions
             with suppress(*REFUSALS):
                 takeover = checked_takeover(Takeover(self.successor), successions, roster, MoveBook(), state.live)
                 yield "the successor takes over", state.with_roster(successions.roster_after(takeover, roster, INDEX))
@@ -156,11 +156,22 @@ class Model:
                 moved = replace(roster, table=replace(table, previous=()))
                 yield f"the slots of {source} move", state.with_roster(moved)
 
+    @property
+    def successions(self):
+        return Successions().after_arrival(self.successor, frozenset({self.full}))
+
     def due_membership(self, state, sources):
         relieving = frozenset() if self.without == "successor_overtakes" else frozenset({self.successor})
-        successors = frozenset({self.successor} if self.takes_over else ())
+        roster, successions = state.roster, self.successions if self.takes_over else Successions()
         return next_meta_membership(
-            state.roster, state.roster.membership, state.live, sources, state.dead, relieving, successors=successors
+            roster,
+            roster.membership,
+            state.live,
+            sources,
+            state.dead,
+            relieving,
+            successions=successions,
+            swaps_votes=True,
         )
 
     def group_leaders(self, state):

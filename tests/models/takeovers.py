@@ -1,13 +1,14 @@
 """The replacement of a member by new nodes that may fail (docs/internals/life-cycle.md, "Replacing a node").
 
-One member is to be replaced, and all other members stay healthy. Its successor may stop and start again at any moment.
-If the successor stays off, the operator starts the next one, which names the old member or the failed successor.
+One member is to be replaced. If its successor stays off, the operator starts the next one, which names the old member
+or the failed successor. There are two rules, and a model for each:
 
-The rule: the healthy members alone are a quorum of every group, whatever the old node and its successors do.
+- `Model`: the other members alone are a quorum of every group, whatever the old node and its successors do.
+- `OneFailure`: if all nodes run at first, every group has a quorum whichever single node is off.
 
-The decisions are pure functions, so the search runs the real ones. A change of members and a move are one step each;
-`membership.py` and `slot_move.py` search their insides. One data group is slow: its leader acts on an old roster, and
-reports late.
+The decisions are pure functions, so the search runs the real ones. A move and a change of a data group are one step
+each; `membership.py` and `slot_move.py` search their insides, the former also with the old node as the leader. One data
+group is slow: its leader acts on an old roster, and reports late.
 """
 
 from contextlib import suppress
@@ -19,6 +20,7 @@ from iotdb_cluster.cluster.controllers.members.membership import next_group_memb
 from iotdb_cluster.cluster.metagroup.membership.majorities import checked_takeover
 from iotdb_cluster.cluster.metagroup.membership.takeovers import Successions, Takeover
 from iotdb_cluster.cluster.metagroup.membership.zones import arrival_of, named_by
+from iotdb_cluster.cluster.raft.changes import first_step, last_step
 from iotdb_cluster.storage.slots.moves import MoveBook
 from iotdb_cluster.storage.slots.roster import Roster
 from iotdb_cluster.storage.slots.table import PartitionTable
@@ -28,7 +30,7 @@ from tests.models.removals import INDEX, REFUSALS
 
 RULES = {
     "successor_waits": "the meta leader does not promote a successor before its takeover",
-    "demotion_first": "a leaving node loses its vote in the meta group before the successor gains one",
+    "no_vote_beside": "the successor gains no vote in the meta group while a node that it replaces keeps one",
     "inheritance": "a node that replaces one side of an unfinished replacement also replaces the other side",
     "group_skips_predecessors": "the data group of a successor starts without the nodes that it replaces",
 }
@@ -49,6 +51,8 @@ class State(NamedTuple):
     successions: Successions = Successions()
     started: int = 0
     """The number of successors so far."""
+    swaps_votes: bool = True
+    """False until the cluster has format 12."""
 
     @property
     def live(self):
@@ -87,16 +91,26 @@ class Model:
     """Their identifiers, in the order in which the operator tries them."""
     is_old_running: bool = False
     without: str | None = None
+    formats: tuple[int, ...] = (12,)
+    """With two formats, the cluster is upgraded at some moment."""
 
     @property
     def healthy(self):
         return frozenset(range(OLD + 10, 10 * self.node_count + 1, 10))
 
+    @property
+    def final_count(self):
+        """The number of nodes after the replacement."""
+        return self.node_count
+
     def initial(self):
         nodes = [_node(identifier) for identifier in (OLD, *self.healthy)]
-        roster = Roster.bootstrapped(PartitionTable.initial(nodes, replica_num=3, slot_count=len(nodes)))
+        roster = Roster.bootstrapped(
+            PartitionTable.initial(nodes, replica_num=min(3, len(nodes)), slot_count=len(nodes))
+        )
         stopped = frozenset() if self.is_old_running else frozenset({OLD})
-        return State(roster, frozenset(), roster.wanted_members(self.slow), stopped).with_roster(roster)
+        state = State(roster, frozenset(), roster.wanted_members(self.slow), stopped, swaps_votes=self.formats[0] == 12)
+        return state.with_roster(roster)
 
     def steps(self, state):
         for actor in (self.machines, self.operator, self.newest_successor, self.meta_leader, self.group_leaders):
@@ -111,10 +125,10 @@ class Model:
 
     def is_done(self, state):
         roster = state.roster
-        if roster.leaving or roster.joining or roster.membership != Membership(state.live):
+        if roster.leaving or roster.joining or not state.live or roster.membership != Membership(state.live):
             return False
         are_groups_settled = all(Membership(roster.wanted_members(header)) == found for header, found in state.groups)
-        return are_groups_settled and OLD in roster.tombstones and len(state.live) == self.node_count
+        return are_groups_settled and OLD in roster.tombstones and len(state.live) == self.final_count
 
     def machines(self, state):
         if OLD in state.live:
@@ -135,9 +149,10 @@ class Model:
         if earlier == self.successors or not state.stopped.issuperset(earlier):
             return
         roster, identifier = state.roster, self.successors[state.started]
+        if not roster.membership.has_quorum(state.live):
+            return
         for named in filter(None, map(roster.node, (OLD, *earlier[-1:]))):
-            machines = [None] if named.identifier in state.live else [None, named.ip.rpartition(".")[2]]
-            for machine in machines:
+            for machine in self.machines_for(named, state):
                 new = SimpleNamespace(
                     node=_node(identifier, machine), zone="", replaces=named.identifier, removes_replaced=True
                 )
@@ -150,6 +165,10 @@ class Model:
                     started=state.started + 1, successions=state.successions.after_arrival(identifier, replaced)
                 )
                 yield f"{new.node} replaces {named}", after.with_roster(roster.after_adding(new.node))
+
+    def machines_for(self, named, state):
+        """Where a successor of `named` can run. None stands for a new machine."""
+        return [None] if named.identifier in state.live else [None, named.ip.rpartition(".")[2]]
 
     def newest_successor(self, state):
         for successor in state.successions.successors & state.live:
@@ -165,22 +184,29 @@ class Model:
 
     def meta_leader(self, state):
         roster = state.roster
+        if not state.swaps_votes and 12 in self.formats:
+            yield "the cluster gets format 12", state._replace(swaps_votes=True)
         sources = frozenset(filter(roster.table.slots_of, roster.leaving & roster.table.identifiers))
         if due := self.due_membership(state, sources):
             yield f"the meta group enters {due}", state.with_roster(roster.after_membership(due, INDEX))
         elif all(map(roster.is_settled_group, roster.groups)):
             for source in sources:
-                table = roster.table.with_owner(roster.table.slots_of(source), min(self.healthy))
+                table = roster.table.with_owner(roster.table.slots_of(source), min(self.healthy or roster.staying))
                 moved = replace(roster, table=replace(table, previous=()))
                 yield f"the slots of {source} move", state.with_roster(moved)
 
     def due_membership(self, state, sources):
         roster, current = state.roster, state.roster.membership
+        if current.is_joint:
+            return last_step(current)
         on_ring = current.learners.intersection(roster.staying, state.live)
-        if self.without == "demotion_first" and on_ring:
+        if self.without == "no_vote_beside" and on_ring:
             return Membership(current.voters | on_ring, current.learners - on_ring)
-        successors = frozenset() if self.without == "successor_waits" else state.successions.successors
-        return next_meta_membership(roster, current, state.live, sources, state.stopped, successors=successors)
+        successions = Successions() if self.without == "successor_waits" else state.successions
+        due = next_meta_membership(
+            roster, current, state.live, sources, state.stopped, successions=successions, swaps_votes=state.swaps_votes
+        )
+        return due and first_step(current, due, state.live)
 
     def group_leaders(self, state):
         for header, members in state.groups:
@@ -194,3 +220,44 @@ class Model:
                 yield f"group {header} enters {due}", after if is_slow else after.with_report(header)
             elif is_slow and not members.learners:
                 yield f"group {header} reports", state.with_report(header)
+
+
+@dataclass
+class OneFailure(Model):
+    """Any node may stop at any moment, but only one is off at a time. It may return, and then another one may stop."""
+
+    is_old_running: bool = True
+    lost: int | None = None
+    """A member that is off from the start. The successor gets its address, and so replaces two voters."""
+
+    def initial(self):
+        return super().initial()._replace(stopped=frozenset({self.lost} if self.lost else ()))
+
+    def fault_of(self, state):
+        if not state.roster.membership.has_quorum(state.live):
+            return "the meta group has no quorum"
+        if not all(membership.has_quorum(state.live) for _, membership in state.groups):
+            return "a data group has no quorum"
+        return None
+
+    @property
+    def final_count(self):
+        return self.node_count - bool(self.lost)
+
+    def machines(self, state):
+        nodes = state.roster.nodes
+        # A slow group may count on a dead successor even after the meta group has dropped it.
+        members = state.live.union(*(membership.members for _, membership in state.groups))
+        off = [node for node in nodes if node.identifier in state.stopped]
+        if not off and members == state.live:
+            for node in state.live:
+                yield f"{FAULT}: {node} stops", state._replace(stopped=state.stopped | {node})
+        for node in off:
+            is_address_free = all(other.ip != node.ip for other in nodes if other != node)
+            if is_address_free and node.identifier != self.lost:
+                # The old node need not return: its replacement must end without it.
+                label = f"{FAULT}: " if node.identifier == OLD and self.node_count >= 3 else ""
+                yield f"{label}{node} starts again", state._replace(stopped=state.stopped - {node.identifier})
+
+    def machines_for(self, named, state):
+        return [self.lost] if self.lost else super().machines_for(named, state)

@@ -48,6 +48,21 @@ def test_the_written_rules_hold_in_the_whole_of_a_small_state_space(options: dic
 
 
 @pytest.mark.parametrize(
+    "options",
+    [
+        pytest.param(model.SWAP_ONE_VOTER, id="one voter"),
+        pytest.param(model.SWAP_ONE_OF_TWO, id="two voters"),
+        pytest.param(dict(model.SWAP, lead=(2,)), id="the old node leads", marks=pytest.mark.long),
+        pytest.param(dict(model.SWAP, lead=(0,)), id="another node leads", marks=pytest.mark.long),
+    ],
+)
+def test_a_joint_change_may_turn_a_voter_into_a_learner(options: dict[str, Any]) -> None:
+    result = search(100_000, **options, **model.FIXED)
+    assert result.complete
+    assert {} == result.violations
+
+
+@pytest.mark.parametrize(
     "case",
     [
         "a learner refuses votes",

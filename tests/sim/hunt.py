@@ -15,7 +15,7 @@ from tests.sim.bugs.cluster.old_copy_bugs import BUGS as OLD_COPY_BUGS
 from tests.sim.bugs.cluster.old_copy_bugs import ROLLBACK_BUGS
 from tests.sim.bugs.cluster.progress_bugs import BUGS as PROGRESS_BUGS
 from tests.sim.bugs.cluster.read_bugs import BUGS as READ_BUGS
-from tests.sim.bugs.cluster.replacement_bugs import BUGS as REPLACEMENT_BUGS
+from tests.sim.bugs.cluster.replacement_bugs import EXTRA_VOTE_BUG, MISSING_VOTE_BUG
 from tests.sim.bugs.cluster.slow_disk_bugs import BUGS as SLOW_DISK_BUGS
 from tests.sim.bugs.cluster.spread_bugs import BUGS as SPREAD_BUGS
 from tests.sim.bugs.cluster.spread_bugs import OLD_TABLE_BUGS
@@ -27,7 +27,7 @@ from tests.sim.cluster.growth import MovingWorld
 from tests.sim.cluster.install_scene import fault_of_discards, fault_of_restarts
 from tests.sim.cluster.moving_scene import fault_of_blocks
 from tests.sim.cluster.old_copy_scene import fault_of_lost_writes
-from tests.sim.cluster.replacement_scene import fault_of_failed_successor
+from tests.sim.cluster.replacement_scene import fault_of_failed_bystander, fault_of_failed_successor
 from tests.sim.cluster.snapshot_scene import fault_of_snapshot_deletions
 from tests.sim.cluster.spread_scene import fault_of_old_tables
 from tests.sim.cluster.spreading import MoveCrashWorld, SpreadWorld
@@ -126,8 +126,8 @@ def all_hunts() -> Iterator[partial[Hunt]]:
         yield partial(hunt, bug, fault_of_scene)
     for bug in OLD_COPY_BUGS:
         yield partial(hunt, bug, fault_of_lost_writes)
-    for bug in REPLACEMENT_BUGS:
-        yield partial(hunt, bug, fault_of_failed_successor)
+    yield partial(hunt, EXTRA_VOTE_BUG, fault_of_failed_successor)
+    yield partial(hunt, MISSING_VOTE_BUG, fault_of_failed_bystander)
     for bug in OLD_TABLE_BUGS:
         yield partial(hunt, bug, fault_of_old_tables)
     for bug, fault_of_scene in HANDOVER_BUGS:

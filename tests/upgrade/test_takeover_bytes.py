@@ -1,4 +1,4 @@
-"""The bytes of `Feature.TAKEOVERS`, which nodes of different releases must share. Never change them."""
+"""The bytes of `Feature.TAKEOVERS` and `Feature.VOTE_SWAPS`, which different releases must share. Never change them."""
 
 import pytest
 
@@ -9,6 +9,7 @@ from iotdb_cluster.cluster.metagroup.snapshot import decode_state, encode_state
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.types.identity import Node
+from iotdb_cluster.types.membership import Membership
 
 NODE = Node("10.0.0.4", 9003, 7, 40010)
 
@@ -36,3 +37,15 @@ def test_the_section_of_a_meta_snapshot():
     encoded = encode_state(MetaState()) + b"\0\0\0\x0bsuccessions" + len(records).to_bytes(4) + records
     assert encoded == encode_state(state)
     assert state == decode_state(encoded)
+
+
+def test_a_joint_membership_lists_a_demoted_voter_among_the_learners_too():
+    joint = Membership(frozenset({1, 2, 7}), frozenset({9}), outgoing=frozenset({1, 2, 3}), demoted=frozenset({3}))
+    body = bytes.fromhex("0003 00000001 00000002 00000007  0002 00000003 00000009  0003 00000001 00000002 00000003")
+    assert body == joint.encode()
+    assert (joint, len(body)) == Membership.decode(body)
+
+
+def test_a_learner_cannot_be_a_voter_that_stays():
+    with pytest.raises(MalformedInput, match="not all of them lose a vote"):
+        Membership.decode(bytes.fromhex("0002 00000001 00000007  0001 00000001  0002 00000001 00000003"))

@@ -18,16 +18,16 @@ def raise_format(meta: MetaGroupMember, introductions: Introductions, caught_up:
 
     Only the meta group's leader calls this function.
 
-    Returns True while that change is due. `caught_up` are the nodes that answer the leader and have caught up with its
-    log. Any other node blocks the change, because it may come back with an older release than it showed last. A new
-    cluster does not wait for such a node: it has no older release to go back to, and the cluster must be able to start
-    with a majority.
+    Returns True while that change is due. `caught_up` are the leader, and the nodes that answer it and have caught up
+    with its log. Any other node blocks the change, because it may come back with an older release than it showed last.
+    A new cluster does not wait for such a node: it has no older release to go back to, and the cluster must be able to
+    start with a majority.
     """
     state = meta.state
     nodes = frozenset(node.identifier for node in state.nodes)
     common = min(map(introductions.newest_format_of, nodes))
     is_new = state.is_being_set_up and not state.databases
-    if common <= state.format or not (is_new or nodes <= caught_up | {meta.raft.me}):
+    if common <= state.format or not (is_new or nodes <= caught_up):
         return False
     # An entry that is not applied yet may be this very change. It must not be proposed again in every turn.
     if meta.raft.last_id == meta.applied:

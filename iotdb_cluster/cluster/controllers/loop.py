@@ -161,11 +161,19 @@ class ControlLoop:
             if not raise_format(meta, self._introductions, self._caught_up(meta.raft, now_ms)):
                 self._first_password.enter(meta)
             return False
-        moving = self._planner.moving_headers(meta, roster)
-        caught_up, silent = self._caught_up(meta.raft, now_ms), silent_members(meta.raft, now_ms - self._contact_ms)
-        relieving = frozenset(new for old, new in meta.state.zones.successors.items() if old in silent)
-        stalled, successors = self._context.stalled_nodes, meta.state.successions.successors
-        due = next_meta_membership(roster, membership, caught_up, moving, silent, relieving, stalled, successors)
+        state = meta.state
+        silent = silent_members(meta.raft, now_ms - self._contact_ms)
+        due = next_meta_membership(
+            roster,
+            membership,
+            caught_up=self._caught_up(meta.raft, now_ms),
+            moving=self._planner.moving_headers(meta, roster),
+            silent=silent,
+            relieving=frozenset(new for old, new in state.zones.successors.items() if old in silent),
+            stalled=self._context.stalled_nodes,
+            successions=state.successions,
+            swaps_votes=supports(state.format, Feature.VOTE_SWAPS),
+        )
         if due is not None:
             _change_membership(meta, due)
         return due is None
@@ -181,7 +189,7 @@ class ControlLoop:
         record = roster.group(header)
         if membership is None or record is None:
             return False
-        caught_up = self._caught_up(member.raft, now_ms) | {member.raft.me}
+        caught_up = self._caught_up(member.raft, now_ms)
         admits = partial(self._series_fit.admits_replica, roster, member)
         due = next_group_membership(membership, roster.wanted_members(header), caught_up, admits)
         if due is not None:
@@ -194,11 +202,11 @@ class ControlLoop:
         return True
 
     def _caught_up(self, raft: Raft, now_ms: int) -> frozenset[NodeId]:
-        """Return the members that have caught up with this leader and have responded recently."""
+        """Return this leader, and the members that have caught up with it and have responded recently."""
         heard_after_ms = now_ms - self._contact_ms
         return frozenset(
             peer for peer, seen in raft.progress.items() if seen.is_caught_up and seen.last_contact_ms > heard_after_ms
-        )
+        ) | {raft.me}
 
 
 def _changeable(raft: Raft) -> Membership | None:

@@ -8,10 +8,7 @@ from iotdb_cluster.types.membership import Membership
 def first_step(current: Membership, wanted: Membership, caught_up: frozenset[NodeId]) -> Membership | Refusal:
     """Return the first membership to append on the way from `current` to `wanted`, or the reason for a refusal.
 
-    The result is `wanted` itself, or a joint membership.
-
-    `caught_up` are learners of `current` that may become voters. A joint change cannot turn a voter into a learner,
-    because a joint entry cannot list a node as both.
+    The result is `wanted` itself, or a joint membership. `caught_up` are learners of `current` that may become voters.
     """
     if current.is_joint:
         return Refusal.CHANGE_PENDING
@@ -24,11 +21,10 @@ def first_step(current: Membership, wanted: Membership, caught_up: frozenset[Nod
         return Refusal.NOT_CAUGHT_UP
     if len(entering) + len(current.voters - wanted.voters) <= 1:
         return wanted
-    if wanted.learners & current.voters:
-        return Refusal.NOT_ALLOWED
-    return Membership(voters=wanted.voters, learners=wanted.learners, outgoing=current.voters)
+    demoted = wanted.learners & current.voters
+    return Membership(wanted.voters, wanted.learners - demoted, outgoing=current.voters, demoted=demoted)
 
 
 def last_step(joint: Membership) -> Membership:
     """Return the ordinary membership that completes a joint change."""
-    return Membership(voters=joint.voters, learners=joint.learners)
+    return Membership(voters=joint.voters, learners=joint.learners | joint.demoted)

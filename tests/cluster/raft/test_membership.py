@@ -116,10 +116,29 @@ def test_a_learner_that_needs_long_is_level_after_a_short_round() -> None:
     assert [] == refusals(group.change(1, members([1, 2, 3])))
 
 
-def test_a_voter_and_learner_change_that_a_joint_entry_cannot_carry_is_refused() -> None:
+def test_a_voter_that_a_joint_change_demotes_counts_until_the_change_ends() -> None:
     group = led(1, 2, 3, learners=(4,))
-    assert ["NOT_ALLOWED"] == refusals(group.change(1, members([1, 2, 4], [3])))
-    assert [] == refusals(group.change(1, members([1, 2], [3, 4])))
+    group.crash(2)
+    assert [] == refusals(group.change(1, members([1, 2, 4], [3])))
+    group.deliver(1, 4, AppendRequest)
+    assert members([1, 2, 3], [4]) == group[1].committed_membership
+    group.settle()
+    assert members([1, 2, 4], [3]) == group[1].committed_membership
+    group.propose(1, "a")
+    group.beat(1)
+    assert ["a"] == group.texts(3)
+
+
+def test_a_new_leader_that_ends_a_joint_change_keeps_the_demoted_voter_as_a_learner() -> None:
+    group = led(1, 2, 3, learners=(4,))
+    group.change(1, members([1, 2, 4], [3]))
+    group.deliver(1, 3, AppendRequest)
+    group.crash(1)
+    group.now_ms += 1_000  # nobody hears of the leader
+    group.time_out(3)
+    group.settle()
+    assert members([1, 2, 4], [3]) == group[3].committed_membership
+    assert 1 == sum(group[voter].is_leader for voter in (2, 4))
 
 
 def test_memberships_come_by_change_membership_only() -> None:

@@ -14,7 +14,7 @@ from iotdb_cluster.types.identity import LogIndex, NodeId
 
 
 class MetaWatch:
-    """Invariants 18 to 20 and 38, judged whenever a node has applied something.
+    """Invariants 18 to 20, 38 and 39, judged whenever a node has applied something.
 
     `fault` is told of each violation, `heard` of the moves that the node knows now.
     """
@@ -27,6 +27,8 @@ class MetaWatch:
         self._seen_joining: set[NodeId] = set()
         self._replacing: set[NodeId] = set()
         """The nodes that have joined a cluster of format 11 with the order to remove their predecessors."""
+        self._votes_to_swap: dict[NodeId, tuple[LogIndex, frozenset[NodeId]]] = {}
+        """By successor, the last index at which it awaited its takeover in format 12, and the voters to replace."""
 
     def attach(self, member: MetaGroupMember, *, removes_replaced: bool) -> None:
         """Look at this member's state from now on. `removes_replaced` is the order with which its node was started."""
@@ -63,6 +65,7 @@ class MetaWatch:
         if returned:
             self._fault(f"18: {returned} were removed and are members again behind entry {index}")
         self._check_replacements(state)
+        self._check_swaps(state, index)
         table = state.table
         if table is not None and index not in self._tables:
             self._tables[index] = table
@@ -71,18 +74,36 @@ class MetaWatch:
     def _check_replacements(self, state: MetaState) -> None:
         """A successor never votes beside a predecessor, and no data group wants or starts with both (invariant 38).
 
-        The exception is the only voter of the meta group, which cannot give up its vote first.
+        The exception is the only voter of a meta group in format 11, which cannot give up its vote first.
         """
         roster = state.roster
         for old, new in state.zones.successors.items():
             if new not in self._replacing:
                 continue
-            if {old, new} < roster.membership.voters:
+            if {old, new} < roster.membership.voters or {old, new} < roster.membership.outgoing:
                 self._fault(f"38: {new} votes in the meta group beside {old}, which it replaces")
             if {old, new} <= set(roster.staying):
                 self._fault(f"38: {new} and {old}, which it replaces, both stay on the ring")
             if (own_group := roster.group(new)) and old in own_group.initial_members:
                 self._fault(f"38: the data group of {new} starts with {old}, which it replaces")
+
+    def _check_swaps(self, state: MetaState, index: LogIndex) -> None:
+        """A replacement never leaves the meta group short of a voter (invariant 39).
+
+        So the group survives any one failure during a replacement, if it did before.
+        """
+        roster = state.roster
+        if roster is None or not supports(state.format, Feature.VOTE_SWAPS):
+            return
+        membership = roster.membership
+        for new in state.successions.successors:
+            noted_at, voters = self._votes_to_swap.get(new, (0, frozenset()))
+            if roster.is_joining(new):
+                if index > noted_at:
+                    staying = membership.voters.intersection(roster.staying)
+                    self._votes_to_swap[new] = index, state.successions.predecessors_of(new) & staying
+            elif voters and membership.voters.isdisjoint({new, *voters}):
+                self._fault(f"39: {sorted(voters)} have lost their votes, but their successor {new} has none")
 
     def _check_coverage(self, table: PartitionTable) -> None:
         """That each slot has one owner is in the form of the table; that all are there, and replicated, is not."""

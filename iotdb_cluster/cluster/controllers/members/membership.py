@@ -6,11 +6,14 @@ core refuses if another change came first.
 
 from collections.abc import Callable
 
+from iotdb_cluster.cluster.metagroup.membership.takeovers import Successions
 from iotdb_cluster.storage.slots.roster import Roster
 from iotdb_cluster.types.identity import Node, NodeId
 from iotdb_cluster.types.membership import Membership
 
 Nodes = frozenset[NodeId]
+
+NO_SUCCESSIONS = Successions()
 
 
 def next_meta_membership(
@@ -21,24 +24,32 @@ def next_meta_membership(
     silent: Nodes = frozenset(),
     relieving: Nodes = frozenset(),
     stalled: Nodes = frozenset(),
-    successors: Nodes = frozenset(),
+    successions: Successions = NO_SUCCESSIONS,
+    *,
+    swaps_votes: bool = False,
 ) -> Membership | None:
-    """Return the next membership of the meta group, or None if no change is due. At most one node gains or loses its
-    vote.
+    """Return the next membership of the meta group, or None if no change is due.
 
-    `caught_up` are the learners that have caught up. `moving` are the headers of groups that take part in a move.
-    `silent` are the members that have not answered the leader lately. `relieving` are the joining nodes that replace a
-    silent member. `stalled` are the members that answer, but cannot catch up. `successors` are the nodes that get their
-    place on the ring by a takeover, and must not vote before it.
+    `caught_up` are the members that have caught up, including the leader. `moving` are the headers of groups that take
+    part in a move. `silent` are the members that have not answered the leader lately. `relieving` are the joining nodes
+    that replace a silent member. `stalled` are the members that answer, but cannot catch up. `successions` names the
+    nodes that get their place on the ring by a takeover, and must not vote before it.
 
-    A leaving node loses its vote before any other node gains one, unless it is the only voter.
+    With `swaps_votes`, a replaced node keeps its vote until its successor gets one in the same change. Any other
+    leaving node loses its vote before a node gains one, unless it is the only voter. Only a swap changes several votes.
     """
-    leaving = sorted(current.voters & roster.leaving)
+    took_over = sorted(current.learners.intersection(roster.staying))
+    swapped_for = {
+        successor: successions.predecessors_of(successor) & current.voters if swaps_votes else frozenset()
+        for successor in took_over
+    }
+    leaving = sorted((current.voters & roster.leaving).difference(*swapped_for.values()))
     if leaving and len(current.voters) > 1:
         return Membership(current.voters - {leaving[0]}, current.learners | {leaving[0]})
-    took_over = sorted(current.learners.intersection(roster.staying, caught_up))
-    if took_over:
-        return Membership(current.voters | {took_over[0]}, current.learners - {took_over[0]})
+    for successor, predecessors in swapped_for.items():
+        voters = (current.voters - predecessors) | {successor}
+        if successor in caught_up and (not predecessors or _is_majority(caught_up, voters)):
+            return Membership(voters, current.members - voters)
     done = {
         learner
         for learner in current.learners
@@ -53,7 +64,7 @@ def next_meta_membership(
     is_calm = not moving and roster.change_under_way is None
     for node in roster.joining:
         identifier = node.identifier
-        if identifier not in arriving or identifier not in caught_up or identifier in successors:
+        if identifier not in arriving or identifier not in caught_up or identifier in successions.successors:
             continue
         # A stalled node may count as dead, but it must never hold up the replacement of one that is dead.
         if is_calm or any(_replaces_dead(roster, node, dead, relieving) for dead in (silent, silent | stalled)):
@@ -72,8 +83,12 @@ def _replaces_dead(roster: Roster, node: Node, silent: Nodes, relieving: Nodes) 
     if not is_awaited or silent.isdisjoint(roster.staying):
         return False
     new_group = roster.table.with_node(node).group_of(node.identifier)
-    initial_members = {member.identifier for member in new_group}
-    return 2 * len(initial_members - silent) > len(initial_members)
+    initial_members = frozenset(member.identifier for member in new_group)
+    return _is_majority(initial_members - silent, initial_members)
+
+
+def _is_majority(nodes: Nodes, voters: Nodes) -> bool:
+    return 2 * len(nodes & voters) > len(voters)
 
 
 def next_group_membership(
@@ -91,7 +106,6 @@ def next_group_membership(
     learners = frozenset(node for node in missing if node in current.learners or admits(node))
     if learners != current.learners:
         return Membership(current.voters, learners)
-    has_majority = 2 * len(wanted & caught_up) > len(wanted)
-    if current.voters != wanted and missing <= learners & caught_up and has_majority:
+    if current.voters != wanted and missing <= learners & caught_up and _is_majority(caught_up, wanted):
         return Membership(wanted)
     return None

@@ -93,7 +93,8 @@ def _missing_majority(before: Roster, after: Roster, book: MoveBook, live: Nodes
     voters = before.membership.voters
     affected: dict[str, tuple[Nodes, Nodes]] = {}
     if voters & removed:
-        # The only voter keeps its vote until its successor has one.
+        # A successor does not count, so that a mistyped order waits while another node is dead.
+        # The only voter has no others, and must be alive itself.
         affected["the meta group"] = (voters, voters - removed or voters)
     for record in after.groups:
         wanted = after.wanted_members(record.header.identifier)

@@ -6,11 +6,11 @@ three of the four. A failure of D would then stop the healthy A and B.
 So a *successor* such as D joins as a learner, and the meta leader does not promote it. Once it has caught up, it asks
 for a *takeover*. That single entry makes its *predecessors* leave, and gives the successor its place on the ring.
 
-The invariant: a successor and a predecessor never both stay on the ring. So no data group wants both of them, and the
-meta leader takes the vote from the predecessor before it gives one to the successor. Only a cluster's single voter
-keeps its vote until its successor has one.
+The invariant: a successor and a predecessor never both stay on the ring, so no data group wants both of them. Each
+group then swaps their votes in one joint change. Two changes would leave a moment in which one failure stops the group.
 
-All of this needs `Feature.TAKEOVERS`. `tests/models/takeovers.py` checks these rules in a model.
+Takeovers need `Feature.TAKEOVERS`, and the meta group's swap needs `Feature.VOTE_SWAPS`. Without the latter, the
+predecessor loses its vote first. `tests/models/takeovers.py` checks these rules in a model.
 """
 
 from dataclasses import dataclass

@@ -3,6 +3,7 @@
 import pytest
 
 from iotdb_cluster.cluster.controllers.members.membership import next_group_membership, next_meta_membership
+from iotdb_cluster.cluster.metagroup.membership.takeovers import Successions
 from iotdb_cluster.types.membership import Membership
 from tests.storage.slots.rosters import ids, node, roster_of, settled
 
@@ -147,3 +148,44 @@ def test_a_stalled_node_does_not_hold_up_the_successor_of_a_dead_one():
     roster = roster.after_membership(of([2, 3, 4], [1, 9]), 50)
     due = next_meta_membership(roster, roster.membership, ids(9), ids(1), silent=ids(2), stalled=ids(1))
     assert of([2, 3, 4, 9], [1]) == due
+
+
+def after_takeover(nodes, predecessors):
+    """The roster and the records of a cluster in which the learner 9 has taken over from `predecessors`."""
+    roster = roster_of(*nodes).after_adding(node(9)).after_membership(of(nodes, [9]), 5)
+    taken_over = roster.after_takeover(9, ids(*predecessors), 6, is_urgent=True)
+    return taken_over, Successions().after_arrival(9, ids(*predecessors))
+
+
+def due_in_format_12(roster, successions, caught_up):
+    return next_meta_membership(
+        roster, roster.membership, ids(*caught_up), NOBODY, successions=successions, swaps_votes=True
+    )
+
+
+@pytest.mark.parametrize(
+    ("nodes", "predecessors", "caught_up", "expected"),
+    [
+        ([1, 2, 3], [3], [1, 9], of([1, 2, 9], [3])),
+        ([1, 2, 3], [3], [1, 2, 3], None),
+        ([1], [1], [1, 9], of([9], [1])),
+        ([1, 2, 3, 4, 5], [4, 5], [1, 2, 4, 9], of([1, 2, 3, 9], [4, 5])),
+        # The present voters have a quorum, but the next ones would have none.
+        ([1, 2, 3, 4, 5], [4, 5], [1, 4, 5, 9], None),
+    ],
+)
+def test_predecessors_keep_their_votes_until_their_successor_gets_one(nodes, predecessors, caught_up, expected):
+    assert expected == due_in_format_12(*after_takeover(nodes, predecessors), caught_up)
+
+
+def test_a_predecessor_loses_its_vote_alone_once_its_successor_is_removed():
+    roster, successions = after_takeover([1, 2, 3, 4], [4])
+    roster = roster.after_removing(node(9), is_urgent=True)
+    assert of([1, 2, 3], [4, 9]) == due_in_format_12(roster, successions.limited_to(roster), [1, 2, 3])
+
+
+def test_a_node_that_is_removed_before_the_takeover_does_not_wait_for_its_successor():
+    """The takeover waits for that removal."""
+    roster = roster_of(1, 2, 3, 4).after_adding(node(9)).after_membership(of([1, 2, 3, 4], [9]), 5)
+    roster = roster.after_removing(node(4), is_urgent=False)
+    assert of([1, 2, 3], [4, 9]) == due_in_format_12(roster, Successions().after_arrival(9, ids(4)), [1, 2, 3, 9])

@@ -1,5 +1,7 @@
 """Known mistakes in replacements. Each breaks a rule of docs/internals/life-cycle.md, "Replacing a node"."""
 
+from iotdb_cluster.cluster.controllers import loop
+from iotdb_cluster.cluster.controllers.members.membership import next_meta_membership
 from iotdb_cluster.cluster.metagroup.membership.zones import arrival_of
 from iotdb_cluster.server.requests import node_changes
 from tests.sim.bugs.group.bugs import Bug
@@ -10,12 +12,18 @@ def successor_votes_beside_its_predecessor(state, roster, new):
     return arrival_of(new, roster)
 
 
-BUGS = [
-    Bug(
-        successor_votes_beside_its_predecessor.__name__,
-        node_changes,
-        "_arrival",
-        successor_votes_beside_its_predecessor,
-        budget=1,
-    )
-]
+def predecessor_loses_its_vote_first(*arguments, **options):
+    """Format 12 takes the steps of format 11, between which the meta group lacks a voter."""
+    return next_meta_membership(*arguments, **options | {"swaps_votes": False})
+
+
+EXTRA_VOTE_BUG = Bug(
+    successor_votes_beside_its_predecessor.__name__,
+    node_changes,
+    "_arrival",
+    successor_votes_beside_its_predecessor,
+    budget=1,
+)
+MISSING_VOTE_BUG = Bug(
+    predecessor_loses_its_vote_first.__name__, loop, "next_meta_membership", predecessor_loses_its_vote_first, budget=1
+)

@@ -6,7 +6,7 @@ import pytest
 
 from iotdb_cluster.cluster.controllers.startup.options import StartOptions
 from iotdb_cluster.types.formats import FORMAT_10
-from tests.sim.bugs.cluster.replacement_bugs import BUGS
+from tests.sim.bugs.cluster.replacement_bugs import EXTRA_VOTE_BUG
 from tests.sim.cluster.moving_scene import MovingScene
 from tests.sim.cluster.replacement_scene import ReplacementScene, fault_of_failed_successor
 
@@ -29,7 +29,7 @@ def test_two_nodes_of_three_serve_after_the_successor_has_died_with_its_new_vote
 
 
 def test_the_invariant_finds_a_successor_that_votes_beside_its_predecessor():
-    with BUGS[0].planted():
+    with EXTRA_VOTE_BUG.planted():
         assert "38:" in fault_of_failed_successor(0)
 
 
