@@ -49,10 +49,7 @@ class FreeSpace:
         return self.reported_bytes() if granted_bytes is None else granted_bytes
 
     def note_refusal(self, count: int) -> None:
-        """Record that the file system has refused an action that needs at most `count` bytes.
-
-        The refusal is ignored if it agrees with the reported free space, unless that is known to be overstated.
-        """
+        """Stop trusting the reported free space if it cannot explain a refused write of `count` bytes."""
         if self.is_overstated or self.reported_bytes() >= count:
             with self._lock:
                 self._granted_bytes = 0

@@ -96,9 +96,10 @@ class PartialFunction(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class Partial:
-    """One aggregate that a scan computes over a part of the points, for the caller to combine with others.
+    """Names one aggregate that a scan is asked to compute, such as the sum of a measurement. It holds no result.
 
-    It is null where the series have no point, even if it is a count.
+    The scan returns a column of partial results for it, which the caller combines. A result is null where the series
+    have no point, even if it is a count.
     """
 
     function: PartialFunction

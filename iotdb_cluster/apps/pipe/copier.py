@@ -72,8 +72,8 @@ class Copier:
     def copy_changes(self, spans: Sequence[MarkedSpan]) -> Outcome:
         """Send the points of the changed time ranges that the centre lacks or has with other values.
 
-        Values of the centre (target) that are protected from being overwritten stay so, because the ranges do not say
-        which series were written at the edge (source). With `--overwrite`, they are saved and replaced instead.
+        A changed range does not lift the protection of the centre's own values (see `conflicts.py`), because it does
+        not say which series were written at the edge. Only `--overwrite` replaces such values, after it has saved them.
         """
         pieces = self._next_pieces(spans)
         outcome = Outcome.of(pieces)

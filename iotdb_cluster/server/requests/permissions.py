@@ -141,7 +141,8 @@ class Permissions:
     def visible(self, privileges: Sequence[str] = (READ_SCHEMA,)) -> Callable[[str], bool] | None:
         """Return a function that tells whether the user may see a path, or None if the user sees all paths.
 
-        A path is visible if it lies at, below or above a path on which the user has one of the `privileges`.
+        Every user sees all paths unless the setting `require_read_schema` is on, and it is off by default. With it, a
+        path is visible if it lies at, below or above a path on which the user has one of the `privileges`.
         """
         if self.is_unlimited or not self._node.context.settings.require_read_schema:
             return None

@@ -60,8 +60,7 @@ With less, the results are saved by the next job that writes the catalog.
 class StoreJobs:
     """Runs a store's jobs, one at a time: flushes, compactions, surveys of file indexes, and installs of snapshots.
 
-    Only the thread of the node's event loop begins and finishes a job. Until a job is finished, readers see the state
-    before it.
+    A job is begun and finished only in a turn. Until it is finished, readers see the state before it.
     """
 
     def __init__(

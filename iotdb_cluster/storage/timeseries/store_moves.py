@@ -145,7 +145,7 @@ def _with_facts(move: TranslatedMove, facts: Mapping[tuple[str, bytes], FileFact
 class StoreMoves:
     """Keeps, verifies and installs the files that moves bring into one store from other data groups.
 
-    Threads other than that of the node's event loop may only work on staged files, such as to verify or compare them.
+    Outside of a turn, callers may only work on staged files, such as to verify or compare them.
     """
 
     def __init__(self, place: StoreDirectory) -> None:

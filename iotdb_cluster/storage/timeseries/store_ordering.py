@@ -55,8 +55,8 @@ class StoreOrdering:
     """Rewrites a store's history into tiles, the data files that are sorted by series.
 
     `plan` chooses the files, `begin` returns the job that writes the tiles, and `begin_switch` the job that puts them
-    into the catalog. Only the second job excludes other jobs. The methods are for the thread of the node's event loop,
-    unless they say otherwise. `due_spans` and `plan` are for other threads, because they may read files.
+    into the catalog. Only the second job excludes other jobs. Call the methods in a turn, unless they say otherwise.
+    Call `due_spans` and `plan` outside of turns, because they may read files.
     """
 
     def __init__(

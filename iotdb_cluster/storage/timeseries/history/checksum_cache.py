@@ -33,7 +33,7 @@ RECORD_BYTES = _BODY.size + _CRC.size
 class ChecksumCache:
     """The saved checksums of one store's periods (sets of overlapping data files), by `Period.key`.
 
-    Any thread but that of the node's event loop may call it, because the first use reads the file.
+    Any thread may call it, but not in a turn, because the first use reads the file.
     """
 
     def __init__(self, disk: Disk, directory: str) -> None:

@@ -40,7 +40,7 @@ They are read twice, with and without the deletions, which is then cheaper than 
 class PeriodChecksums:
     """Computes and caches the checksums of one database's periods, which are sets of overlapping files in `place`.
 
-    Any thread but that of the node's event loop may use it.
+    Any thread may use it, but not in a turn.
 
     A point counts in the type that a reader would get under the schema of `widened`. So the checksum does not depend on
     whether a compaction has converted it yet.

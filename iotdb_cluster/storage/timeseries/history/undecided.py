@@ -26,7 +26,7 @@ _NAME = re.compile(r"(?P<key>[0-9a-f]{8})_(?P<first>-?[0-9]+)_(?P<last>-?[0-9]+)
 class UndecidedNotes:
     """Writes and removes the notes that the store in `directory` may have lost points in which replicas differed.
 
-    Any thread but that of the node's event loop may use it.
+    Any thread may use it, but not in a turn.
     """
 
     def __init__(self, disk: Disk, directory: str) -> None:

@@ -1,6 +1,6 @@
 """The common parts of all background jobs.
 
-The thread of the node's event loop (the *runtime*) begins and finishes a job; any thread may run it. A job reads values
+A job is begun and finished in a turn of the node's runtime, and any thread may run it in between. A job reads values
 that no longer change, and writes new files. It takes effect when its manifest is durable. If the node crashes before,
 the next start removes the files.
 """
@@ -61,7 +61,7 @@ class StoreDirectory:
 
 
 class Job:
-    """A background job of a store. Call `run` once, in any thread, then `finish` in the thread of the event loop.
+    """A background job of a store. Call `run` once, in any thread, then `finish` in a turn.
 
     `on_end` allows the next job. It is not called if `run` raised anything but a `RequestError`: the node is about to
     stop, and the data of the job must not count as written. After `JobFailed`, `on_failure` is called instead of

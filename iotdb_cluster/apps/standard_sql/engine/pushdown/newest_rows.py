@@ -53,9 +53,7 @@ def limit_of_each_device(use: TableUse) -> RowLimit | None:
 
 
 def _of_clauses(select: exp.Select) -> _Choice | None:
-    """Return how many first rows of which groups a SELECT needs, if it has ORDER BY with DISTINCT ON or with LIMIT, and
-    computes each value from a single row. Otherwise return None, as also for a plain DISTINCT. A LIMIT counts only if
-    `row_count_of` gives a positive number for it."""
+    """Return which first rows a SELECT with DISTINCT ON or LIMIT needs, or None if it may need all."""
     order = select.args.get("order")
     distinct = select.args.get("distinct")
     if order is None or not all(map(is_scalar, [*select.expressions, order, *filter(None, [distinct])])):

@@ -36,8 +36,7 @@ def give_columns_to_keys(select: exp.Select, keys: Sequence[exp.Expr], resolutio
     """Turn each computed GROUP BY key that a subquery uses into a column of a LATERAL join.
 
     In a subquery, DuckDB recognizes a grouped column, but not a grouped expression. Call this last for a SELECT, with
-    the expressions of its GROUP BY. Keys that no subquery uses stay as they are, and so do those that
-    `_needs_own_column` rejects, such as random ones.
+    the expressions of its GROUP BY.
     """
     for key in keys:
         if not _needs_own_column(key, keys):
