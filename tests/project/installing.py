@@ -31,9 +31,9 @@ def install(directory: Path, *arguments: str | Path) -> Path:
 
 
 @contextmanager
-def local_node(command: Path, directory: Path) -> Iterator[tuple[dict, Http]]:
-    """Run `iotdb-cluster local` with one node. Gives what it prints, and its gateway."""
-    arguments = [command, "local", "--nodes", "1", "--dir", directory]
+def local_cluster(command: Path, directory: Path, nodes: int = 1) -> Iterator[tuple[dict, Http]]:
+    """Run `iotdb-cluster local`. Yields what it prints, and the gateway of its first node."""
+    arguments = [command, "local", "--nodes", str(nodes), "--dir", directory]
     with (
         default_ports(),
         subprocess.Popen(arguments, cwd=directory.parent, stdout=subprocess.PIPE, text=True) as process,

@@ -14,10 +14,10 @@ from packaging.utils import canonicalize_name
 from packaging.version import Version
 
 from tests.apps.gateway.rig import ROOT
-from tests.project.installing import PROJECT, build_wheel, install, local_node
+from tests.project.installing import PROJECT, build_wheel, install, local_cluster
 
 PACKAGE = tomllib.loads((PROJECT / "pyproject.toml").read_text())["project"]
-EXTRAS = sorted(PACKAGE["optional-dependencies"].keys() - {"test", "interop", "analysts", "peers", "bench"})
+EXTRAS = sorted(PACKAGE["optional-dependencies"].keys() - {"test", "interop", "analysts", "peers", "bench", "docs"})
 """Those for users."""
 REQUIREMENTS = [
     Requirement(text)
@@ -142,7 +142,7 @@ def test_data_goes_in_is_stored_and_comes_out(versions, tmp_path):
     rows = "".join(f"2024-01-01 00:00:{second:02},{second}.5,t{second}\n" for second in range(60))
     (tmp_path / "in.csv").write_text(f"time,v,t\n{rows}")
 
-    with local_node(user.command, tmp_path / "cluster") as (printed, http):
+    with local_cluster(user.command, tmp_path / "cluster") as (printed, http):
         lines = "".join(f"m,host=a v={number}.5,n={number}i {number}\n" for number in range(100))
         assert 204 == http.post("/write", lines, db="lines", precision="ms").status
         user.run("import", "in.csv", "--prefix", "root.file.d")
@@ -151,7 +151,7 @@ def test_data_goes_in_is_stored_and_comes_out(versions, tmp_path):
         assert 200 == http.get("/").status
         assert "leader" in user.run("status")
 
-    with local_node(user.command, tmp_path / "cluster") as (printed, http):
+    with local_cluster(user.command, tmp_path / "cluster") as (printed, http):
         query = {"sql": "SELECT sum(v) FROM root.lines.m.a WHERE n < 10"}
         assert [[50.0]] == http.post("/rest/v2/query", query).json["values"]
         assert b"50" in http.post("/rest/v2/query", query, headers={**ROOT, "Accept": "text/csv"}).body

@@ -94,6 +94,7 @@ def test_an_environment_that_was_only_half_made_is_made_again(make, tmp_path):
         ("test-process", ["test"]),
         ("test-process LONG=1", ["test", "analysts"]),
         ("interop", ["test", "interop"]),
+        ("docs", ["docs"]),
         ("bench", ["bench"]),
         ("bench-peers", ["test", "peers"]),
     ],

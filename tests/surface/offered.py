@@ -32,7 +32,7 @@ from iotdb_cluster.types.status import report
 from tests.apps.backup.conftest import Server
 from tests.apps.gateway.rig import ROOT, Answer, Http
 from tests.project import generated
-from tests.project.installing import local_node
+from tests.project.installing import local_cluster
 
 PROJECT = Path(__file__).resolve().parents[2]
 RELEASED = Path(__file__).with_name("released.txt")
@@ -214,7 +214,7 @@ def thrift_type(spec) -> str:
 
 
 def answers(directory: Path) -> Iterator[str]:
-    with local_node(COMMAND, directory / "cluster") as (printed, http):
+    with local_cluster(COMMAND, directory / "cluster") as (printed, http):
         node = printed["nodes"][0]
         yield from json_keys("local: ", printed)
         yield from python_results(f"{node['ip']}:{node['client_port']}")
