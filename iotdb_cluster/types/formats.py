@@ -163,6 +163,7 @@ class Feature(Enum):
     COMPACT_ENCODINGS = FORMAT_11, "data files with time units, scaled registers and scaled 32-bit floats"
 
     VOTE_SWAPS = FORMAT_12, "joint memberships in which an outgoing voter becomes a learner"
+    SURE_MINIMA = FORMAT_12, "data files that say that no NaN has hidden a minimum in their statistics"
 
     def __init__(self, first_format: int, description: str) -> None:
         self.first_format = first_format

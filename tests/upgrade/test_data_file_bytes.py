@@ -1,4 +1,4 @@
-"""What the data files of format 11 store: their versions, footer keys and columns, and the bits of each formula."""
+"""What data files store from format 11 on: their versions, footer keys and columns, and the bits of each formula."""
 
 import numpy as np
 import pyarrow as pa
@@ -6,7 +6,7 @@ import pyarrow.parquet as pq
 import pytest
 
 from iotdb_cluster.storage.timeseries.parquet.decimals import Scaling, unscale
-from iotdb_cluster.types.formats import FORMAT_10, FORMAT_11
+from iotdb_cluster.types.formats import FORMAT_10, FORMAT_11, FORMAT_12
 from tests.storage.timeseries.test_compact_encodings import COUNTS, SOURCES, WHOLE_SECONDS, rows_of, sparse_rows, write
 from tests.storage.timeseries.timeseries_disk import MemoryDisk
 
@@ -75,3 +75,11 @@ def test_earlier_formats_and_small_files_get_nothing_new(rows, file_format, vers
     chunks = [file.metadata.row_group(0).column(at) for at in range(file.metadata.num_columns)]
     assert all("BYTE_STREAM_SPLIT" not in chunk.encodings for chunk in chunks)
     assert all(chunk.path_in_schema.endswith(".scaled") for chunk in chunks if chunk.compression == "ZSTD")
+
+
+@pytest.mark.parametrize(
+    ("file_format", "last", "text"), [(FORMAT_11, np.nan, None), (FORMAT_12, 1.0, None), (FORMAT_12, np.nan, b"true")]
+)
+def test_a_file_with_nan_says_that_its_minima_are_right(file_format, last, text):
+    _, texts = stored(rows_of(range(600), v=np.append(np.ones(599), last)), file_format)
+    assert text == texts.get("minima_skip_nan")

@@ -1,6 +1,7 @@
 """The bytes of `Feature.SUMMARIES`, which no fixture has, because its stores have too few files. Never change them."""
 
 import numpy as np
+import pytest
 
 from iotdb_cluster.storage.columns.series_table import ROW
 from iotdb_cluster.storage.timeseries.parquet.read_caches import ReadCache
@@ -26,9 +27,11 @@ SUMMARY = bytes.fromhex(
 """The INT64 series `root.a.d.load` with the values 1, 2 and 6 at these same times. An hour lasts 4 ms."""
 
 
-def test_a_summary():
-    disk = MemoryDisk({"summary": SUMMARY})
+@pytest.mark.parametrize(("version", "has_sure_minima"), [(b"1", False), (b"2", True)])
+def test_a_summary(version, has_sure_minima):
+    disk = MemoryDisk({"summary": SUMMARY.replace(b"summary 1", b"summary " + version)})
     index = load_summary_index(disk, "summary")
+    assert has_sure_minima == index.has_sure_minima
     summary = Summary(disk, "summary", index, ReadCache(0), on_failure=None)
     assert (0, 7, 4, True) == (index.first, index.last, index.hour_length, index.counts_rows)
     assert [SourceFile(b"d" * 16, 1, 6)] == index.sources

@@ -43,6 +43,11 @@ class RunStatistics(NamedTuple):
     last: Times
     partials: Mapping[str, Values]
 
+    def with_nan(self) -> Positions:
+        """Return the positions of the items that have a NaN among their points, as far as `greatest` tells."""
+        greatest = self.partials.get("greatest")
+        return self.runs[:0] if greatest is None or greatest.dtype.kind != "f" else np.flatnonzero(np.isnan(greatest))
+
     def where(self, kept: Positions | Mask) -> "RunStatistics":
         partials = {name: values[kept] for name, values in self.partials.items()}
         return RunStatistics(self.runs[kept], self.counts[kept], self.first[kept], self.last[kept], partials)
@@ -66,6 +71,14 @@ def equal_numbers(numbers: Positions) -> Iterator[tuple[int, Positions]]:
     order = np.argsort(numbers, kind="stable")
     different, begins = np.unique(numbers[order], return_index=True)
     return zip(different.tolist(), np.split(order, begins[1:]), strict=False)
+
+
+def with_quiet_nans(values: Values) -> Values:
+    """Return the values with each NaN replaced by the ordinary, quiet one. Use this before `np.fmin` and `np.fmax`.
+
+    These functions skip a quiet NaN. But some of their loops let a signalling NaN replace the numbers before it.
+    """
+    return np.where(np.isnan(values), values.dtype.type(np.nan), values) if values.dtype.kind == "f" else values
 
 
 class Runs:
@@ -124,14 +137,21 @@ class Runs:
             case "low sum":
                 return self._reduce(np.add, values & np.int64((1 << LOW_BITS) - 1), np.dtype(np.int64))
             case "least":
-                return self._reduce(np.logical_and if values.dtype == np.bool_ else np.fmin, values, values.dtype)
+                return self._reduce_numbers(np.minimum, np.fmin, values)
             case "greatest":
-                return self._reduce(np.logical_or if values.dtype == np.bool_ else np.maximum, values, values.dtype)
+                return self._reduce(np.maximum, values, values.dtype)
             case "greatest number":
-                return self._reduce(np.fmax, values, values.dtype)
+                return self._reduce_numbers(np.maximum, np.fmax, values)
             case "first":
                 return values[self._begins]
         return values[self._ends - 1]
+
+    def _reduce_numbers(self, keeping_nan: np.ufunc, skipping_nan: np.ufunc, values: Values) -> Values:
+        """Find the least or the greatest number of each run. Most columns have no NaN, and then one pass is enough."""
+        reduced = self._reduce(keeping_nan, values, values.dtype)
+        if values.dtype.kind == "f" and np.isnan(reduced).any():
+            return self._reduce(skipping_nan, with_quiet_nans(values), values.dtype)
+        return reduced
 
     def _reduce(self, operation: np.ufunc, values: Values, dtype: np.dtype[np.generic]) -> Values:
         computed_as = dtype if operation is np.add else None

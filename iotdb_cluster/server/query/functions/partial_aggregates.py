@@ -15,7 +15,7 @@ from iotdb_cluster.errors import RequestError, StatusCode
 from iotdb_cluster.server.query.functions.runs import farthest
 from iotdb_cluster.server.query.functions.windows import Grid, Groups
 from iotdb_cluster.storage.columns.frames import Column, Points
-from iotdb_cluster.storage.columns.runs import PARTIALS, Positions, Runs
+from iotdb_cluster.storage.columns.runs import PARTIALS, Positions, Runs, with_quiet_nans
 from iotdb_cluster.storage.columns.values import NUMBERS, TIME, Times, Values, blank, text_bytes_of
 from iotdb_cluster.storage.timeseries.read.pieces import WholePart
 from iotdb_cluster.types.helpers.frozen import value
@@ -168,7 +168,7 @@ class PartialAggregates:
                 case _:
                     # NaN is greater than every number. So it is the least value only if there is no number.
                     choose = np.fmin if name == "least" else np.maximum
-                    known[at] = np.where(seen, choose(old, new), new)
+                    known[at] = np.where(seen, choose(with_quiet_nans(old), with_quiet_nans(new)), new)
 
     def results(self, function: Function, *, empty_sum_is_zero: bool) -> Sequence[Column]:
         """Return the results of a function for all windows, with a column for each series.

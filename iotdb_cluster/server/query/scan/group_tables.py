@@ -7,7 +7,7 @@ import numpy as np
 
 from iotdb_cluster.storage.columns.blocks import ColumnKey
 from iotdb_cluster.storage.columns.frames import Column, merged_times
-from iotdb_cluster.storage.columns.runs import Positions, RunStatistics
+from iotdb_cluster.storage.columns.runs import Positions, RunStatistics, with_quiet_nans
 from iotdb_cluster.storage.columns.series_table import ROW
 from iotdb_cluster.storage.columns.values import Values, blank, text_bytes_of
 from iotdb_cluster.types.devices import LOW_BITS, PartialFunction
@@ -152,6 +152,7 @@ class GroupTable:
             wins = found.first == self._min_time[places] if name == "first" else found.last == self._max_time[places]
             known[places[wins]] = values[wins]
         else:
+            values = with_quiet_nans(values)
             is_new = self.count[places] == 0
             known[places[is_new]] = values[is_new]
             # NaN is greater than every number. So it is the least value only if there is no number.

@@ -59,6 +59,7 @@ _KEY = "iotdb_cluster."
 FORMAT_KEY, COLUMNS_KEY, PARTS_KEY, ORIGIN_KEY = (_KEY + name for name in ("format", "columns", "parts", "origin"))
 STATISTICS_KEY, DIGITS_KEY, HOURS_KEY = (_KEY + name for name in ("statistics", "digits", "hours"))
 TIME_UNITS_KEY = _KEY + "time_units"
+MINIMA_KEY = _KEY + "minima_skip_nan"
 
 NOT_SCALED = "-"
 """The character in a footer for a column whose values in a row group are not stored as scaled integers."""
@@ -218,6 +219,11 @@ class FileIndex:
     hours: HourIndex | None = None
     statistics_rows: int | None = None
     """The rows that a device needs in a row group to have statistics there. None for a file from before format 4."""
+    has_sure_minima: bool = False
+    """True if the minimum in the file's statistics is right even where the maximum is NaN.
+
+    Releases up to 0.11.0 let a signalling NaN hide smaller values. A file without NaN in its statistics need not say.
+    """
     encoded_bytes: tuple[int, ...] = ()
     """The size of each row group before compression. It is kept only for a file with strings."""
     doubled: Mapping[tuple[str, DataType], int] = field(default_factory=dict)
@@ -428,6 +434,8 @@ def read_index(metadata: Any, file_bytes: int, whole_signature: WholeSignature |
             index = replace(index, encoded_bytes=tuple(sizes))
         if STATISTICS_KEY in texts:
             index = replace(index, statistics_rows=int(texts[STATISTICS_KEY].partition(b" ")[0]))
+        if MINIMA_KEY in texts:
+            index = replace(index, has_sure_minima=True)
         if HOURS_KEY in texts:
             index = replace(index, hours=_read_hour_index(json.loads(texts[HOURS_KEY]), index, file_bytes))
         return index

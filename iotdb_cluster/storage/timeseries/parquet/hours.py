@@ -74,6 +74,7 @@ class HoursWriter:
         self._count = 0
         self.rows = 0
         """The rows that the collected hours describe."""
+        self.has_nan = False
 
     @property
     def is_full(self) -> bool:
@@ -109,6 +110,7 @@ class HoursWriter:
             column = rows.columns.get(key)
             if column is not None and (column.valid is None or column.valid.any()):
                 found = runs.statistics(rows.times, column, _partials_of(key[1]))
+                self.has_nan |= len(found.with_nan()) > 0
                 if len(found.runs):
                     collected.append(found._replace(runs=found.runs + self._count))
         self._hours.append(hours)

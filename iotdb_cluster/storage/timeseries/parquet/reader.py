@@ -3,7 +3,7 @@
 A *part* is the rows of one device in one row group. `parquet/format.py` describes the layout.
 """
 
-from collections.abc import Container, Iterator, Sequence
+from collections.abc import Callable, Container, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -22,7 +22,7 @@ from iotdb_cluster.storage.columns.blocks import ENDS, ColumnKey, DeviceRows, jo
 from iotdb_cluster.storage.columns.compact_ints import CompactInts
 from iotdb_cluster.storage.columns.frames import Column, Mask
 from iotdb_cluster.storage.columns.parquet_leaves import read_leaves
-from iotdb_cluster.storage.columns.runs import Positions, RunStatistics
+from iotdb_cluster.storage.columns.runs import Positions, Runs, RunStatistics, equal_numbers
 from iotdb_cluster.storage.columns.sparse import Cells, SparseColumns
 from iotdb_cluster.storage.columns.values import NATIVE, NUMBERS, Times, text_bytes_of
 from iotdb_cluster.storage.timeseries.parquet.compact_columns import CompactColumn, compact_decimals
@@ -283,7 +283,8 @@ class FileReader:
             self._access.statistics.put(
                 (self._path, position), found, _ENTRY_BYTES + described.nbytes + found[1].nbytes
             )
-        return statistics_in(found[1], found[0].searchsorted(parts), column[1], names)
+        stored = partial(statistics_in, found[1], found[0].searchsorted(parts), column[1])
+        return self._with_true_minima(stored, parts, column, names)
 
     def hours(self, segment: int) -> Hours:
         """Return the rows and times of each hour in one segment of the file's hourly statistics.
@@ -318,11 +319,36 @@ class FileReader:
                 block = self._hour_block(segment, 1 + position - len(FIXED_COLUMNS))
                 if not block:
                     return None
-                found = read_hour_statistics(block, hours, column[1], names)
+                stored = partial(read_hour_statistics, block, hours, column[1])
+                found = self._with_true_minima(stored, hours.parts, column, names)
             if keep:
                 arrays = [found.runs, found.counts, found.first, found.last, *found.partials.values()]
                 self._access.cache.put(key, found, _ENTRY_BYTES + sum([each.nbytes for each in arrays]))
         return found
+
+    def _with_true_minima(
+        self, stored: Callable[[Sequence[str]], RunStatistics], parts: Positions, key: ColumnKey, names: Sequence[str]
+    ) -> RunStatistics:
+        """Read statistics with `stored`, and compute each minimum that a NaN may have spoilt from the points instead.
+
+        `parts` has the position of the part (rows of one device in one row group) that each run lies in. See
+        `FileIndex.has_sure_minima`.
+        """
+        found = stored(names)
+        if self.index.has_sure_minima or "least" not in names or key[1] not in DECIMAL_TYPES:
+            return found
+        doubtful = (found if "greatest" in names else stored(("greatest",))).with_nan()
+        if not len(doubtful):
+            return found
+        least = found.partials["least"].copy()
+        for number, own in equal_numbers(parts[found.runs[doubtful]]):
+            (part,) = self.index.parts.listed(number, number + 1)
+            points = self._sliced(part, self._position_of(key), keep=True).present(self.times(part, keep=True))
+            items = doubtful[own]
+            begins = points.times.searchsorted(found.first[items])
+            ends = points.times.searchsorted(found.last[items], "right")
+            least[items] = Runs(begins, ends).reduced("least", points.values)
+        return found._replace(partials={**found.partials, "least": least})
 
     def _hour_block(self, segment: int, number: int) -> bytes:
         assert self.index.hours is not None

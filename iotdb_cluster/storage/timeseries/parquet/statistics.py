@@ -40,6 +40,7 @@ class StatisticsWriter:
         self._signature = signature
         self.least_rows = least_rows
         self._tables: list[Table] = []
+        self.has_nan = False
 
     def add(self, rows: DeviceRows) -> None:
         is_large: Mask = rows.counts >= self.least_rows
@@ -52,6 +53,7 @@ class StatisticsWriter:
             column = rows.columns.get(key)
             if column is not None and (column.valid is None or column.valid.any()):
                 found = runs.statistics(rows.times, column, () if key[1] is DataType.TEXT else PARTIALS)
+                self.has_nan |= len(found.with_nan()) > 0
                 numbers = [found.counts, found.first, found.last, *map(_as_numbers, found.partials.values())]
                 table[: len(numbers), found.runs] = numbers
         self._tables.append(tables)

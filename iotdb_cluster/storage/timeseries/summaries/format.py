@@ -25,7 +25,9 @@ from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.storage.timeseries.parquet.packed_arrays import PackedArrays, pack
 from iotdb_cluster.storage.timeseries.summaries.stored_series import StoredSeries
 
-SUMMARY_FORMAT = b"iotdb-cluster summary 1\n"
+SUMMARY_FORMAT = b"iotdb-cluster summary 2\n"
+SUMMARY_FORMAT_1 = b"iotdb-cluster summary 1\n"
+"""Version 1 has the same layout, but a signalling NaN may have hidden its minima (`SummaryIndex.has_sure_minima`)."""
 
 BLOCK_RUNS = 2_048
 """The approximate number of runs (records of statistics for one series) in a block.
@@ -115,6 +117,8 @@ class SummaryIndex:
     """The latest timestamp that a point in the summary may have. All points lie between `min_time` and this."""
     hour_length: int
     counts_rows: bool
+    has_sure_minima: bool
+    """True if the minimum of a run is right even where its maximum is NaN."""
     series_count: int
     series_digest: bytes
     series_bytes: tuple[int, int]
@@ -196,7 +200,7 @@ def _packed_blocks(runs: RunStatistics) -> Iterator[tuple[int, int, bytes]]:
 
 def index_bytes_in(head: bytes) -> int:
     """The size of the index that follows a head. Raise `MalformedInput` if it is not the head of a summary."""
-    if len(head) != HEAD_BYTES or not head.startswith(SUMMARY_FORMAT):
+    if len(head) != HEAD_BYTES or not head.startswith((SUMMARY_FORMAT, SUMMARY_FORMAT_1)):
         raise MalformedInput("it does not begin like a summary of this release")
     size: int = _HEAD.unpack(head)[1]
     return size
@@ -204,7 +208,7 @@ def index_bytes_in(head: bytes) -> int:
 
 def read_summary_index(head: bytes, index: bytes, file_bytes: int) -> SummaryIndex:
     """Decode the index of a summary. Raises `MalformedInput` if it is damaged, or does not match the file's size."""
-    if len(index) < _FACTS.size or head != _HEAD.pack(SUMMARY_FORMAT, len(index), crc32(index)):
+    if len(index) < _FACTS.size or _HEAD.unpack(head)[1:] != (len(index), crc32(index)):
         raise MalformedInput("the index of a summary has a wrong checksum")
     first, last, hour_length, counts_rows, series_count, digest, *counts = _FACTS.unpack_from(index)
     source_count, total_count, hour_count = counts
@@ -231,6 +235,7 @@ def read_summary_index(head: bytes, index: bytes, file_bytes: int) -> SummaryInd
         max_time=max_time,
         hour_length=hour_length,
         counts_rows=counts_rows,
+        has_sure_minima=not head.startswith(SUMMARY_FORMAT_1),
         series_count=series_count,
         series_digest=digest,
         series_bytes=(int(offsets[0]), int(offsets[1])),

@@ -7,6 +7,7 @@ import numpy as np
 
 from iotdb_cluster.errors import Corruption, MalformedInput
 from iotdb_cluster.storage.columns.runs import Positions, RunStatistics, joined_runs
+from iotdb_cluster.storage.columns.values import DECIMALS
 from iotdb_cluster.storage.timeseries.parquet.read_caches import ReadCache
 from iotdb_cluster.storage.timeseries.summaries.format import (
     HEAD_BYTES,
@@ -74,8 +75,10 @@ class Summary:
         """Read the statistics of the series with these numbers, as totals or by hour.
 
         `numbers` are positions in `series()`. `names` are the aggregates to include; `SummaryContent` gives their
-        form.
+        form. A summary in which a wanted minimum may be wrong counts as damaged, so that it is written again.
         """
+        if "least" in names and not self.index.has_sure_minima:
+            self._check_for_nan(numbers)
         blocks = self.index.hours if by_hour else self.index.totals
         assert blocks is not None, "the caller has seen that there are hours"
         is_wanted = np.zeros(self.index.series_count, np.bool_)
@@ -90,6 +93,14 @@ class Summary:
         if not found:
             return RunStatistics(_NOTHING, _NOTHING, _NOTHING, _NOTHING, dict.fromkeys(names, _NOTHING))
         return joined_runs(found)
+
+    def _check_for_nan(self, numbers: Positions) -> None:
+        series = self.series()
+        is_decimal = np.array([data_type in DECIMALS for _, data_type in series.keys], np.bool_)
+        totals = self.runs(numbers[is_decimal[series.key_positions(numbers)]], ("greatest",))
+        if np.isnan(totals.partials["greatest"].view(np.float64)).any():
+            with self._noticing_failure():
+                raise MalformedInput("an earlier release wrote it, and a NaN may have hidden a minimum")
 
     def _bytes(self, begin: int, end: int) -> bytes:
         return read_stored(self._disk, self.path, begin, end - begin)

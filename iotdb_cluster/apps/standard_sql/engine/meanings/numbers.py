@@ -89,6 +89,14 @@ def _whole_number(node: exp.Floor | exp.Ceil, types: Types) -> exp.Expr:
     return node
 
 
+def _power(node: exp.Pow, types: Types) -> exp.Expr:
+    """Make `power(1, NaN)` and `power(NaN, 0)` give 1 for a signalling NaN, too. Multiplying by 1 makes it quiet."""
+    for key in ("this", "expression"):
+        if types.of(node.args[key]) == type_names.DOUBLE:
+            node.set(key, filled("_0 * CAST(1 AS DOUBLE)", node.args[key]))
+    return node
+
+
 def _null_if(node: exp.Nullif, types: Types) -> exp.Expr:
     """Cast the first argument of `nullif` to the type in which it is compared with the second, which PostgreSQL makes
     the result type. This is done only for an integer or numeric that is compared with a float, and for an integer that
@@ -173,6 +181,7 @@ RULES = Rules(
     typed={
         exp.Sum: _sum,
         exp.Nullif: _null_if,
+        exp.Pow: _power,
         "to_hex": _hex,
         **dict.fromkeys((exp.Round, exp.Trunc), _round),
         **dict.fromkeys((exp.Floor, exp.Ceil), _whole_number),

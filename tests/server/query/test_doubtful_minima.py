@@ -1,0 +1,90 @@
+"""Releases up to 0.11.0 let a signalling NaN hide the minimum in statistics. Their files must give right results."""
+
+import math
+from contextlib import closing
+from dataclasses import replace
+from unittest.mock import Mock
+
+import numpy as np
+import pytest
+
+from iotdb_cluster.server.query.functions.partial_aggregates import Function
+from iotdb_cluster.server.query.functions.windows import Windows
+from iotdb_cluster.storage.columns.runs import Runs
+from iotdb_cluster.storage.timeseries.parquet.reader import FileReader
+from iotdb_cluster.storage.timeseries.summaries import format as summary_format
+from iotdb_cluster.types.devices import PartialFunction
+from iotdb_cluster.types.filters import Compare, CompareOp, FilterKind, Scalar, ValueClass
+from iotdb_cluster.types.formats import FORMAT_11
+from tests.server.query.aged_store import DAY, HEAT, HOUR, LOAD, PUMPS, SETTINGS, AgedStore
+from tests.server.query.test_summaries import summarize, total
+from tests.storage.timeseries.aggregates import aggregated
+from tests.storage.timeseries.timeseries_model import tablet
+
+DAYS = 10
+SERIES = f"{PUMPS[0]}.heat"
+
+
+class StoreWithNans(AgedStore):
+    """The value of `heat` is its time, but the third point of every second hour is NaN. `load` is negative."""
+
+    def write_rows(self, device, times):
+        heat = [math.nan if time % (2 * HOUR) == 2 else float(time) for time in times]
+        self.write(tablet(device, {"load": (LOAD[1], [-1 - time for time in times]), "heat": (HEAT[1], heat)}, times))
+
+
+def store_of_old_release(monkeypatch):
+    """The wrong minimum depends on the processor. Here, NaN hides all values before it, as in numpy's plain loop."""
+    reduced = Runs.reduced
+
+    def faulty(runs, name, values):
+        right = reduced(runs, name, values)
+        if name != "least" or values.dtype.kind != "f":
+            return right
+        return np.where(np.isnan(reduced(runs, "greatest", values)), reduced(runs, "last", values), right)
+
+    with monkeypatch.context() as patch:
+        patch.setattr(Runs, "reduced", faulty)
+        patch.setattr(summary_format, "SUMMARY_FORMAT", summary_format.SUMMARY_FORMAT_1)
+        store = StoreWithNans(DAYS, replace(SETTINGS, format=FORMAT_11))
+        assert 2 == summarize(store)
+    store.started()
+    return store
+
+
+@pytest.fixture
+def old(monkeypatch):
+    return store_of_old_release(monkeypatch)
+
+
+@pytest.mark.parametrize("together", [True, False])
+@pytest.mark.parametrize("width", [2 * HOUR, DAY, 4 * DAY, DAYS * DAY])
+def test_minima_come_from_the_points(old, width, together):
+    windows = Windows(0, DAYS * DAY - 1, width, width)
+    found = aggregated(old.store, {SERIES: HEAT[1]}, [Function.MIN_VALUE], windows=windows, together=together)
+    assert list(range(0, DAYS * DAY, width)) == found[SERIES, Function.MIN_VALUE]
+
+
+def test_a_filter_skips_no_matching_point(old):
+    is_wanted = Compare(CompareOp.EQ, FilterKind.VALUE, Scalar(ValueClass.DOUBLE, float(DAY)))
+    with closing(old.store.reads.open_series(SERIES)) as reader:
+        assert not any(first <= DAY <= last for first, last in reader.unmatched(is_wanted))
+
+
+def test_only_a_summary_with_a_doubtful_minimum_is_written_again(old):
+    assert -DAYS * DAY == total(old, PartialFunction.LEAST, LOAD, combine=min)
+    assert math.isnan(total(old, PartialFunction.GREATEST, HEAT))
+    assert 0 == summarize(old)
+    assert 0 == total(old, PartialFunction.LEAST, HEAT, combine=min)
+    assert 2 == summarize(old)
+    old.started()
+    assert 0 == total(old, PartialFunction.LEAST, HEAT, combine=min)
+    assert 0 == summarize(old)
+
+
+def test_the_statistics_of_new_files_are_trusted(monkeypatch):
+    store = StoreWithNans(3)
+    store.started()
+    monkeypatch.setattr(FileReader, "_read", Mock(side_effect=AssertionError("points were decoded")))
+    for width in (HOUR, DAY):
+        assert [*range(0, 3 * DAY, width)] == total(store, PartialFunction.LEAST, HEAT, width, combine=list)
