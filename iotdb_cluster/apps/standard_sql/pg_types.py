@@ -56,6 +56,7 @@ TIMESTAMP = PgType(1114, "timestamp", "timestamp without time zone", 1115, 8, "D
 TIMESTAMPTZ = PgType(1184, "timestamptz", "timestamp with time zone", 1185, 8, "D", pa.timestamp("us", "UTC"))
 INTERVAL = PgType(1186, "interval", "interval", 1187, 16, "T", pa.month_day_nano_interval())
 NUMERIC = PgType(1700, "numeric", "numeric", 1231, VARIABLE_SIZE, "N", pa.decimal128(38, 9))
+JSON = PgType(114, "json", "json", 199, VARIABLE_SIZE, "U", pa.string())
 OID = PgType(26, "oid", "oid", 1028, 4, "N", pa.int64())
 
 _OF_RESULTS = (BOOL, BYTEA, INT8, INT2, INT4, TEXT, FLOAT4, FLOAT8, DATE, TIME, TIMESTAMP, TIMESTAMPTZ, INTERVAL)
@@ -63,7 +64,7 @@ _OF_PARAMETERS_ONLY = (
     OID,
     PgType(18, "char", '"char"', 1002, 1, "Z", pa.string()),
     PgType(19, "name", "name", 1003, 64, "S", pa.string()),
-    PgType(114, "json", "json", 199, VARIABLE_SIZE, "U", pa.string()),
+    JSON,
     PgType(1042, "bpchar", "character", 1014, VARIABLE_SIZE, "S", pa.string()),
     PgType(1043, "varchar", "character varying", 1015, VARIABLE_SIZE, "S", pa.string()),
 )
@@ -82,4 +83,6 @@ def pg_type_of(kind: pa.DataType) -> PgType:
         return NUMERIC
     if pa.types.is_list(kind):
         return pg_type_of(kind.value_type).array
+    if isinstance(kind, pa.JsonType):
+        return JSON
     return _BY_ARROW.get(kind, TEXT)

@@ -106,7 +106,7 @@ def _query_of(text: str) -> Query:
         tokens = _POSTGRES.tokenize(text)
     while tokens and tokens[-1].token_type is TokenType.SEMICOLON:
         tokens.pop()
-    _check_first_word(tokens, is_explain=is_explain)
+    _check_first_word(tokens)
 
     tree, *others = _POSTGRES.parser(max_nodes=_NODES_A_TOKEN * (100 + len(tokens))).parse(
         _prepared(tokens, text), text
@@ -142,12 +142,10 @@ def _unify_memberships(tree: exp.Expr) -> None:
             node.set("expressions", None)
 
 
-def _check_first_word(tokens: Sequence[Token], *, is_explain: bool) -> None:
+def _check_first_word(tokens: Sequence[Token]) -> None:
     if not tokens:
         raise PgError(SqlState.SYNTAX_ERROR, "syntax error at end of input")
     first = _word(tokens[0])
-    if is_explain and first in ("ANALYZE", "VERBOSE"):
-        raise PgError(SqlState.FEATURE_NOT_SUPPORTED, "EXPLAIN takes no options: write EXPLAIN SELECT ...")
     if first in _WRITES:
         raise write_refused(first)
     if first not in _QUERIES:

@@ -1,5 +1,6 @@
 """Parses the commands of a session. All other statements go to the engine's parser."""
 
+import re
 from collections.abc import Callable
 
 from iotdb_cluster.apps.standard_sql.engine import Query
@@ -25,10 +26,18 @@ _UNSUPPORTED = {
 }
 _COUNT_MAX_DIGITS = 18
 
+_EXPLAIN_DETAILS = ("verbose", "costs", "settings", "generic_plan", "buffers", "wal", "timing", "summary", "memory")
+"""The options of EXPLAIN that choose among details which the plans of this port do not have."""
+_QUERIES_IN_PARENTHESES = ("( select", "( with", "( values", "( table", "( (")
+_BOOLEANS = dict.fromkeys(("true", "on", "1"), True) | dict.fromkeys(("false", "off", "0"), False)
+
+_OFFSET = re.compile(r"(?i)\s*([-+]?)([0-9]{1,2})(?::([0-9]{2})(?::00)?|\s*hours?)\s*")
+
 
 def parse_statement(text: str, parse_query: Callable[[str], Query]) -> Statement:
     """Parse one statement, without its semicolon, as a session command or else as a query. Raises `PgError`."""
-    return _Parser(text, parse_query).command() or parse_query(text)
+    parser = _Parser(text, parse_query)
+    return parser.explain() or parser.command() or parse_query(text)
 
 
 class _Parser:
@@ -37,6 +46,41 @@ class _Parser:
         self._text = text
         self._tokens = tokens_of(text)
         self._ahead: list[Token] = []
+
+    def explain(self) -> Statement | None:
+        """Parse EXPLAIN with its options, or return None for another statement. The engine knows only plain EXPLAIN."""
+        if not self._accept("explain"):
+            return None
+        is_json = self._explain_options()
+        if self._accept("execute"):
+            return commands.ExplainPrepared(self._name(), self._null_arguments(), is_json)
+        query = self._parse_query(f"EXPLAIN {self._text[self._take().start :]}")
+        return commands.ExplainAsJson(query) if is_json else query
+
+    def _explain_options(self) -> bool:
+        """Parse the options of EXPLAIN, and tell whether they ask for JSON."""
+        options: dict[str, str] = {}
+        if self._is_next("(") and not any(map(self._is_next, _QUERIES_IN_PARENTHESES)):
+            self._take()
+            while not options or self._expect(",", ")") == ",":
+                name = self._name()
+                options[name] = "true" if self._is_next(",") or self._is_next(")") else self._value().lower()
+        else:
+            while name_alone := self._accept("analyze", "analyse", "verbose"):
+                options[name_alone] = "true"
+        return _is_json_explain(options)
+
+    def _null_arguments(self) -> int:
+        """Parse the rest of EXECUTE, and return the number of its arguments."""
+        count = 0
+        if self._accept("("):
+            while not count or self._expect(",", ")") == ",":
+                if not self._accept("null"):
+                    raise _unsupported("EXECUTE with an argument other than NULL", "explain the query with its values")
+                count += 1
+        if self._peek() is not None:
+            raise self._syntax_error()
+        return count
 
     def command(self) -> Command | None:
         first = self._take()
@@ -114,10 +158,25 @@ class _Parser:
             raise self._syntax_error()
         if self._accept("default", "local"):
             return commands.Set(name, None, is_local)
+        if name == "timezone" and self._accept("interval"):
+            return commands.Set(name, (self._zone_of_interval(),), is_local)
         values = [self._value()]
         while self._accept(","):
             values.append(self._value())
         return commands.Set(name, tuple(values), is_local)
+
+    def _zone_of_interval(self) -> str:
+        """Parse the rest of an interval such as `'+02:00' HOUR TO MINUTE`, and return the zone with that offset."""
+        text = self._take(Kind.STRING).value
+        if self._accept("hour to minute", "hour") == "hour":
+            text = f"{text} hours"
+        offset = _OFFSET.fullmatch(text)
+        if offset is None:
+            advice = "write the offset from UTC as in INTERVAL '+02:00' HOUR TO MINUTE, or use the name of a zone"
+            raise PgError(SqlState.INVALID_PARAMETER_VALUE, f'invalid time zone "{text[:40]}": {advice}')
+        sign, hours, minutes = offset.groups("00")
+        # An interval counts to the east, but the names of zones count to the west.
+        return f"GMT{'+' if sign == '-' else '-'}{hours}:{minutes}"
 
     def _variable(self) -> str:
         if keywords := self._accept(*_SPELLED_OUT):
@@ -240,6 +299,21 @@ class _Parser:
         return PgError(SqlState.SYNTAX_ERROR, f"syntax error at {place}")
 
 
+def _is_json_explain(options: dict[str, str]) -> bool:
+    """Check the options of EXPLAIN, and tell whether they ask for JSON. Raises `PgError`."""
+    form = options.pop("format", "text")
+    if form not in ("text", "json"):
+        raise _unsupported(f'the format "{form[:40]}" of EXPLAIN', "use text or json")
+    for name, value in options.items():
+        if name not in (*_EXPLAIN_DETAILS, "analyze", "analyse"):
+            raise PgError(SqlState.SYNTAX_ERROR, f'unrecognized EXPLAIN option "{name[:40]}"')
+        if value not in _BOOLEANS:
+            raise PgError(SqlState.SYNTAX_ERROR, f'{name} requires a Boolean value, not "{value[:40]}"')
+        if _BOOLEANS[value] and name not in _EXPLAIN_DETAILS:
+            raise _unsupported("EXPLAIN ANALYZE", "EXPLAIN without it shows the plan, but measures nothing")
+    return form == "json"
+
+
 def _copy_format(options: dict[str, str]) -> commands.CopyFormat:
     name, header = options.get("format", "text").lower(), options.get("header", "false").lower()
     delimiter = options.get("delimiter", "," if name == "csv" else "\t")
@@ -248,11 +322,11 @@ def _copy_format(options: dict[str, str]) -> commands.CopyFormat:
         raise _unsupported(f'the format "{name[:40]}" of COPY', "use text, csv or binary")
     if name == "binary" and len(options) > 1:
         raise _unsupported("a binary COPY with further options", "leave them out")
-    if header not in ("true", "on", "1", "false", "off", "0"):
+    if header not in _BOOLEANS:
         raise _unsupported(f"HEADER {header[:40]}", "use true or false")
     if len(delimiter) != 1 or not delimiter.isascii() or delimiter.isalnum() or delimiter in f'\r\n\\".{null}':
         raise _unsupported(f'the delimiter "{delimiter[:40]}"', "use one sign, such as a comma, a semicolon or a tab")
-    return commands.CopyFormat(name, delimiter, null, has_header=header in ("true", "on", "1"))
+    return commands.CopyFormat(name, delimiter, null, has_header=_BOOLEANS[header])
 
 
 def _unsupported(what: str, remedy: str) -> PgError:

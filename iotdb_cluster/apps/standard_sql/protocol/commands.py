@@ -1,9 +1,10 @@
 """The statements that a session executes itself, such as those for transactions, variables and cursors.
 
-The query inside a DECLARE or COPY still goes to the engine.
+The query inside a DECLARE, COPY or EXPLAIN still goes to the engine.
 """
 
 from dataclasses import dataclass
+from typing import ClassVar
 
 from iotdb_cluster.apps.standard_sql.engine import Query
 
@@ -111,6 +112,22 @@ class CopyOut:
 
 
 @dataclass(frozen=True, slots=True)
+class ExplainAsJson:
+    query: Query
+    """The EXPLAIN whose lines are returned as one JSON document."""
+    is_json: ClassVar[bool] = True
+
+
+@dataclass(frozen=True, slots=True)
+class ExplainPrepared:
+    """EXPLAIN EXECUTE of a prepared statement with a null for each parameter, by which sqlx examines a query."""
+
+    name: str
+    argument_count: int
+    is_json: bool
+
+
+@dataclass(frozen=True, slots=True)
 class NoEffect:
     """A command that does nothing. Connection pools send these to undo things that this port does not have."""
 
@@ -118,5 +135,19 @@ class NoEffect:
 
 
 Transactional = Begin | SetTransaction | Commit | Rollback | Savepoint | Release | RollbackTo
-Command = Transactional | Set | Reset | Show | Close | Deallocate | DiscardAll | Declare | Fetch | CopyOut | NoEffect
+Explain = ExplainAsJson | ExplainPrepared
+Command = (
+    Transactional
+    | Explain
+    | Set
+    | Reset
+    | Show
+    | Close
+    | Deallocate
+    | DiscardAll
+    | Declare
+    | Fetch
+    | CopyOut
+    | NoEffect
+)
 Statement = Query | Command

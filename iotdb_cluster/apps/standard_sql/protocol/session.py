@@ -1,6 +1,9 @@
 """The state of one logged-in connection, and what each statement does to it. It knows nothing of messages."""
 
+import json
 from collections.abc import Callable, Iterator, Sequence
+from contextlib import closing
+from dataclasses import replace
 from typing import assert_never
 
 import pyarrow as pa
@@ -30,6 +33,8 @@ from iotdb_cluster.apps.standard_sql.protocol.variables import Variables
 LIGHT_TEXT_MAX_CHARACTERS = 4_000
 """The length of the longest statement that counts as quick to parse. Parsing it may use one of the spare permits, so it
 need not wait for long queries."""
+
+_PLAN = "QUERY PLAN"
 
 _NO_SNAPSHOT = "this port has no snapshots: as with READ COMMITTED, each statement sees the newest data"
 
@@ -78,7 +83,10 @@ class SqlSession:
             prepared.parameter_types[: len(description.parameters)] = [
                 kind or found for kind, found in zip(declared, inferred, strict=False)
             ]
-            return description.schema if statement is query else None
+            if statement is query:
+                return description.schema
+        if isinstance(statement, commands.Explain):
+            return pa.schema([(_PLAN, pa.json_() if statement.is_json else pa.string())])
         if isinstance(statement, commands.Show):
             return self._shown(statement.name).schema
         if isinstance(statement, commands.Fetch) and not statement.only_moves:
@@ -128,6 +136,8 @@ class SqlSession:
             return self._query(statement, portal.parameters)
         if isinstance(statement, commands.Transactional):
             return Outcome(self._change_transaction(statement))
+        if isinstance(statement, commands.Explain):
+            return self._explain(statement, portal.parameters)
         match statement:
             case commands.Set(name, values, is_local):
                 self.transaction.set_variable(name, values, is_local=is_local)
@@ -174,6 +184,19 @@ class SqlSession:
         for warning in warnings:
             self._warn(warning)
         return Outcome("SELECT {}", RowStream(rows.schema, self._guarded_batches(rows, is_light=is_light), rows.close))
+
+    def _explain(self, command: commands.Explain, parameters: Sequence[Parameter]) -> Outcome:
+        if isinstance(command, commands.ExplainAsJson):
+            return _as_json(self._query(command.query, parameters))
+        prepared = self.statements[command.name]
+        if not isinstance(prepared.statement, Query):
+            raise PgError(SqlState.FEATURE_NOT_SUPPORTED, f'"{command.name}" is no query, so it has no plan')
+        if command.argument_count != len(prepared.parameter_types):
+            text = f'prepared statement "{command.name}" needs {len(prepared.parameter_types)} parameters'
+            raise PgError(SqlState.SYNTAX_ERROR, f"{text}, not {command.argument_count}")
+        nulls = [Parameter(None, kind and kind.arrow) for kind in prepared.parameter_types]
+        outcome = self._query(replace(prepared.statement, is_explain=True), nulls)
+        return _as_json(outcome) if command.is_json else outcome
 
     def _zone_warnings(self, query: Query, parameters: Sequence[Parameter]) -> list[str]:
         """Return the warnings about a query's time zones for which DuckDB and the node have different rules.
@@ -255,8 +278,18 @@ class SqlSession:
         return rows
 
 
+def _as_json(explained: Outcome) -> Outcome:
+    """Convert the lines of an EXPLAIN, each of which describes a scan, to a document in the form of PostgreSQL's."""
+    assert explained.rows is not None
+    with closing(explained.rows) as rows:
+        lines = [line for batch in rows.take(None) for line in batch.column(0).to_pylist()]
+    scans = [{"Node Type": "Foreign Scan", "Description": line} for line in lines]
+    document = json.dumps([{"Plan": {"Node Type": "Result", "Plans": scans}}], ensure_ascii=False, indent=2)
+    return explained._replace(rows=RowStream.of(pa.table({_PLAN: pa.array([document], pa.json_())})))
+
+
 def query_in(statement: Statement | None) -> Query | None:
-    """Return the query that a statement is or declares a cursor for, if any. Only that part may have parameters."""
-    if isinstance(statement, commands.Declare):
+    """Return the query that a statement is, explains or declares a cursor for. Only that part may have parameters."""
+    if isinstance(statement, commands.Declare | commands.ExplainAsJson):
         return statement.query
     return statement if isinstance(statement, Query) else None

@@ -29,6 +29,13 @@ def login(text):
     return {"Authorization": "Basic " + base64.b64encode(text.encode()).decode()}
 
 
+@pytest.mark.parametrize("accept", ["application/json", CSV])
+def test_a_plan_in_json_is_a_string(http, accept):
+    body = {"sql": "EXPLAIN (FORMAT JSON) SELECT * FROM works.press"}
+    response = http.post(ROUTE, body, headers=ROOT | {"Accept": accept})
+    assert (200, True) == (response.status, b"Foreign Scan" in response.body)
+
+
 def test_json_has_the_columns_and_rounds_nothing(http):
     sql = "SELECT time, $1::bigint AS big, 'NaN'::real AS nan, 1.50 AS exact, NULL::text AS gap"
     body = {"sql": f"{sql} FROM press WHERE site = $2 ORDER BY 1", "parameters": [2**60, "ulm"], "row_limit": 1}

@@ -26,6 +26,17 @@ def test_several_statements_in_one_message(connection):
         ("SELECT * FROM nothing", "42P01", "nothing"),
         ("SET timzone = 'UTC'", "42704", "SHOW ALL"),
         ("SET TIME ZONE 'Mars'", "22023", "Mars"),
+        ("SET TIME ZONE INTERVAL '2'", "22023", "HOUR TO MINUTE"),
+        ("SET TIME ZONE INTERVAL '+40:00' HOUR TO MINUTE", "22023", "TimeZone"),
+        ("EXPLAIN ANALYZE SELECT 1", "0A000", "measures nothing"),
+        ("EXPLAIN (COSTS, ANALYZE on) SELECT 1", "0A000", "measures nothing"),
+        ("EXPLAIN (FORMAT xml) SELECT 1", "0A000", "text or json"),
+        ("EXPLAIN (COST) SELECT 1", "42601", "unrecognized"),
+        ("EXPLAIN (COSTS maybe) SELECT 1", "42601", "Boolean"),
+        ("EXPLAIN (COSTS)", "42601", "end of input"),
+        ("EXPLAIN (FORMAT json) DELETE FROM press", "25006", "only reads"),
+        ("EXPLAIN EXECUTE p", "26000", '"p"'),
+        ("EXPLAIN EXECUTE p(1)", "0A000", "NULL"),
         ("SET DateStyle = German", "0A000", "ISO"),
         ("SET ROLE anna", "0A000", "role"),
         ("SET SESSION AUTHORIZATION anna", "55P02", "cannot be changed"),
@@ -51,6 +62,51 @@ def test_an_error_has_its_code_and_the_connection_goes_on(connection, sql, state
 def test_an_offset_as_the_time_zone(connection, value, zone):
     connection.execute(f"SET TIME ZONE {value}")
     assert zone == connection.info.parameter_status("TimeZone")
+
+
+@pytest.mark.parametrize(
+    ("interval", "offset"),
+    [
+        ("'+00:00' HOUR TO MINUTE", "+00"),
+        ("'+02:00' HOUR TO MINUTE", "+02"),
+        ("'-03:30' HOUR TO MINUTE", "-03:30"),
+        ("'05:45'", "+05:45"),
+        ("'-8' HOUR", "-08"),
+        ("'1 hour'", "+01"),
+    ],
+)
+def test_an_interval_as_the_time_zone_counts_to_the_east(connection, interval, offset):
+    """Sequelize sends the first form for each new connection."""
+    connection.execute(f"SET client_min_messages TO warning;SET TIME ZONE INTERVAL {interval};")
+    assert f"2024-01-01 00:00:00{offset}" == one(connection, "SELECT '2024-01-01'::timestamptz::text")
+
+
+@pytest.mark.parametrize(
+    "options", ["(FORMAT text)", "(format 'TEXT', VERBOSE, costs OFF, ANALYZE false)", "VERBOSE", "(VERBOSE 1)"]
+)
+@pytest.mark.parametrize("query", ["SELECT count(*) FROM press", "(SELECT count(*) FROM press)"])
+def test_the_options_of_explain_leave_the_plan_as_it_is(connection, options, query):
+    plan = one(connection, f"EXPLAIN {query}")
+    assert ("works.press" in plan, plan) == (True, one(connection, f"EXPLAIN {options} {query}"))
+
+
+@pytest.mark.parametrize("binary", [False, True])
+def test_explain_as_json(connection, binary):
+    query = "SELECT * FROM press WHERE site = %s"
+    scan = {"Node Type": "Foreign Scan", "Description": one(connection, f"EXPLAIN {query}", "ulm")}
+    found = connection.execute(f"EXPLAIN (FORMAT JSON) {query}", ["ulm"], binary=binary).fetchall()
+    assert [([{"Plan": {"Node Type": "Result", "Plans": [scan]}}],)] == found
+
+
+def test_explain_of_a_prepared_statement_as_sqlx_sends_it(connection):
+    connection.pgconn.prepare(b"sqlx_s_1", b"SELECT strokes + $1 FROM press WHERE site = $2")
+    connection.pgconn.prepare(b"sqlx_s_2", b"SHOW ALL")
+    (document,) = one(connection, "EXPLAIN (VERBOSE, FORMAT JSON) EXECUTE sqlx_s_1(NULL, NULL)")
+    assert "works.press" in document["Plan"]["Plans"][0]["Description"]
+    with pytest.raises(errors.SyntaxError, match="needs 2 parameters, not 1"):
+        connection.execute("EXPLAIN EXECUTE sqlx_s_1(NULL)")
+    with pytest.raises(errors.FeatureNotSupported, match="no query"):
+        connection.execute("EXPLAIN EXECUTE sqlx_s_2")
 
 
 def test_the_search_path_finds_tables(connection):
