@@ -110,10 +110,11 @@ def test_an_example_refuses_a_node_whose_certificate_has_another_name(tls, langu
 
 @pytest.mark.long
 def test_the_recipe_removes_a_node_from_go_with_tls(tmp_path):
-    (rehearsal,), (recipe,) = tagged_examples(PAGE, "rehearsal"), tagged_examples(PAGE, "go")
+    (rehearsal,), (credentials,), (go,) = (tagged_examples(PAGE, tag) for tag in ("rehearsal", "credentials", "go"))
     network = own_network()
-    recipe = replace(recipe, expected=[line.replace("10.0.0.", network) for line in recipe.expected])
-    reader = Reader(tmp_path, {"127.0.0.": network, "10.0.0.": network}, {"CLONE": str(PROJECT)})
+    recipe = replace(go, code=credentials.code + go.code)
+    paths = {"/etc/iotdb-cluster": "127.0.0.1/conf", "/usr/share/iotdb-cluster": str(PROJECT)}
+    reader = Reader(tmp_path, paths | {"127.0.0.": network, "10.0.0.": network}, {})
     try:
         reader.run(rehearsal)
         assert running_pid(tmp_path / f"{network}4" / "data")

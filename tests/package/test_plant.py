@@ -98,7 +98,7 @@ def set_up_subscriber_and_backup(first, server):
     wait_until(lambda: "broker_subscribed" in first.shell(f"journalctl -u {SUBSCRIBER}"), "the subscriber is ready")
     first.follow("guide/write.md", "A first reading")
     first.shell("mkdir /mnt/backups /mnt/copy")
-    first.follow("guide/set-up.md", "A backup every night")
+    first.follow("backup.md", "Every night")
     assert list((first.root / "mnt/copy/root.plant").glob("*/data.parquet"))
     assert "04:30:00" in first.shell("systemctl list-timers iotdb-backup.timer")
 
@@ -162,7 +162,7 @@ def back_up_with_mistakes(machine):
 def upgrade(node, package):
     pid = node.pid_of(NODE)
     node.receive(package)
-    assert "still runs its old release" in node.follow("guide/maintain.md", "Install the package")
+    assert "still runs its old release" in node.follow("upgrade.md", "Install the package")
 
     # The old node goes on. The processes that it starts from now on have its release, and work.
     node.shell(f"kill $(cat /proc/{pid}/task/*/children)")
@@ -173,7 +173,7 @@ def upgrade(node, package):
     wait_until(lambda: "[[42]]" in node.attempt(query).stdout, "a new gateway and a new SQL process answer")
     assert (pid, ["1", "1", "1"]) == (node.pid_of(NODE), revisions_in(node, NODE))
 
-    node.follow("guide/maintain.md", "Restart the node")
+    node.follow("upgrade.md", "Restart the node")
     assert {"2"} == set(revisions_in(node, NODE))
     assert set(revisions_in(node, SUBSCRIBER)) <= {"2"}
 

@@ -1,16 +1,22 @@
-"""The recipes of the manual work together in one plant: nodes, MQTT, alarms, backup, and changes of nodes."""
+"""The recipes of the manual work together in one plant: the guide, alarms, backups, upgrades and changes of nodes."""
 
+import json
 import re
 import shutil
 from contextlib import ExitStack
 
 import pytest
 
+from tests.certificates import issued
 from tests.ports import own_network
 from tests.process.conftest import wait_for
 from tests.process.machines import CLIENT_PORT
 from tests.project.followers import Followers
+from tests.project.mail_server import mail_server
+from tests.project.pages import GUIDE, NODE, PROJECT, Reader, blocks_in, examples_of, missing_line
 from tests.project.plant import Machine
+from tests.project.tagged_examples import tagged_examples
+from tests.upgrade.releases import COMMITS, Release
 
 pytestmark = pytest.mark.process
 
@@ -26,6 +32,17 @@ def machines(tmp_path):
         yield plant
 
 
+@pytest.fixture
+def mails(machines, tmp_path):
+    """What arrives at the mail server that Alertmanager is given."""
+    server = machines[-1]
+    files = issued(tmp_path, "mail", server.address)
+    shutil.copy(files["ca_file"], server.root / "etc/prometheus/mail-ca.pem")
+    with mail_server(server.address, files["cert_file"], files["key_file"]) as (port, received):
+        server.words["mail.example.com:587"] = f"{server.address}:{port}"
+        yield received
+
+
 def set_up(nodes):
     first = nodes[0]
     printed = first.follow("guide/set-up.md", "On the first machine")
@@ -39,7 +56,101 @@ def set_up(nodes):
     assert 1 == len(ids)
 
 
+def set_up_alarms(first, server):
+    first.follow("alarms.md", "On the machine of a node")
+    server.receive(*first.home.glob("examples/al*.yml"), first.root / "etc/iotdb-cluster/tls/ca.pem")
+    server.follow("alarms.md", "On the machine of Prometheus")
+
+
 @pytest.mark.long
+def test_the_examples_of_the_guide_run_unchanged_on_its_cluster(machines):
+    *nodes, _ = machines
+    first = nodes[0]
+    set_up(nodes)
+    conf = first.root / "etc/iotdb-cluster"
+    first.receive(conf / "tls/ca.pem")
+    password = first.words["PRINTED_PASSWORD"]
+    reader = Reader(
+        first.home,
+        {"10.0.0.": first.words["10.0.0."], "/etc/iotdb-cluster": str(conf), NODE: f"{first.address}:{CLIENT_PORT}"},
+        first.exported | {"PGPASSWORD": password, "XDG_STATE_HOME": str(first.home)},
+        login={"password": password, "ca_file": conf / "tls/ca.pem"},
+    )
+    for page in GUIDE:
+        for example in [*examples_of(page), *tagged_examples(page, "psql")]:
+            reader.run(example)
+
+
+@pytest.mark.long
+def test_an_email_arrives_when_a_node_stops(machines, mails):
+    *nodes, server = machines
+    set_up(nodes)
+    set_up_alarms(nodes[0], server)
+    page = (PROJECT / "docs/alarms.md").read_text()
+    (subject,) = [server.localized(block.code).strip() for block in blocks_in(page) if "FIRING" in block.code]
+
+    nodes[2].stop("iotdb-cluster")
+
+    wait_for(lambda: subject in [mail.message["Subject"] for mail in mails], "the email has arrived")
+    assert {("MAIL_PASSWORD", "operator@example.com")} == {(mail.password, mail.message["To"]) for mail in mails}
+
+
+@pytest.mark.long
+def test_an_upgrade_is_undone_before_and_after_the_switch_of_the_format(machines, tmp_path):
+    *nodes, _ = machines
+    first = nodes[0]
+    old_format = max(COMMITS)
+    old = Release.unpacked(old_format, tmp_path).tree
+    for node in nodes:
+        node.release = old
+    set_up(nodes)
+
+    def write(day):
+        first.shell(f'iotdb-cluster sql -e "INSERT INTO root.plant.press(time, bar) VALUES (2024-03-0{day}, {day})"')
+
+    def values():
+        table = first.shell('iotdb-cluster sql --format csv -e "SELECT bar FROM root.plant.press"')
+        return [float(line.partition(",")[2]) for line in table.splitlines()[1:]]
+
+    def wait_for_health():
+        first.shell("for _ in {1..90}; do iotdb-cluster status --check && exit; sleep 1; done; exit 1")
+
+    def cluster_format():
+        return json.loads(first.shell("iotdb-cluster status --json"))["format"]
+
+    def upgrade(upgraded):
+        for node in upgraded:
+            node.release = None
+            node.restart("iotdb-cluster")
+            wait_for_health()
+
+    write(1)
+    first.follow("upgrade.md", "Prepare")
+    upgrade(nodes[:2])
+    write(5)
+    first.shell('iotdb-cluster sql -e "FLUSH"')
+    for node in nodes[:2]:
+        node.release = old
+        node.follow("upgrade.md", "Go back node by node")
+    assert ([1, 5], old_format) == (values(), cluster_format())
+
+    upgrade(nodes)
+    wait_for(lambda: cluster_format() > old_format, "the upgrade is complete")
+    write(6)
+    first.follow("upgrade.md", "Go back with the backup")
+    for node in nodes:
+        node.follow("upgrade.md", "On each machine: stop")
+    for node in nodes:
+        node.release = old
+        node.follow("upgrade.md", "On each machine: start the old release")
+    wait_for_health()
+    first.follow("upgrade.md", "On one machine: restore")
+    assert ([1, 5, 6], old_format) == (values(), cluster_format())
+    first.follow("guide/set-up.md", "On each machine: set the cluster's id")
+
+
+@pytest.mark.long
+@pytest.mark.usefixtures("mails")
 def test_a_reading_reaches_the_alarms_and_the_backup_of_a_plant_with_tls(machines):
     *nodes, server = machines
     first = nodes[0]
@@ -55,18 +166,17 @@ def test_a_reading_reaches_the_alarms_and_the_backup_of_a_plant_with_tls(machine
     live_series = ["hall.test_freezer.temperature"]
     followers = Followers((first.address, CLIENT_PORT), "root.plant", password, ca_file, live_series)
 
-    series = first.follow("alarms.md", "On the machine of a node")
+    set_up_alarms(first, server)
+    series = first.follow("alarms.md", "Create a user for Prometheus")
     assert re.search(r"(?m)^iotdb_series_value\{.*test_freezer.*\} -9\.5$", series)
-    rules = [first.home / "examples" / name for name in ("alarms.yml", "alerts.yml")]
-    server.receive(*rules, ca_file)
-    assert 'alertname="FreezerTooWarm"' in server.follow("alarms.md", "On the machine of Prometheus")
+    assert 'alertname="FreezerTooWarm"' in server.follow("alarms.md", "Add the rules")
 
-    first.follow("guide/set-up.md", "A backup every night")
+    first.follow("backup.md", "Every night")
     restored = first.shell(first.localized("iotdb-cluster restore /mnt/backups --database root.plant --as root.trial"))
     restored += first.shell(
         'iotdb-cluster sql -e "SELECT temperature FROM root.trial.hall.test_freezer" -e "DROP DATABASE root.trial"'
     )
-    assert re.search(r"(?s)root\.trial: 2 points restored.* -9\.5\n", restored)
+    assert re.search(r"(?s)root\.trial: 3 points restored.* -9\.5\n", restored)
     assert list((first.root / "mnt/copy/root.plant").glob("*/data.parquet"))
 
     # Prometheus reaches all five targets, and has the metric that BackupTooOld watches.
@@ -107,3 +217,22 @@ def test_a_machine_is_added_and_removed_and_a_dead_one_is_replaced(machines, tmp
     # The new node must be part of each majority now.
     second.shut_down()
     assert "6.25" in first.shell("iotdb-cluster sql", typed="SELECT bar FROM root.plant.press;")
+
+
+@pytest.mark.long
+def test_a_node_is_removed_from_java(machines, tmp_path, request):
+    *nodes, _ = machines
+    first = nodes[0]
+    set_up(nodes)
+    fourth = Machine(tmp_path, first.words["10.0.0."], 4)
+    request.addfinalizer(fourth.shut_down)
+    add(fourth, first)
+    first.follow("guide/change-nodes.md", "Use the new nodes")
+    (first.root / "usr/share").mkdir(parents=True)
+    (first.root / "usr/share/iotdb-cluster").symlink_to(PROJECT)
+
+    (credentials,), (java,) = (tagged_examples(PROJECT / "docs/thrift.md", tag) for tag in ("credentials", "java"))
+    output = first.shell(first.localized(credentials.code + java.code))
+
+    assert missing_line([first.localized(line) for line in java.expected], output) is None, output
+    wait_for(lambda: "3 of 3 nodes alive" in first.shell("iotdb-cluster status"), "the node has left")

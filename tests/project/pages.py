@@ -6,6 +6,7 @@ A page runs from top to bottom. Fenced blocks of `sh`, `python` and `sql` are ex
 - `skip` after the language marks what a test cannot run, such as an installation.
 - A tag after `skip` names the test that runs the example on a cluster of its own: see `tagged_examples.py`.
 - `plant` marks the recipes that set up a plant, page after page. They run on the machines of `plant.py`.
+- Any other block of a plant is a file, whose first line names its path. With `append`, it continues that file.
 - `eventually` after `sql` or `plant` repeats the example until it has the expected output.
 - A `text` block directly after an example is its expected output. For SQL, that is the whole last result, with two
   spaces between cells. Otherwise, each of its lines must occur in the output, in this order.
@@ -20,7 +21,7 @@ import sys
 import textwrap
 from collections.abc import Iterator, Mapping
 from contextlib import chdir, closing, redirect_stdout
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from zoneinfo import ZoneInfo
@@ -87,6 +88,8 @@ class Reader:
     directory: Path
     actual: Mapping[str, str]
     environment: Mapping[str, str]
+    login: Mapping[str, object] = field(default_factory=dict)
+    """More arguments for the sessions that run SQL, such as a password."""
 
     def run(self, example: Example) -> str:
         """Run an example, check its output, and return it."""
@@ -131,7 +134,7 @@ class Reader:
         return output.getvalue()
 
     def _sql(self, code: str, *, is_current: bool) -> list[list[str]] | None:
-        with Session(self.actual[NODE], time_zone=ZONE, todays_sql=is_current) as session:
+        with Session(self.actual[NODE], time_zone=ZONE, todays_sql=is_current, **self.login) as session:
             for text in code.splitlines():
                 result = session.execute(text)
                 rows = None if result is None else list(cells(result))
@@ -139,7 +142,10 @@ class Reader:
 
     def _standard_sql(self, code: str) -> list[list[str]]:
         query = parse(without_macros(code, "2024-03-05T00:00:00Z", "2024-03-06T00:00:00Z"))
-        with InternalSession(self.actual[NODE], dialect="current") as session, closing(Engine(session)) as engine:
+        with (
+            InternalSession(self.actual[NODE], dialect="current", **self.login) as session,
+            closing(Engine(session)) as engine,
+        ):
             engine.search_path, engine.time_zone = engine.schemas(), ZONE
             result = engine.execute(query)
             rows = [list(map(_postgres_text_of, row.values())) for batch in result for row in batch.to_pylist()]

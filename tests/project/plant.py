@@ -4,12 +4,14 @@ A machine is a directory with a loopback address. Absolute paths and addresses i
 machine, so a recipe changes nothing outside of it. Programs, certificates and connections are real. These are not:
 
 - Packages are installed already, and there is only one user. So `apt-get` and `chown` do nothing.
+  A test sets `Machine.release` instead of installing another release.
 - `systemctl` runs the `ExecStart` of a unit with its `EnvironmentFile`, but without its sandbox. A timer never fires.
 - A unit with `DynamicUser` does not find the node's configuration, because that user may not read it.
 
 `tests/package` follows the same recipes in containers with a real systemd.
 """
 
+import fnmatch
 import os
 import re
 import shlex
@@ -44,8 +46,16 @@ DEBIAN_FILES = {
         "ExecStart=prometheus --config.file=/etc/prometheus/prometheus.yml --storage.tsdb.path=/var/lib/prometheus"
         " --web.listen-address=127.0.0.1:9090\n"
     ),
+    "/etc/systemd/system/prometheus-alertmanager.service": (
+        "Environment=SSL_CERT_FILE=/etc/prometheus/mail-ca.pem\n"
+        "ExecStart=prometheus-alertmanager --config.file=/etc/prometheus/alertmanager.yml"
+        " --storage.path=/var/lib/alertmanager --web.listen-address=127.0.0.1:9093 --cluster.listen-address=\n"
+    ),
 }
-"""What the packages of Mosquitto and Prometheus bring. `user root` keeps Mosquitto from changing its user."""
+"""What the packages of Mosquitto and Prometheus bring.
+
+`user root` keeps Mosquitto from changing its user, and `SSL_CERT_FILE` lets Alertmanager trust a test's mail server.
+"""
 
 
 def recipe(page: str, heading: str) -> list[Example]:
@@ -67,6 +77,8 @@ class Machine:
         self.words = {"10.0.0.": network, "127.0.0.1": f"{network}{100 + number}"}
         """What the reader types instead of the manual's words."""
         self.exported: dict[str, str] = {}
+        self.release: Path | None = None
+        """The source tree of the release that commands and services start with, unless it is this one."""
         self._services: dict[str, subprocess.Popen] = {}
         for directory in DIRECTORIES.split():
             (self.root / directory).mkdir(parents=True)
@@ -107,7 +119,7 @@ class Machine:
             else:
                 file = Path(code.splitlines()[0].removeprefix("# "))
                 assert file.is_relative_to(self.root), f"the first line of a file is its path: {block.code}"
-                file.write_text(code)
+                file.write_text(file.read_text() + code if "append" in block.options else code)
         return output
 
     def _run_block(self, block: Example, code: str, directory: str) -> str:
@@ -144,6 +156,8 @@ class Machine:
         assert MOSQUITTO is not None, "install the package mosquitto"
         inherited = {name: value for name, value in os.environ.items() if not name.lower().endswith("_proxy")}
         path = f"{Path(sys.executable).parent}:{os.environ['PATH']}:{Path(MOSQUITTO).parent}"
+        if self.release is not None:
+            inherited["PYTHONPATH"] = str(self.release)
         return inherited | {"PATH": path, "HOME": str(home), "XDG_STATE_HOME": str(home), ROOT_VARIABLE: str(self.root)}
 
     def _carry_out_systemctl(self) -> None:
@@ -155,8 +169,15 @@ class Machine:
                 case ["enable", "--now", timer] if timer.endswith(".timer"):
                     assert self._unit(timer)["OnCalendar"]
                     assert self._unit(timer.replace(".timer", ".service"))["ExecStart"]
-                case ["enable", "--now", name] | ["start" | "restart", name]:
+                case ["enable", "--now", name] | ["start", name]:
                     self._start(name)
+                case ["restart", name]:
+                    self.restart(name)
+                case ["stop", name]:
+                    self.stop(name)
+                case ["try-restart", *patterns]:
+                    for name in [name for pattern in patterns for name in fnmatch.filter(self._services, pattern)]:
+                        self.restart(name)
                 case _:
                     raise AssertionError(f"a machine cannot run: systemctl {call}")
         calls.unlink(missing_ok=True)
@@ -173,7 +194,7 @@ class Machine:
         assert name not in self._services, f"{name} runs already"
         unit = self._unit(f"{name}.service")
         for each in unit["StateDirectory"]:
-            (self.root / "var/lib" / each).mkdir()
+            (self.root / "var/lib" / each).mkdir(exist_ok=True)
         for file in self.root.glob("etc/iotdb-cluster/*.yaml"):
             file.write_text(self._with_own_paths(file.read_text()))
         for command in unit["ExecStartPre"]:
@@ -195,15 +216,23 @@ class Machine:
             if unit["Type"] == ["oneshot"]:
                 assert 0 == process.wait(), self.journal(name)
 
+    def restart(self, name: str) -> None:
+        self.stop(name)
+        self._start(name)
+
+    def stop(self, name: str) -> None:
+        if process := self._services.pop(name, None):
+            process.terminate()
+            process.wait()
+
     def journal(self, name: str) -> str:
         return (self.root / f"{name}.log").read_text()
 
     def shut_down(self) -> None:
         """Stop all services. pytest shows the end of their logs if the test has failed."""
-        for name, process in reversed(self._services.items()):
+        for name in reversed([*self._services]):
             sys.stdout.write(f"--- {name} on {self.address}\n{self.journal(name)[-3000:]}\n")
-            process.terminate()
-            process.wait()
+            self.stop(name)
 
 
 def _words_of(command: str, environment: dict[str, str]) -> list[str]:

@@ -189,12 +189,10 @@ def test_prometheus_raises_the_alarms_with_the_configuration_of_the_manual(http,
     (tmp_path / "password").write_text("change-me")
     for name in ("alarms.yml", "alerts.yml"):
         (tmp_path / name).write_text(re.sub(r"for: (5|15)m", "for: 1s", (EXAMPLES / name).read_text()))
-    config = re.search(r"(?s)```yaml\n(.*?)```", page)[1].partition("alerting:")[0]
-    more_jobs = (
-        "  - {job_name: plant-without-login, metrics_path: /metrics/series, static_configs: [{targets: []}]}\n"
-        "  - {job_name: iotdb-cluster, static_configs: [{targets: []}]}\n"
-    )
-    config = config.replace("rule_files: [", f"{more_jobs}rule_files: [alerts.yml, ")
+    config = "".join(re.findall(r"(?s)# /etc/prometheus/prometheus.yml\n(.*?)```", page))
+    config = re.sub(r"(?m)^ *(scheme|tls_config|alerting|alertmanagers):.*\n", "", config)
+    config = config.replace("iotdb/*.yml", "al*.yml")
+    config += "  - {job_name: plant-without-login, metrics_path: /metrics/series, static_configs: [{targets: []}]}\n"
     config = re.sub(r"targets: \[.*?\]", f'targets: ["{http.url.removeprefix("http://")}"]', config)
     config = config.replace("/etc/prometheus/iotdb-password", str(tmp_path / "password")).replace("15s", "1s")
     (tmp_path / "prometheus.yml").write_text(config)

@@ -94,7 +94,7 @@ class RollbackScene(MovingScene):
         self.run_ms(START_MS)
 
     def start_apart(self, nodes, gap_ms=MINUTE_MS):
-        """The way of docs/vm-snapshots.md for machines that boot one after the other."""
+        """The way of docs/recovery.md for machines that boot one after the other."""
         for node in nodes:
             self.run_ms(gap_ms if node is not nodes[0] else 0)
             node.settings = replace(node.settings, start_wait_s=3_600)

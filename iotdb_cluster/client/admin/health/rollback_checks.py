@@ -1,6 +1,6 @@
 """Health checks for the problems that follow a rollback of all machines to VM snapshots.
 
-The guide describes this situation (docs/vm-snapshots.md, "All machines go back").
+The manual describes this situation (docs/recovery.md, "All machines go back").
 """
 
 from collections.abc import Iterator
