@@ -1,4 +1,4 @@
-"""Checks what the user of a session may do (docs/security.md, "Privileges")."""
+"""Checks what the user of a session may do (docs/security-reference.md, "Privileges")."""
 
 from collections.abc import Callable, Iterable, Sequence
 
