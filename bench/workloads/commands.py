@@ -13,6 +13,7 @@ from functools import partial
 from bench.run import Run
 from bench.systems.cluster import Cluster
 from iotdb_cluster.cli.local.cluster import choose_ports
+from iotdb_cluster.client.session import Session
 
 HELP_COMMANDS = ("", "stop", "status", "sql", "import", "backup", "pipe", "gateway")
 REPEATS = 9
@@ -39,6 +40,7 @@ def _cases() -> Iterator[tuple[str, Callable[[Cluster], float]]]:
     yield "`iotdb-cluster sql -e`, CPU ms", partial(_cpu_ms, [*PROGRAM, "sql", "-e", "SHOW DATABASES"], "storage group")
     yield "`iotdb-cluster status`, CPU ms", partial(_cpu_ms, [*PROGRAM, "status"], "leader")
     yield "`iotdb-cluster start --single -d` until the node serves, ms", _start_ms
+    yield "`iotdb-cluster start --single -d` and the first write, ms", partial(_start_ms, writes=True)
 
 
 def _cpu_ms(words: list[str], expected: str, cluster: Cluster) -> float:
@@ -49,8 +51,11 @@ def _cpu_ms(words: list[str], expected: str, cluster: Cluster) -> float:
     return 1000 * (children_cpu_s() - before_s)
 
 
-def _start_ms(cluster: Cluster) -> float:
-    """Start a new single node with its gateway. This is the time on the clock, because the node also waits."""
+def _start_ms(cluster: Cluster, *, writes: bool = False) -> float:
+    """Start a new single node with its gateway, and with `writes` also insert a row.
+
+    The result is the time on the clock, because the node also waits.
+    """
     ((meta_port, data_port, client_port), (http_port, pg_port, _)) = choose_ports(2, None)
     settings = {
         "SEED_NODES": f"127.0.0.1:{meta_port}:{data_port}",
@@ -66,6 +71,9 @@ def _start_ms(cluster: Cluster) -> float:
         began_s = time.monotonic()
         try:
             _run(cluster, [*PROGRAM, "start", "--single", "-d"], "open http", variables)
+            if writes:
+                with Session([("127.0.0.1", client_port)]) as session:
+                    session.insert_row("root.first.d", 1, ["v"], [1.5])
             return 1000 * (time.monotonic() - began_s)
         finally:
             _run(cluster, [*PROGRAM, "stop", "--single", "--if-needed"], "", variables)

@@ -113,6 +113,12 @@ class Raft(RaftView):
         """Make this member's campaigns wait for `nodes` until it hears a leader, after a start from the disk."""
         self._cold_start = ColdStart(self._state, nodes, wait_ms)
 
+    def skip_timeout_if_alone(self) -> None:
+        """Make this member campaign at its next tick if it is the only voter. It begins with a pre-vote as usual."""
+        membership = self._state.membership
+        if membership is not None and membership.all_voters == {self._state.me}:
+            self._election_deadline_ms = self._state.now_ms
+
     def set_needs_every_node(self, is_needed: bool) -> None:
         """Set whether other groups need every node for their majority.
 

@@ -491,6 +491,8 @@ class ClusterNode:
 
     def bootstrap_cluster(self, initial_members: Sequence[Node]) -> None:
         self._meta_start.bootstrap_cluster(initial_members)
+        if len(initial_members) == 1 and not self._meta_start.has_entries:
+            self._controllers.replicas.begin_new_cluster()
 
     def regenerate_identifier(self, among: range) -> None:
         self._meta_start.regenerate_identifier(among)

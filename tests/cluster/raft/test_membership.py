@@ -254,3 +254,10 @@ def test_heartbeats_reach_learners_too() -> None:
     group = led(1, 2, learners=(3,))
     group.wait(100, 1)
     assert 1 == len(group.under_way(1, 3, Heartbeat))
+
+
+def test_only_a_sole_voter_skips_its_election_timeout() -> None:
+    for voters, campaigns in (((1,), True), ((1, 2), False)):
+        group = Group(*voters, learners=[3])
+        group[1].skip_timeout_if_alone()
+        assert campaigns is (group[1].next_deadline_ms <= group.now_ms)

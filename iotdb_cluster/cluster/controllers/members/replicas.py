@@ -13,8 +13,9 @@ from iotdb_cluster.cluster.datagroup.groups import DataGroups
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.cluster.metagroup.view import ClusterView
 from iotdb_cluster.cluster.raft.core import Raft
-from iotdb_cluster.cluster.raft.events import ContextChanged
+from iotdb_cluster.cluster.raft.events import ContextChanged, Tick
 from iotdb_cluster.cluster.replication.context import Context
+from iotdb_cluster.cluster.replication.raft_member import RaftMember
 from iotdb_cluster.storage.slots.roster import GroupRecord, Roster
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import GroupId, NodeId
@@ -58,6 +59,11 @@ def may_drop(roster: Roster, header: NodeId, raft: Raft) -> bool:
     return not (is_in_later_one and raft.log.membership_index > record.index)
 
 
+def _campaign_if_alone(member: RaftMember) -> None:
+    member.raft.skip_timeout_if_alone()
+    member.step(Tick())
+
+
 class ReplicaController:
     def __init__(
         self,
@@ -81,6 +87,8 @@ class ReplicaController:
         """Groups whose files are being deleted. They can't be made again yet."""
         self._is_starting = False
         """True from a start with an existing directory until the replicas follow the meta log."""
+        self._is_new_cluster = False
+        """True if this node has bootstrapped its cluster alone since its start."""
 
     @property
     def disputed_groups(self) -> tuple[NodeId, ...]:
@@ -105,6 +113,16 @@ class ReplicaController:
         meta = self._cluster.member
         nodes = None if meta is None else meta.raft.membership
         raft.begin_cold_start(() if nodes is None else nodes.members, 1_000 * self._context.settings.start_wait_s)
+
+    def begin_new_cluster(self) -> None:
+        """Skip the first election timeout of each group whose only voter is this node, which bootstraps alone now.
+
+        No other node can know more of these groups. After a restart the timeout matters, because it gives other nodes
+        the time to show that the directory is an old copy.
+        """
+        self._is_new_cluster = True
+        if self._cluster.member is not None:
+            _campaign_if_alone(self._cluster.member)
 
     def reconcile(self) -> None:
         """Create and drop replicas to match the meta log, once this node has caught up with it after its start."""
@@ -166,6 +184,8 @@ class ReplicaController:
         meta_context = self._context_changed()
         if meta_context is not None:
             member.step(meta_context)
+        if self._is_new_cluster:
+            _campaign_if_alone(member)
         log.info("replica_made", group=group, as_founder=is_initial_member)
 
     def _is_settled(self, roster: Roster, member: DataGroupMember) -> bool:

@@ -1,13 +1,16 @@
-"""A new cluster raises its format and stores its first password before it serves clients."""
+"""A new cluster elects its leaders, raises its format and stores its first password before it serves clients."""
 
 import hashlib
 import traceback
+from dataclasses import replace
+from unittest.mock import patch
 
 import pytest
 
 from iotdb_cluster.protocol.payloads.plans import encode_plan
 from iotdb_cluster.protocol.rpc.transport import Port
 from iotdb_cluster.protocol.wire import structs
+from iotdb_cluster.storage.logstore.identity import IdentityStore
 from iotdb_cluster.types.formats import FORMAT_4, NEWEST_FORMAT
 from iotdb_cluster.types.generations import OLD_GENERATION
 from iotdb_cluster.types.helpers.passwords import has_parameters, matches_secret
@@ -113,3 +116,40 @@ def test_a_reset_of_the_password_waits_for_the_format():
     secret = first.node.cluster.state.accounts.main_secret
     assert has_parameters(secret)
     assert matches_secret("chosen", secret)
+
+
+def ms_until_led(scene, groups):
+    """Start the nodes, and return the time until so many groups have a leader."""
+    began_us = scene.scheduler.now_us
+    for node in scene.nodes:
+        node.start()
+    scene.until(lambda: groups == sum(member.raft.is_leader for _, member in scene.members()))
+    return (scene.scheduler.now_us - began_us) // 1_000
+
+
+def single_node(listen_ms):
+    scene = MovingScene(nodes=1, databases=1)
+    (node,) = scene.nodes
+    node.settings = replace(node.settings, bootstrap_listen_ms=listen_ms)
+    return scene
+
+
+@pytest.mark.parametrize("listen_ms", [0, 2_000])
+def test_a_new_single_node_listens_for_an_earlier_cluster_but_waits_for_no_election_timeout(listen_ms):
+    scene = single_node(listen_ms)
+    assert listen_ms <= ms_until_led(scene, groups=2) < listen_ms + scene.knobs.election_timeout_min_ms
+
+
+def test_a_single_node_waits_for_the_election_timeout_after_a_restart():
+    scene = single_node(0).boot()
+    scene.crash(scene.nodes[0])
+    assert ms_until_led(scene, groups=1) >= scene.knobs.election_timeout_min_ms
+
+
+def test_so_does_a_node_that_has_crashed_right_after_it_logged_the_bootstrap():
+    scene = single_node(0)
+    (node,) = scene.nodes
+    with patch.object(IdentityStore, "set_cluster_id"):
+        ms_until_led(scene, groups=2)
+    node.crash(power_loss=False)
+    assert ms_until_led(scene, groups=1) >= scene.knobs.election_timeout_min_ms
