@@ -9,6 +9,7 @@ import numpy as np
 import pyarrow as pa
 
 from iotdb_cluster.apps.import_export.importer.cells.dates import ORDERS
+from iotdb_cluster.apps.import_export.importer.cells.time_patterns import strptime_pattern
 from iotdb_cluster.apps.import_export.importer.cells.times import EXCEL, UNITS, TimeReader, is_pattern
 from iotdb_cluster.apps.import_export.importer.layout import shown
 from iotdb_cluster.apps.mqtt.message import Message
@@ -51,7 +52,7 @@ _NAIVE_1970 = datetime(1970, 1, 1)  # noqa: DTZ001 - local times have no zone
 
 def check_time_format(form: str) -> None:
     """Raise `CommandRefused` for an invalid `--time-format`, with which every message would lose its timestamp."""
-    if is_pattern(form) and not _is_valid_pattern(form):
+    if is_pattern(form) and not _is_valid_pattern(strptime_pattern(form)):
         known = ", ".join([*ORDERS, *UNITS, EXCEL])
         raise CommandRefused(f"--time-format {form!r}: pass one of {known}, or codes such as %d.%m.%Y %H:%M:%S")
 

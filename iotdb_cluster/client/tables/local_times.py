@@ -26,8 +26,11 @@ _MINUTE_S, _DAY_S = 60, 86_400
 _FIRST_DAY, _LAST_DAY = ((datetime(year, 1, 2, tzinfo=UTC) - _EPOCH).days for year in (1, 9999))
 """Days since 1970 between which a zone has offsets."""
 _ADVISED_END_S = 200 * 365 * _DAY_S
-_ZONES_WITH_SUMMER_TIME = ("Europe/Berlin", "Europe/London", "Europe/Athens", "America/New_York", "Australia/Sydney")
-"""One zone for each common rule of setting the clocks back."""
+_ZONES_WITH_SUMMER_TIME = (
+    *("Europe/Berlin", "Europe/London", "Europe/Athens", "Australia/Sydney"),
+    *("America/New_York", "America/Chicago", "America/Denver", "America/Los_Angeles"),
+)
+"""One zone for each common offset and rule of setting the clocks back."""
 
 _CLEAR_STEP_SHARE = 25 / 60
 """A step back of at least this share of the repeated hour indicates the change of the clocks.
@@ -360,9 +363,10 @@ def ends_repeated_hour(time_s: int, zone: tzinfo) -> bool:
     return 0 < time_s < _ADVISED_END_S and datetime_at(time_s - 1, zone).fold > datetime_at(time_s, zone).fold
 
 
-def zone_that_repeats(time_s: int, zone: tzinfo) -> str:
+def zone_that_repeats(time_s: int, zone: tzinfo, first_s: int | None = None) -> str:
     """Return the name of a common zone in which the local time that `zone` shows at `time_s` occurs twice.
 
+    Of several such zones, one is preferred that has the offset of `zone` at `first_s`, the beginning of the data.
     Returns an empty string if there is none, if `zone` itself repeats that local time, or if the time is outside the
     200 years from 1970 on.
     """
@@ -376,7 +380,9 @@ def zone_that_repeats(time_s: int, zone: tzinfo) -> str:
 
     if exists_twice(zone):
         return ""
-    return next((name for name in _ZONES_WITH_SUMMER_TIME if exists_twice(zone_of(name))), "")
+    first = datetime_at(max(0, time_s if first_s is None else first_s), zone)
+    names = [name for name in _ZONES_WITH_SUMMER_TIME if exists_twice(zone_of(name))]
+    return min(names, key=lambda name: first.astimezone(zone_of(name)).utcoffset() != first.utcoffset(), default="")
 
 
 class ClockChanges(NamedTuple):

@@ -89,20 +89,101 @@ REFUSED_TEXTS = {
 }  # fmt: skip
 
 
+def csv(heading, *rows):
+    return "\n".join([heading, *rows, ""])
+
+
+def points(name, *times):
+    """The points of a series that has the values 1, 2, 3 at these times."""
+    return {name: {time: value for value, time in enumerate(ms(*times), 1)}}
+
+
+BERLIN = "Europe/Berlin"
+NIGHT = ["01:30", "02:00", "02:30", "03:00"]
+MILLISECONDS = csv("time,ms,x", f"{A}:00,0,1", f"{A}:00,50,2")
+JOINED = points("x", A, f"{A}:00.050")
+
+# The file; the first options; and for every option that the refusal or the notes offer: what the user passes in
+# addition to the first options, if more than the advice, and the points of `x` that are then stored.
+OFFERS = {
+    "an assumed unit": (
+        csv("Time,x", "0,1", "10,2"), f"--start-time '{A}'", {"--time-format": ("min", points("x", A, B))}),
+    "a unit that cannot be converted": (
+        csv("Time (m),x", "0,1", "10,2"), f"--start-time '{A}'", {"--time-format": ("min", points("x", A, B))}),
+    "an uptime that looks like a timestamp": (
+        csv("Time (ms),x", "1728000000,1"), "", {"--start-time": ("'2024-02-23 10:00'", points("x", A))}),
+    "standard time all year": (
+        csv("Time (Eastern Standard Time),x", "2024-07-14 10:00,1"), "",
+        {"--time-zone=-05:00": ("", points("x", "2024-07-14 15:00"))}),
+    "a zone above the table": (
+        csv("Time Zone: (UTC+01:00) Amsterdam\ntime,x", "2024-07-14 10:00,1"), "",
+        {"--time-zone": (BERLIN, points("x", "2024-07-14 08:00")),
+         "--time-zone=Europe/Amsterdam": ("", points("x", "2024-07-14 08:00"))}),
+    "a zone in a skipped line": (
+        csv("Times in UTC-8\ntime,x", f"{A},1"), "--skip-lines 1",
+        {"--time-zone": ("-08:00", points("x", "2024-03-14 18:00")),
+         "--time-zone=-08:00": ("", points("x", "2024-03-14 18:00"))}),
+    "an unknown zone": (
+        csv("Time (SGT),x", f"{A},1"), "", {"--time-zone": ("Asia/Singapore", points("x", "2024-03-14 02:00"))}),
+    "a column of absolute times": (
+        csv("time,unix time,x", f"2024-03-14 11:00,{TWO[0] // 1000},1"), "",
+        {"--time-column 'unix time'": ("", points("x", A)), "--time-zone": (BERLIN, points("x", A))}),
+    "summer time below a fixed offset": (
+        csv('"Time, GMT-07:00",x', "2020-07-01 10:00,1", "2020-11-01 01:30,2", "2020-11-01 01:30,3"), "",
+        {"--time-zone=America/Los_Angeles": (
+            "", points("x", "2020-07-01 17:00", "2020-11-01 08:30", "2020-11-01 09:30")),
+         "--keep-last": ("", {"x": dict(zip(ms("2020-07-01 17:00", "2020-11-01 08:30"), [1, 3], strict=True))})}),
+    "no summer time, in autumn": (
+        csv("Timezone: Europe/Berlin\ntime,x", *(f"2024-10-27 {clock},{n}" for n, clock in enumerate(NIGHT, 1))), "",
+        {"--time-zone=+01:00": ("", points("x", *(f"2024-10-27 {clock}+01:00" for clock in NIGHT)))}),
+    "milliseconds that stay a series": (
+        csv("time,ms,x", f"{A}:00,0,1", f"{A}:01,50,2"), "",
+        {"--time-column 'time' --time-column 'ms'": ("", points("x", A, f"{A}:01.050"))}),
+    "milliseconds beside a named time": (
+        MILLISECONDS, "--time-column 1",
+        {"--time-column 'time' --time-column 'ms'": ("", JOINED), "--keep-last": ("", {"x": {TWO[0]: 2}})}),
+    "milliseconds that have joined the time": (
+        MILLISECONDS, "", {"--time-column 'time'": ("--keep-last", {"x": {TWO[0]: 2}})}),
+    "a fraction without a unit": (
+        MILLISECONDS.replace("ms", "part"), "--time-column 1 --time-column 2 --time-format '%Y-%m-%d %H:%M:%S %f'",
+        {"--names": ("time,ms,x", JOINED), "--time-column": ("time --time-column ms --names time,ms,x", JOINED)}),
+    "a compact clock of either width": (
+        csv("time,x", "20240314 13000000,1"), "--time-format '%Y%m%d %H%M%S%f'",
+        {"--time-format '%Y%m%d %H%M%S%2f'": ("", points("x", "2024-03-14 13:00")),
+         "--time-format '%Y%m%d %H%M%S%3f'": ("", points("x", "2024-03-14 01:30"))}),
+    "a device with an apostrophe in its heading": (
+        csv("time,pump's no,x", f"{A},7,1", f"{A},8,1", f"{B},7,2", f"{B},8,2"), "",
+        {"--device-column 'pump'\\''s no'": ("", points("7.x", A, B) | points("8.x", A, B)),
+         "--keep-last": ("", points("x", A, B))}),
+    "a device for each row": (
+        csv("id,time,value", *(f"r{n},{A}:{n:02},{n + 1}" for n in range(12))), "",
+        {"--device-column ''": ("", points("value", *(f"{A}:{n:02}" for n in range(12))))}),
+}  # fmt: skip
+QUOTED = r"(?:'[^']*'|\\')+"
+OFFER = re.compile(rf"--[a-z-]+ {QUOTED}(?: --[a-z-]+ {QUOTED})*|--[a-z-]+(?:=[\w/:+-]+)?")
+
+
 @pytest.fixture
-def follow(monkeypatch, tmp_path):
-    """Runs the command until it is refused, and then again with the advice. Returns what that has stored."""
+def run(monkeypatch, tmp_path):
+    """Runs the command with a `Store` as its cluster, and returns its error or None."""
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("TZ", "UTC")
     app = typer.Typer()
     app.command()(import_command.import_)
 
-    def run(path: Path, options: str, store: Store):
+    def run_command(path: Path, options: str, store: Store):
         def into_store(files, options, login, bad_rows, *more, **flags):
             imported(*files, zone=login.zone, store=store, bad_rows=bad_rows, **asdict(options))
 
         monkeypatch.setattr(import_command, "_import", into_store)
         return CliRunner().invoke(app, [str(path), "--prefix", PREFIX, *shlex.split(options)]).exception
+
+    return run_command
+
+
+@pytest.fixture
+def follow(run):
+    """Runs the command until it is refused, and then again with the advice. Returns what that has stored."""
 
     def refused_then_advised(path: Path, options: str, refusal: str, own_part: str) -> Store:
         store = Store()
@@ -130,6 +211,21 @@ def test_the_advice_for_a_kind_of_file_leads_to_its_points(follow, tmp_path, kin
     (tmp_path / "some.txt").write_text(text)
     store = follow(tmp_path / "some.txt", options, refusal, own_part)
     assert (times, values) == (store.times, store.values)
+
+
+@pytest.mark.parametrize("kind", OFFERS)
+def test_every_option_that_a_message_offers_leads_to_its_points(run, tmp_path, kind):
+    text, options, outcomes = OFFERS[kind]
+    file, store = tmp_path / "some.csv", Store()
+    file.write_text(text)
+    error = run(file, options, store)
+    assert set(outcomes) == set(OFFER.findall(error.message if error else store.notes))
+    for offer, (own_part, expected) in outcomes.items():
+        store = Store()
+        # The option is repeatable, so the advice replaces the earlier ones instead of adding to them.
+        kept = re.sub(r"--time-column \S+", "", options) if "--time-column" in offer else options
+        assert None is run(file, f"{kept} {offer} {own_part}", store), offer
+        assert expected == {series: store.points.get(series) for series in expected}, offer
 
 
 @pytest.mark.slow

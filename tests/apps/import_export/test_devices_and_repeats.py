@@ -98,3 +98,25 @@ def test_files_of_one_import_are_checked_against_each_other(tmp_path):
     with pytest.raises(ValueRefused, match="first.csv and others: 2 of 4 rows would be overwritten"):
         imported(first, second, store=store)
     assert {} == store.points
+
+
+@pytest.mark.parametrize(
+    "names",
+    [[1, 2, 3, 4], [1, 2, 3, 4, 5, 6, 1, 2, 3, 4, 5, 6], ["start", "charge", "rest", "end"]],
+    ids=["a counter", "a counter that begins again", "messages"],
+)
+def test_a_column_that_numbers_the_rows_is_never_advised_as_the_device(read, names):
+    rows = [(name, T + max(n, 1), n) for n, name in enumerate(names)]
+    with pytest.raises(ValueRefused, match="1 of .* would be overwritten") as refusal:
+        read(lines("DataPoint,time,volt", *rows))
+    assert "'DataPoint'" not in refusal.value.message
+
+
+def test_a_counter_is_not_advised_if_all_rows_share_their_time(read):
+    with pytest.raises(ValueRefused, match="If a column names the device"):
+        read(lines("id,time,volt", *((n, T, n / 2) for n in range(4))))
+
+
+def test_a_device_for_each_row_gets_a_note(read):
+    text = lines("id,time,value", *((f"r{n}", T + n, n) for n in range(12)))
+    assert "nearly every row gets a device of its own" in read(text).notes

@@ -47,7 +47,7 @@ def test_the_end_of_summer_time_begins_no_day(read):
 
 def test_a_first_column_without_a_name_of_a_time_gets_a_note(read):
     assert "'Sample' is read as the time" in read("Sample,flow\n1,18.5\n2,17.5\n", start_time="2022-09-12").notes
-    assert "" == read("Time,flow\n1,18.5\n2,17.5\n", start_time="2022-09-12").notes
+    assert "" == read("Time (s),flow\n1,18.5\n2,17.5\n", start_time="2022-09-12").notes
 
 
 def test_each_device_begins_on_the_first_day(read):

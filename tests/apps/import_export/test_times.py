@@ -371,7 +371,7 @@ def test_times_without_a_year_go_on_over_new_year(read, monkeypatch, step, year)
         ("2024-03-14", {"year": 2024}, "--year is for times without a year"),
         ("1", {"year": 24}, "pass a year with four digits"),
         ("1", {"start_time": "10:00"}, "--start-time '10:00': pass a time such as"),
-        ("1", {"start_time": "2024-03-14", "time_format": "dmy"}, "with --start-time, pass one of h, min, s"),
+        ("1", {"start_time": "2024-03-14", "time_format": "dmy"}, "with --start-time, pass one of wk, d, h, min, s"),
         ("1e99", {"start_time": "2024-03-14"}, "'1e99' is not a number of s"),
     ],
 )

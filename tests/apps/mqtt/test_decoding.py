@@ -372,6 +372,12 @@ def test_a_wrong_template_is_refused(text):
         Template(text)
 
 
+def test_a_time_format_may_give_the_digits_of_the_fraction():
+    sent, options = message('{"ts": "20240314 13000500", "v": 1}'), {"takes_any_time": True}
+    padded = printed(message('{"ts": "2024-03-14T01:30:00.500", "v": 1}'), **options)
+    assert padded == printed(sent, time_format="%Y%m%d %H%M%S%3f", **options)
+
+
 def test_a_time_format_without_a_year_is_refused():
     with pytest.raises(CommandRefused, match="has no year"):
         Mapping("root.p", time_format="%d %b %H:%M")

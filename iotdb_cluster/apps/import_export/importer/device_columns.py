@@ -75,11 +75,8 @@ def find_devices(layout: Layout, sample: Sequence[pa.Array], has_choice: bool) -
     elif not sample and list(layout.headings[:2]) == ["Time", "Device"] and "Device" in free:
         layout.device_columns = ["Device"]  # An export by device has no rows, so no paths can show that.
     free = {name: place for name, place in free.items() if name not in layout.device_columns}
-    return _candidates(
-        layout,
-        {name: sample[at] for name, at in free.items() if not is_series_heading(name)} if sample else {},
-        len(free),
-    )
+    names = [name for name in free if sample and not is_series_heading(name) and name != layout.fraction_column]
+    return _candidates(layout, {name: sample[free[name]] for name in names}, len(free))
 
 
 def _find_flux_devices(layout: Layout, free: Sequence[str]) -> None:
@@ -94,6 +91,11 @@ def _find_flux_devices(layout: Layout, free: Sequence[str]) -> None:
         layout.series_column = "_field"
     # A table needs a column of values, even if the query has grouped by all of them.
     layout.device_columns = [*measurement, *sorted(tags - {layout.series_column} if tags != others else ())]
+
+
+def names_repeat(names: int, rows: int) -> bool:
+    """True if a column with this many different values in these rows can name devices, and does not number the rows."""
+    return 3 * names <= 2 * rows
 
 
 def is_value_heading(heading: str) -> bool:

@@ -1,12 +1,13 @@
 """The first step of an import: read all files, find their layouts, and refuse what is in doubt. Nothing is written."""
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from iotdb_cluster.apps.import_export.importer.collector_paths import CollectorPaths
-from iotdb_cluster.apps.import_export.importer.device_columns import Candidate, find_devices
+from iotdb_cluster.apps.import_export.importer.device_columns import Candidate, find_devices, names_repeat
+from iotdb_cluster.apps.import_export.importer.fraction_columns import with_fraction
 from iotdb_cluster.apps.import_export.importer.id_columns import NARROW_COLUMNS_MAX, IdColumn, possible_ids
 from iotdb_cluster.apps.import_export.importer.influx_tags import InfluxTags
 from iotdb_cluster.apps.import_export.importer.joined_files import tables_of_parts
@@ -86,8 +87,9 @@ class Plan:
         return sum(each.turns for each in self.surveys)
 
     @property
-    def has_several_devices(self) -> bool:
-        return len({key for each in self.surveys for key in each.reader.keys}) > 1
+    def key_count(self) -> int:
+        """The number of different devices and measurements that the rows name."""
+        return len({key for each in self.surveys for key in each.reader.keys})
 
 
 @dataclass(frozen=True, slots=True)
@@ -226,6 +228,8 @@ class _Planner:
         has_choice = options.device_columns is None and not options.series_column
         if self._divide_joined_files(plan, options, zone) | (has_choice and self._keep_results_apart(plan)):
             plan, suggestion = self._best_plan()
+        if plan.repeats.rows and not options.time_columns:
+            plan, suggestion = self._plan_with_fractions(plan) or (plan, suggestion)
         self._show(plan)
         if plan.types.needs_check:
             # This pass converts the values. Rows that it sets aside no longer decide the types of other series.
@@ -314,14 +318,33 @@ class _Planner:
                 continue
             if candidate.is_safe and _is_clearly_better(other, plan):
                 return other, ()
-            if plan.repeats.rows and not suggestion:
-                suggestion = candidate.names
+            if plan.repeats.rows and not suggestion and _has_real_devices(other, plan):
+                suggestion = other.surveys[0].reader.layout.device_columns or candidate.names
         return plan, suggestion
+
+    def _plan_with_fractions(self, plan: Plan) -> tuple[Plan, Sequence[str]] | None:
+        """Add the columns that may have milliseconds to the time, and return the result of `_best_plan`.
+
+        Returns None, and changes nothing, unless these columns tell apart rows that `plan` overwrites.
+        """
+        files = self._files
+        if not any(file.layout.fraction_column for file in files):
+            return None
+        self._files = [
+            replace(file, layout=with_fraction(file.layout)) if file.layout.fraction_column else file for file in files
+        ]
+        # A value that is no fraction of a second shows that the column has measured values.
+        with suppress(UnreadableRow):
+            other, suggestion = self._best_plan()
+            if other.rows == plan.rows and other.repeats.rows < plan.repeats.rows:
+                return other, suggestion
+        self._files = files
+        return None
 
     def _first_plan(self, likely: Sequence[str]) -> Plan:
         """Make a plan with the columns whose headings suggest a device, unless they name only one device."""
         plan = self._plan(self._readers(likely))
-        if not likely or plan.has_several_devices:
+        if not likely or plan.key_count > 1:
             return plan
         note = f"if '{likely[0]}' names the device, pass --device-column '{likely[0]}'"
         if note not in self._files[0].layout.notes:
@@ -397,6 +420,15 @@ def _survey_of(reader: Reader, file: _File) -> ImportProfile:
 def _keeps_rows_apart(with_devices: Plan, plan: Plan) -> bool:
     """Tell whether a plan with more device columns loses no row, and saves nearly all that `plan` overwrites."""
     return with_devices.rows >= plan.rows and with_devices.repeats.rows <= _REPEATS_LEFT_MAX * plan.repeats.rows
+
+
+def _has_real_devices(with_devices: Plan, plan: Plan) -> bool:
+    """Tell whether more device columns may be advised, because they name devices and do not just number the rows.
+
+    Any counter keeps rows apart. The name of a device repeats, and each additional one explains an overwritten row.
+    """
+    more = with_devices.key_count - plan.key_count
+    return names_repeat(with_devices.key_count, with_devices.rows) and more <= plan.repeats.rows
 
 
 def _is_clearly_better(with_devices: Plan, plan: Plan) -> bool:

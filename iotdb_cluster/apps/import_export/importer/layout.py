@@ -119,6 +119,14 @@ class Layout(ImportOptions):
     """The time zone that the lines above the headings state, as they spell it."""
     zone_mentions: Sequence[str] = ()
     """What the file says about its time zone, if neither these remarks nor an option have determined `time_zone`."""
+    zone_hints: Sequence[str] = ()
+    """Texts of the file that seem to concern a time zone. They give a note if `is_zone_assumed`."""
+    is_zone_assumed: bool = False
+    """True if `time_zone` is only the default, and nothing in the file has confirmed it."""
+    fraction_unit: str = ""
+    """If set, the last time column has the fraction of the second in this unit, such as `ms`."""
+    fraction_column: str = ""
+    """A column that is stored as a series, although it may have the fraction of the second."""
     date_form_above: str = ""
     """The form of dates that the lines above the headings state, such as `dd.mm.yyyy`."""
     units: Sequence[str] = ()

@@ -8,10 +8,12 @@ import numpy as np
 
 from iotdb_cluster.apps.import_export.importer.cells.times import UNITS
 from iotdb_cluster.apps.import_export.importer.columns import WHOLE
-from iotdb_cluster.apps.import_export.importer.layout import TOOL, ImportOptions, shown
+from iotdb_cluster.apps.import_export.importer.fraction_columns import advice_on_fraction
+from iotdb_cluster.apps.import_export.importer.layout import TOOL, ImportOptions, quoted, shown
 from iotdb_cluster.apps.import_export.importer.lines.line_survey import LineSurvey
 from iotdb_cluster.apps.import_export.importer.overlaps import Repeats
 from iotdb_cluster.apps.import_export.importer.sources.table import ignore_row
+from iotdb_cluster.apps.import_export.importer.stated_units import stated_unit
 from iotdb_cluster.apps.import_export.importer.survey import ImportProfile
 from iotdb_cluster.apps.import_export.importer.time_columns import TIME_NAMES, YEAR_S, advice_on_start
 from iotdb_cluster.apps.import_export.importer.time_formats import time_cells, time_reader
@@ -46,9 +48,15 @@ def check_times(survey: ImportProfile, options: ImportOptions) -> None:
     reader, layout = survey.reader, survey.reader.layout
     # Files with whole paths come from a database like this one, where any number in its unit is a time.
     has_paths = not layout.prefix or layout.form == TOOL or any(each.startswith(WHOLE) for each in layout.headings)
-    # So do 1, 2, 3 under the heading "time", as in IoTDB's examples. Seconds since a start would begin with 0.
+    # So do 1, 2, 3 under the heading "time", as in IoTDB's examples. Elapsed times begin with 0, or look different.
     is_named = bool(options.time_columns) or layout.time_columns[0].lower() in TIME_NAMES
-    is_example = is_named and 0 < survey.first <= survey.last < _EXAMPLE_MAX_MS * reader.precision.per_ms
+    is_elapsed = reader.times.has_fractions or stated_unit(layout, reader.columns.times[0]) not in (
+        "",
+        layout.time_format,
+    )
+    is_example = (
+        is_named and not is_elapsed and 0 < survey.first <= survey.last < _EXAMPLE_MAX_MS * reader.precision.per_ms
+    )
     is_unit_known = bool(options.time_format) or (layout.is_of_influxdb and layout.time_format == "ns")
     if is_unit_known or options.start_time or is_example or not survey.rows:
         return
@@ -105,11 +113,15 @@ def check_repeats(surveys: Sequence[ImportProfile], repeats: Repeats, suggestion
     reader, rows = surveys[0].reader, sum(each.rows for each in surveys)
     time_s = repeats.row_example.time // reader.precision.per_second
     winter = offset_before_gap(time_s, reader.times.zone) if reader.times.is_local else ""
-    zone = zone_that_repeats(time_s, reader.times.zone) if reader.times.is_local else ""
+    first_s = surveys[0].first // reader.precision.per_second
+    zone = zone_that_repeats(time_s, reader.times.zone, first_s) if reader.times.is_local else ""
     if winter:
         remedy = f"The clocks skip an hour there. If the logger has no summer time, pass --time-zone={winter}"
     elif suggestion:
-        remedy = "To keep them apart, pass " + " ".join(f"--device-column '{shown(name)}'" for name in suggestion)
+        options = " ".join(f"--device-column {quoted(name)}" for name in suggestion)
+        remedy = f"If they are rows of different devices, pass {options}"
+    elif reader.layout.fraction_column:
+        remedy = advice_on_fraction(reader.layout)
     elif finer := _unit_that_keeps_apart(surveys, repeats):
         remedy = advice_on_unit(reader.precision, finer, _IMPORT)
     elif zone:

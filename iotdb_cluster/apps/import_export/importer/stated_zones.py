@@ -1,9 +1,9 @@
-"""Refuses local times if a file mentions a zone that differs from the one in which they would be read.
+"""Chooses the zone of a file's local times, and refuses them if the file mentions a zone that differs from it.
 
-Only a plain label, such as `Timezone: Europe/Oslo`, or the heading of the time column chooses a zone. Files say it in
-too many other ways to be sure what they mean. So any other mention only has to agree with the default zone, at the
-times of the file. If it does not, the user decides with `--time-zone`. Once a label, the heading or that option has
-chosen a zone, other mentions are not checked.
+Only a plain label, such as `Timezone: Europe/Oslo`, or the heading or unit of the time column chooses a zone. Files say
+it in too many other ways to be sure what they mean. So any other mention only has to agree with the default zone, at
+the times of the file. If it does not, the user decides with `--time-zone`. Once a label, the heading or that option has
+chosen a zone, other mentions are not checked. `zone_doubts` deals with the mentions that are not understood here.
 """
 
 import re
@@ -11,10 +11,17 @@ from collections.abc import Iterator, Sequence
 from datetime import UTC, datetime, timedelta
 
 from iotdb_cluster.apps.import_export.importer.cells.dates import ZONE_HOURS
-from iotdb_cluster.apps.import_export.importer.layout import Layout, printable
-from iotdb_cluster.errors import ValueRefused
+from iotdb_cluster.apps.import_export.importer.layout import Layout, printable, shown
+from iotdb_cluster.apps.import_export.importer.zone_names import (
+    SPELT_OUT,
+    SpeltZone,
+    city_of,
+    spelt_zones,
+    zone_of_city,
+)
+from iotdb_cluster.errors import RequestError, ValueRefused
 from iotdb_cluster.types.dates.datetimes import datetime_at
-from iotdb_cluster.types.dates.time_zones import zone_of
+from iotdb_cluster.types.dates.time_zones import normalised, zone_of
 from iotdb_cluster.zone_rules import zone_names
 
 UNCLEAR_ZONES = ("CST", "IST", "BST", "AST")
@@ -22,10 +29,11 @@ UNCLEAR_ZONES = ("CST", "IST", "BST", "AST")
 
 _MENTIONS_MAX_COUNT = 20
 _LINE_MAX_CHARACTERS = 2_000
-_SHOWN_CHARACTERS = 100
+SHOWN_CHARACTERS = 100
 _MOMENTS_COUNT = 13
 """The number of moments in a file's time range at which offsets are compared, so that summer time is noticed."""
-_SECONDS = range(-2_000_000_000, 7_000_000_000)
+SECONDS = range(-2_000_000_000, 7_000_000_000)
+"""The times for which offsets are looked up."""
 
 _AMOUNT = r"(?P<sign>[-+−]?) ?(?P<hours>\d\d?)(?::?(?P<minutes>\d\d)(?::00)?|\.(?P<fraction>\d+))?(?![\d.:])"
 _LABELLED_OFFSET = re.compile(
@@ -35,28 +43,119 @@ _LABELLED_OFFSET = re.compile(
 _UTC = re.compile(
     rf"(?<![A-Za-z])(?:UTC|GMT|utc|UT(?=\))|(?i:universal time))(?![A-Za-z])(?: ?(?=[-+−]){_AMOUNT}(?P<places>\) \w)?)?"
 )
-_PLACE = re.compile(r"[A-Z][a-z]+/[A-Za-z_/]+")
+_ONLY_OFFSET = re.compile(r"(?:UTC|GMT)(?: ?[-+−] ?\d\d?(?::?\d\d)?)?|[-+]\d\d:?\d\d", re.IGNORECASE)
+_UTC_IN_HEADING = re.compile(rf"(?<![a-z])(?:UTC|GMT|Zulu)(?![a-z])(?: ?(?=[-+−]){_AMOUNT})?", re.IGNORECASE)
+_BEFORE_UTC = re.compile(r"(?<=[a-z])(?=UTC|Utc|GMT)")
+"""Matches the place of the missing blank in `TimeUTC`."""
+_OFFSET_IN_BRACKETS = re.compile(rf"[(\[](?:Z|UT|(?=[-+−]\d\d?:?\d\d[)\]]){_AMOUNT})[)\]]")
+_WINDOWS_BIAS = re.compile(r"\(PDH-[CT]SV [\d.]+\) \(.*\)\((-?[0-7]?\d?\d)\)")
+"""Matches the heading of Windows' Performance Monitor, which ends with the minutes that its times lag behind UTC."""
+_PLACE = re.compile(r"[A-Z][A-Za-z]+/[A-Za-z_/]+(?:-[A-Za-z]+)*(?:(?<=GMT)[-+]\d+)?")
 _ABBREVIATION = re.compile(r"(?<![A-Za-z])[A-Z]{3,4}(?![A-Za-z])")
-_ABOUT_TIME = re.compile(r"time|zeit|zone|date|clock|\btz\b", re.IGNORECASE)
+ABOUT_TIME = re.compile(r"time|zeit|zone|date|clock|\btz\b", re.IGNORECASE)
 _STANDARD_TIME = re.compile(r"(?i:local standard time)|(?<![A-Za-z])LST(?![A-Za-z])")
-_ZONE_OF_TIMESTAMP = re.compile(r"\d:\d\d(?:\.\d+)? ?(?:[AP]M )?\(?[A-Z]{3,4}(?: ?[-+][\d:]+)?")
+_ZONE_OF_TIMESTAMP = re.compile(rf"\d:\d\d(?:\.\d+)? ?(?:[AP]M )?\(?(?:{SPELT_OUT}|[A-Z]{{3,4}}(?: ?[-+][\d:]+)?)")
 _NO_STATEMENT = re.compile(r"\W*(?:n/?a|none|unknown|(?:lo[ck]al|system|device).*)?\W*", re.IGNORECASE)
 
 
-def mentions_in(lines: Sequence[str]) -> list[str]:
-    """Find the first 20 lines that name a time zone or an offset.
+def find_zone(layout: Layout, description: str, default: str, first: datetime | None) -> None:
+    """Set the time zone of a layout, and the mentions that must agree with it.
 
-    An abbreviation directly after a time, as in `10:00 UTC`, counts only in a line that mentions a start.
+    The first that names a zone wins: the option, the heading and unit of the time columns (`description`), a label
+    above the table (only if it is a place or an offset), and `default`. `first` is the local time of the first row.
     """
-    found = []
-    for line in lines:
-        text = line[:_LINE_MAX_CHARACTERS].strip()
-        # The zone of `Exported 2024-03-14 10:00 UTC` may be that of a server. A start is a time of the table.
-        stated = text if "start" in text.lower() else _ZONE_OF_TIMESTAMP.sub("", text)
-        verdicts_at_any_time = list(_verdicts(stated, [datetime_at(0, UTC)]))
-        if verdicts_at_any_time or _places_in(stated):
-            found.append(printable(stated.replace("\t", " ")))
-    return found[:_MENTIONS_MAX_COUNT]
+    labelled = exact_zone(layout.zone_above)
+    chosen = layout.time_zone or _zone_of_heading(layout, description, labelled or default, first) or labelled
+    layout.time_zone = normalised(chosen or default)
+    layout.is_zone_assumed = not chosen
+    mentions = [*layout.zone_mentions, *mentions_in([description]), layout.zone_above]
+    layout.zone_mentions = [] if chosen else list(filter(None, mentions))
+
+
+def exact_zone(stated: str) -> str:
+    """Return the zone that a text names if the text is only a place or an offset, and otherwise "".
+
+    `CET` and `(UTC+01:00) Berlin` do not count, because they leave open whether summer time applies.
+    """
+    if "/" not in stated and not _ONLY_OFFSET.fullmatch(stated):
+        return ""
+    try:
+        return normalised(stated.replace(" ", ""))
+    except RequestError:
+        return ""
+
+
+def zone_in(heading: str) -> str:
+    """Return the zone that a heading names by a place, a well-known name or an offset, or "" if it has none of them."""
+    heading = _BEFORE_UTC.sub(" ", heading)
+    if named := _places_in(heading) or [spelt.zone for spelt in spelt_zones(heading)]:
+        return named[0]
+    if found := _UTC_IN_HEADING.search(heading) or _OFFSET_IN_BRACKETS.search(heading):
+        # Windows names a zone by its offset in winter, as in `(UTC+01:00) Amsterdam, Berlin`.
+        city = zone_of_city(heading[found.end() :]) if heading.startswith(") ", found.end()) else ""
+        if city and _standard_offsets([datetime.now(zone_of(city))]) == {_offset_of(found)}:
+            return city
+        return _zone_with(_offset_of(found)) if found["hours"] else "UTC"
+    return ""
+
+
+def _zone_of_heading(layout: Layout, heading: str, default: str, first: datetime | None) -> str:
+    """Find the zone that the heading of the time columns names. Returns "" if there is none.
+
+    Raises `ValueRefused` for an abbreviation with several meanings.
+    """
+    zone, spelt = zone_in(heading), next(spelt_zones(heading), None)
+    if bias := _WINDOWS_BIAS.search(heading):
+        # A zone with this offset is better than the offset alone, because the clocks may change within the file.
+        offset = -timedelta(minutes=int(bias[1]))
+        agreeing = (name for name in (zone, default) if name and first and zone_of(name).utcoffset(first) == offset)
+        return next(agreeing, _zone_with(offset))
+    if spelt and spelt.zone == zone and first:
+        moments = [first.replace(tzinfo=zone_of(zone))]
+        for offset in _literal_offsets(spelt, moments) if len(abbreviations_of(moments)) > 1 else ():
+            layout.notes.append(
+                f"'{spelt.text}' is read as {zone}, whose clocks change. If those of the logger never do, pass "
+                f"--time-zone={_zone_with(offset)}"
+            )
+    return zone or _abbreviated_zone(heading, default, layout.file)
+
+
+def _abbreviated_zone(heading: str, default: str, file: str) -> str:
+    names = [name for name in _ABBREVIATION.findall(heading) if name in ZONE_HOURS or name in UNCLEAR_ZONES]
+    if not names:
+        return ""
+    if names[0] in abbreviations_of([datetime.now(zone_of(default))]):
+        return default
+    if len(names) > 1 or names[0] in UNCLEAR_ZONES:
+        raise ValueRefused(f"{file}: '{shown(heading)}' does not say exactly which zone it means; pass --time-zone")
+    return f"{ZONE_HOURS[names[0]]:+03}:00"
+
+
+def mentions_in(lines: Sequence[str]) -> list[str]:
+    """Find the first 20 lines that name a time zone or an offset."""
+    return [text for text in map(statement_in, lines) if is_understood(text)][:_MENTIONS_MAX_COUNT]
+
+
+def statement_in(line: str) -> str:
+    """Return the part of a line that may say something about the zone of the table.
+
+    The zone directly after a time, as in `Exported 2024-03-14 10:00 UTC`, may be that of a server. So it counts only in
+    a line that mentions a start, which is a time of the table.
+    """
+    text = line[:_LINE_MAX_CHARACTERS].strip()
+    return printable((text if "start" in text.lower() else _ZONE_OF_TIMESTAMP.sub("", text)).replace("\t", " "))
+
+
+def is_understood(text: str) -> bool:
+    """True if a text mentions a zone that can be compared with another one."""
+    return bool(list(_verdicts(text, [datetime_at(0, UTC)])) or _places_in(text))
+
+
+def moments_between(first_s: int, last_s: int, zone: str) -> list[datetime]:
+    """Return the local times at which zones are compared in a time range."""
+    first_s, last_s = (min(max(each, SECONDS.start), SECONDS.stop) for each in (first_s, last_s))
+    step_s = (last_s - first_s) / (_MOMENTS_COUNT - 1)
+    return [datetime_at(first_s + number * step_s, zone_of(zone)) for number in range(_MOMENTS_COUNT)]
 
 
 def check_zone(layout: Layout, first_s: int, last_s: int) -> None:
@@ -64,31 +163,33 @@ def check_zone(layout: Layout, first_s: int, last_s: int) -> None:
 
     `first_s` and `last_s` are the file's time range.
     """
-    if not layout.zone_mentions:
-        return
-    first_s, last_s = (min(max(each, _SECONDS.start), _SECONDS.stop) for each in (first_s, last_s))
-    step_s = (last_s - first_s) / (_MOMENTS_COUNT - 1)
-    zone = zone_of(layout.time_zone)
-    moments = [datetime_at(first_s + number * step_s, zone) for number in range(_MOMENTS_COUNT)]
+    moments = moments_between(first_s, last_s, layout.time_zone)
     for mention in layout.zone_mentions:
-        if not _agrees(mention, moments, layout.time_zone):
+        if not agrees(mention, moments, layout.time_zone):
             raise ValueRefused(
-                f"{layout.file}: says '{mention[:_SHOWN_CHARACTERS]}', but its times would be read in "
-                f"{layout.time_zone}. Pass their zone as --time-zone, such as UTC, -06:00 or {layout.time_zone}"
+                f"{layout.file}: says '{mention[:SHOWN_CHARACTERS]}', but its times would be read in "
+                f"{layout.time_zone}. Pass their zone as --time-zone{example_of(mention)}"
             )
 
 
-def _agrees(mention: str, moments: Sequence[datetime], zone: str) -> bool:
+def example_of(mention: str) -> str:
+    """Return the end of an advice on `--time-zone`, with the zone that a mention seems to name if there is one."""
+    zone = zone_in(mention)
+    return f", probably --time-zone={zone}" if zone else ", which is a place such as Asia/Tokyo, or an offset from UTC"
+
+
+def agrees(mention: str, moments: Sequence[datetime], zone: str) -> bool:
+    """Tell whether a mention names the zone of these local times, or one with the same offsets at these times."""
     if places := _places_in(mention):
         # A place says more than an offset beside it, which is right for half of the year only.
-        return all(each.astimezone(zone_of(places[0])).utcoffset() == each.utcoffset() for each in moments)
+        return _has_offsets_of(places[0], moments)
     if verdicts := list(_verdicts(mention, moments)):
         return all(verdicts)
     return _label_agrees(mention, moments, zone)
 
 
 def _verdicts(text: str, moments: Sequence[datetime]) -> Iterator[bool]:
-    """Yield for each offset and abbreviation in a text whether it agrees with these local times.
+    """Yield for each offset, name and abbreviation in a text whether it agrees with these local times.
 
     Abbreviations other than UTC, GMT and LST count only if they are known, and if the text has a word such as `time`.
     """
@@ -96,14 +197,17 @@ def _verdicts(text: str, moments: Sequence[datetime]) -> Iterator[bool]:
     for found in _LABELLED_OFFSET.finditer(text):
         yield offsets == {_offset_of(found)}
     text = _LABELLED_OFFSET.sub("", text)
+    for spelt in spelt_zones(text):
+        yield _has_offsets_of(spelt.zone, moments) or offsets == _literal_offsets(spelt, moments)
+        text = text.replace(spelt.text, "zone")
     for found in _UTC.finditer(text):
         # Windows names a zone by its offset in winter, as in `(UTC+01:00) Amsterdam, Berlin`.
         yield (_standard_offsets(moments) if found["places"] else offsets) == {_offset_of(found)}
-    for name in _ABBREVIATION.findall(_UTC.sub("", text)) if _ABOUT_TIME.search(text) else ():
+    for name in _ABBREVIATION.findall(_UTC.sub("", text)) if ABOUT_TIME.search(text) else ():
         if name in ZONE_HOURS:
-            yield name in _abbreviations(moments) or offsets == {timedelta(hours=ZONE_HOURS[name])}
+            yield name in abbreviations_of(moments) or offsets == {timedelta(hours=ZONE_HOURS[name])}
         elif name in UNCLEAR_ZONES:
-            yield name in _abbreviations(moments)
+            yield name in abbreviations_of(moments)
     if _STANDARD_TIME.search(text):
         yield offsets == _standard_offsets(moments)
 
@@ -116,10 +220,26 @@ def _label_agrees(value: str, moments: Sequence[datetime], zone: str) -> bool:
     """
     if amount := re.fullmatch(_AMOUNT, value):
         return {each.utcoffset() for each in moments} == {_offset_of(amount)}
-    if _NO_STATEMENT.fullmatch(value) or zone.rpartition("/")[2].replace("_", " ").lower() in value.lower():
+    if _NO_STATEMENT.fullmatch(value) or city_of(zone).lower() in value.lower():
         return True
     initials = "".join(re.findall(r"\b[A-Z]", value.partition("(")[0]))
-    return not _abbreviations(moments).isdisjoint({value, initials, f"{initials[:-1]}ST"})
+    return not abbreviations_of(moments).isdisjoint({value, initials, f"{initials[:-1]}ST"})
+
+
+def _has_offsets_of(zone: str, moments: Sequence[datetime]) -> bool:
+    return all(each.astimezone(zone_of(zone)).utcoffset() == each.utcoffset() for each in moments)
+
+
+def _literal_offsets(spelt: SpeltZone, moments: Sequence[datetime]) -> set[timedelta]:
+    """Return the one offset of a name such as `Eastern Standard Time`, or none if the name does not say the season."""
+    seasons = _seasons([moments[0].astimezone(zone_of(spelt.zone))])
+    offsets = sorted(each.utcoffset() or timedelta() for each in seasons)
+    return set() if spelt.is_summer is None else {offsets[spelt.is_summer]}
+
+
+def _zone_with(offset: timedelta) -> str:
+    hours, minutes = divmod(abs(offset) // timedelta(minutes=1), 60)
+    return f"{'-' if offset < timedelta() else '+'}{hours:02}:{minutes:02}"
 
 
 def _places_in(text: str) -> list[str]:
@@ -137,7 +257,8 @@ def _seasons(moments: Sequence[datetime]) -> list[datetime]:
     return [moments[0].replace(month=month, day=15) for month in (1, 7)]
 
 
-def _abbreviations(moments: Sequence[datetime]) -> set[str | None]:
+def abbreviations_of(moments: Sequence[datetime]) -> set[str | None]:
+    """Return the abbreviations that the zone of these moments has in winter and in summer."""
     return {each.tzname() for each in _seasons(moments)}
 
 

@@ -11,7 +11,9 @@ from iotdb_cluster.apps.import_export.binary_columns import as_digits
 from iotdb_cluster.apps.import_export.importer.cells import values as kind
 from iotdb_cluster.apps.import_export.importer.cells.values import Reading
 from iotdb_cluster.apps.import_export.importer.columns import Key, ValueColumn
+from iotdb_cluster.apps.import_export.importer.device_columns import names_repeat
 from iotdb_cluster.apps.import_export.importer.fates import account_of, with_excluded
+from iotdb_cluster.apps.import_export.importer.fraction_columns import advice_on_fraction
 from iotdb_cluster.apps.import_export.importer.layout import Layout, listed, printable, shown
 from iotdb_cluster.apps.import_export.importer.overlaps import Repeats
 from iotdb_cluster.apps.import_export.importer.reader import Reader
@@ -19,12 +21,14 @@ from iotdb_cluster.apps.import_export.importer.rounding import note_on_rounded
 from iotdb_cluster.apps.import_export.importer.series_types import type_for, unit_count
 from iotdb_cluster.apps.import_export.importer.sources.table import ignore_row
 from iotdb_cluster.apps.import_export.importer.survey import ImportProfile
-from iotdb_cluster.apps.import_export.importer.time_formats import zone_notes
+from iotdb_cluster.apps.import_export.importer.time_columns import advice_on_start
+from iotdb_cluster.apps.import_export.importer.zone_doubts import zone_notes
 from iotdb_cluster.client.tables.local_times import offset_at, offset_before_gap
 from iotdb_cluster.sql.names import path_text
 from iotdb_cluster.types.messages.wording import counted
 from iotdb_cluster.types.paths import path_above
 
+_MANY_DEVICES = 10
 PREVIEW_ROWS = 5
 PREVIEW_CHARACTERS = 200
 NOTE_ON_1970 = "there are times in 1970. If the numbers have another unit, pass --time-format s, us or ns"
@@ -34,7 +38,7 @@ def summarise(survey: ImportProfile) -> Layout:
     """Return a copy of the reader's layout, completed with the counts, types, notes and first rows."""
     reader = survey.reader
     layout = replace(reader.layout, rows=survey.rows, has_local_times=reader.times.is_local, column_types={})
-    layout.notes = list(map(printable, layout.notes))
+    layout.notes = list(dict.fromkeys(map(printable, layout.notes)))
     for column in survey.columns:
         readings = reader.readings[column]
         cases = {
@@ -45,15 +49,15 @@ def summarise(survey: ImportProfile) -> Layout:
         if any(each and each.decimal == "," for each, _ in cases):
             layout.decimal = ","
     layout.decimal = layout.decimal or "."
-    layout.notes += zone_notes(layout)
+    later_hints = reader.later_parts.zone_hints if reader.later_parts else []
+    first_s, last_s = (time // reader.precision.per_second for time in (survey.first, survey.last))
+    layout.notes += map(printable, zone_notes(layout, later_hints, first_s, last_s))
+    if layout.fraction_column:
+        layout.notes.append(f"'{shown(layout.fraction_column)}' is stored as a series. {advice_on_fraction(layout)}")
     if survey.rounded:
         layout.notes.append(printable(note_on_rounded(survey.rounded, path_text(survey.rounded_series))))
-    if layout.start_time and reader.later_parts and reader.later_parts.other_start:
-        line, start = reader.later_parts.other_start
-        layout.notes.append(
-            f"the part in line {line} states the time '{start}', but --start-time applies to the whole file. If that "
-            f"part has a start of its own, import it separately with --skip-lines {line - 1}"
-        )
+    if layout.start_time:
+        layout.notes += _notes_on_start(survey)
     layout.lines = with_excluded(reader.fates, layout.emptied_lines)
     layout.account = account_of(layout.lines, reader.table.unit, "to store")
     layout.notes += _notes_on_clock_changes(reader)
@@ -61,11 +65,32 @@ def summarise(survey: ImportProfile) -> Layout:
         layout.first, layout.last = reader.format_time(survey.first), reader.format_time(survey.last)
         devices = {reader.keys[key].device for key in survey.used_keys} - {""}
         layout.devices, layout.below = len(devices), path_text(path_above(devices)) if devices else ""
+        if len(devices) >= _MANY_DEVICES and not names_repeat(len(devices), survey.rows):
+            layout.notes.append(
+                f"nearly every row gets a device of its own. If {listed(layout.device_columns or ())} does not name "
+                "devices, pass --device-column ''"
+            )
         layout.preview = _preview(reader)
         layout.notes += _notes_on_prefix(reader.columns.prefix, devices or {each.device for each in survey.columns})
         if reader.times.has_numbers and 0 <= survey.first < 365 * reader.precision.per_day:
-            layout.notes.append(NOTE_ON_1970)
+            layout.notes.append(f"{NOTE_ON_1970}. {advice_on_start(layout)}")
     return layout
+
+
+def _notes_on_start(survey: ImportProfile) -> Iterator[str]:
+    """Yield notes if the rows do not all seem to count from the one `start_time`."""
+    reader = survey.reader
+    if reader.later_parts and reader.later_parts.other_start:
+        line, start = reader.later_parts.other_start
+        yield (
+            f"the part in line {line} states the time '{start}', but --start-time applies to the whole file. If that "
+            f"part has a start of its own, import it separately with --skip-lines {line - 1}"
+        )
+    elif survey.turns and not reader.layout.has_only_clock:
+        yield (
+            f"the elapsed times go back in {counted(survey.turns, 'place')}. If they begin again with each step, pass "
+            "another --time-column. If they have thousands separators, as in 1,020, remove those from the file"
+        )
 
 
 def _notes_on_clock_changes(reader: Reader) -> Iterator[str]:

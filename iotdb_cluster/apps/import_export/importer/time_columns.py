@@ -29,6 +29,7 @@ from iotdb_cluster.apps.import_export.importer.cells.times import (
 from iotdb_cluster.apps.import_export.importer.columns import is_series_heading
 from iotdb_cluster.apps.import_export.importer.compact_clocks import with_places
 from iotdb_cluster.apps.import_export.importer.layout import Layout, listed, quoted
+from iotdb_cluster.apps.import_export.importer.stated_units import stated_unit
 from iotdb_cluster.client.tables.time_units import unit_of
 from iotdb_cluster.errors import ValueRefused
 from iotdb_cluster.types.precision import Precision
@@ -52,7 +53,7 @@ _DAY_OF_YEAR_NAME = re.compile(r"doy|day\W?_?of|jul|[jy]_?day|jd$|tag.?(?:des|im
 COMPACT_CLOCK_NAME = re.compile(
     r"(?<![a-z])(?:hh?mm(?P<seconds>ss)?|h(?:ou)?r[ _/]?mi?n(?:ute)?)(?![a-z])", re.IGNORECASE
 )
-_NUMBER = re.compile(r"[-+]?\d{1,19}(?:[.,]\d+)?", re.ASCII)
+_NUMBER = re.compile(r"(?:[-+] *)?(?:\d{1,19}(?:[.,]\d+)?|\.\d+)(?:[eE][-+]?0?\d\d?)?", re.ASCII)
 
 _EXCEL_DAYS = range(32_874, 55_000)
 """The day numbers of a spreadsheet for the years 1990 to 2050."""
@@ -100,7 +101,7 @@ def time_places(layout: Layout, sample: Sequence[pa.Array]) -> list[int]:
         return content_of(sample[place], headings[place]) if sample else Content.OTHER
 
     if layout.start_time:
-        found = _after_start(layout, free, [*named, *worded], content)
+        found = _after_start(layout, sample, free, [*named, *worded], content)
     elif is_pattern(layout.time_format) and sample:
         choices = [*([at] for at in [*named, *free[:20]]), *([a, b] for a in free[:20] for b in free[:20] if a != b)]
         choices += [free[at : at + count] for count in range(3, 7) for at in range(len(free[:20]) - count + 1)]
@@ -113,28 +114,36 @@ def time_places(layout: Layout, sample: Sequence[pa.Array]) -> list[int]:
     is_first = bool(layout.time_format) or not sample or any(map(is_series_heading, headings))
     found = found or [*named, *worded, *free[:is_first]][:1]
     if not found:
-        start = f". {advice_on_start(layout)}" if free and sample and _counts_up(sample[free[0]]) else ""
+        may_count = sample and any(_counts_up(sample[at]) for at in free[:3])
+        start = f". {advice_on_start(layout)}" if may_count else ""
         raise ValueRefused(
             f"{layout.file}: no column has times. Pass one of {listed(headings)} as --time-column with --time-format"
-            f"{start}"
+            f"{start}. If these are not the names of the columns, pass --header-line, or --skip-lines and --names"
         )
     return found
 
 
-def _after_start(layout: Layout, free: list[int], likely: list[int], content: Callable[[int], Content]) -> list[int]:
+def _after_start(
+    layout: Layout, sample: Sequence[pa.Array], free: list[int], likely: list[int], content: Callable[[int], Content]
+) -> list[int]:
     """Choose the time column of a file that has a `start_time`.
 
     The first column is the last choice, because it may only number the rows.
     """
     counting = [at for at in likely if content(at) is Content.NUMBER]
+    if sample and free and _is_index_or_empty(sample[free[0]]):
+        counting += [at for at in free if stated_unit(layout, at) in ELAPSED_UNITS_NS and _counts_up(sample[at])]
+    # A time that cannot be read must be refused, and not replaced by the number of the row.
+    unreadable = [at for at in likely if content(at) is Content.OTHER and _CLOCK_NAME.fullmatch(layout.headings[at])]
+    last_choices = [*(at for at in unreadable if sample and first_texts(sample[at])), *free]
     if layout.time_format in ELAPSED_UNITS_NS:
-        return [*counting, *free][:1]
+        return [*counting, *last_choices][:1]
     clocks = [at for at in [*likely, *free] if content(at) is Content.CLOCK]
     written = [at for at in likely if content(at) in (Content.CLOCK, Content.MOMENT)]
     if ":" in layout.start_time:
-        return [*counting, *written, *free][:1]
+        return [*counting, *written, *last_choices][:1]
     named_clocks = [at for at in clocks if is_time_name(layout.headings[at])]
-    return [*named_clocks, *counting, *clocks, *written, *free][:1]
+    return [*named_clocks, *counting, *clocks, *written, *last_choices][:1]
 
 
 def _by_content(
@@ -285,9 +294,9 @@ def content_of(column: pa.Array, heading: str) -> Content:
         return Content.OTHER
     years = abs(numbers[0]) / UNITS[unit_of(numbers[0])] / YEAR_S
     is_named = heading.lower() in TIME_NAMES or TIME_WORD.search(heading)
-    return (
-        Content.EPOCH if (3 if is_named else 20) <= years < 130 or are_excel_days(numbers, heading) else Content.NUMBER
-    )
+    # Large measured values often have an exponent.
+    is_epoch = 3 <= years < 130 if is_named else 20 <= years < 130 and "e" not in texts[0].lower()
+    return Content.EPOCH if is_epoch or are_excel_days(numbers, heading) else Content.NUMBER
 
 
 def are_excel_days(numbers: Sequence[float], heading: str) -> bool:
@@ -307,7 +316,7 @@ def first_texts(column: pa.Array) -> list[str]:
 
 
 def numbers_in(texts: Sequence[str]) -> list[float]:
-    return [float(text.replace(",", ".")) for text in texts if _NUMBER.fullmatch(text)]
+    return [float(text.replace(",", ".").replace(" ", "")) for text in texts if _NUMBER.fullmatch(text)]
 
 
 def _are_within(column: pa.Array, low: int, high: int) -> bool:
@@ -324,6 +333,10 @@ def _are_within(column: pa.Array, low: int, high: int) -> bool:
 def _counts_up(column: pa.Array) -> bool:
     numbers = numbers_in(first_texts(column))
     return bool(numbers) and all(before < after for before, after in pairwise(numbers))
+
+
+def _is_index_or_empty(column: pa.Array) -> bool:
+    return all(after == before + 1 for before, after in pairwise(numbers_in(first_texts(column))))
 
 
 def _fit(pattern: str, columns: list[pa.Array]) -> bool:

@@ -3,33 +3,23 @@
 import re
 import shlex
 from collections.abc import Sequence
-from datetime import UTC, datetime, tzinfo
+from datetime import UTC, tzinfo
 
 import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from iotdb_cluster.apps.import_export.importer.cells.dates import (
-    ORDERS,
-    PERIODS,
-    ZONE_HOURS,
-    order_of,
-)
+from iotdb_cluster.apps.import_export.importer.cells.dates import ORDERS, PERIODS, order_of
 from iotdb_cluster.apps.import_export.importer.cells.time_patterns import has_day, has_year
-from iotdb_cluster.apps.import_export.importer.cells.times import (
-    ELAPSED_UNITS_NS,
-    EXCEL,
-    UNITS,
-    TimeReader,
-    as_texts,
-    is_pattern,
-)
+from iotdb_cluster.apps.import_export.importer.cells.times import EXCEL, UNITS, TimeReader, as_texts, is_pattern
 from iotdb_cluster.apps.import_export.importer.cells.times_of_day import likely_steps
 from iotdb_cluster.apps.import_export.importer.compact_clocks import OPEN_FRACTION, find_fraction_digits
+from iotdb_cluster.apps.import_export.importer.fraction_columns import find_named_fraction, find_possible_fraction
 from iotdb_cluster.apps.import_export.importer.layout import Layout, printable, shown
 from iotdb_cluster.apps.import_export.importer.sources.table import Table, ignore_row
 from iotdb_cluster.apps.import_export.importer.stated_orders import stated_order
-from iotdb_cluster.apps.import_export.importer.stated_zones import UNCLEAR_ZONES, mentions_in
+from iotdb_cluster.apps.import_export.importer.stated_units import find_elapsed_unit, find_epoch_unit
+from iotdb_cluster.apps.import_export.importer.stated_zones import SECONDS, find_zone
 from iotdb_cluster.apps.import_export.importer.time_columns import (
     COMPACT_CLOCK_NAME,
     LOOKED_AT,
@@ -42,30 +32,22 @@ from iotdb_cluster.apps.import_export.importer.time_columns import (
     numbers_in,
     time_places,
 )
+from iotdb_cluster.apps.import_export.importer.zone_doubts import find_zone_hints
 from iotdb_cluster.client.tables.local_times import RepeatedHours, mostly_go_back
-from iotdb_cluster.client.tables.time_units import unit_of
-from iotdb_cluster.errors import RequestError, ValueRefused
+from iotdb_cluster.errors import ValueRefused
 from iotdb_cluster.types.dates.datetimes import datetime_at
-from iotdb_cluster.types.dates.time_zones import normalised, zone_of
 from iotdb_cluster.types.precision import Precision
-from iotdb_cluster.zone_rules import zone_names
-
-_ELAPSED_UNIT = re.compile(
-    r"(?<![^\W_])(?:(?P<ms>ms|msec|millis\w*)|(?P<us>[uµμ]s|micros\w*)|(?P<ns>ns|nanos\w*)|(?P<min>min|minutes?)"
-    r"|(?P<h>h|hrs?|hours?))(?![^\W_])",
-    re.IGNORECASE,
-)
-_OFFSET = re.compile(r"(?<![a-z])(?:UTC|GMT)(?![a-z])(?: ?([-+−]) ?(\d\d?)(?::?(\d\d))?)?", re.IGNORECASE)
 
 
 def find_times(layout: Layout, table: Table, sample: Sequence[pa.Array], zone: str) -> None:
     """Fill in the columns, format and zone of the times. `zone` is the default. Raises `ValueRefused` if in doubt."""
     given = [layout.place_of(name, "--time-column") for name in layout.time_columns]
-    places = given or time_places(layout, sample)
-    layout.time_columns = [layout.name_of(place) for place in places]
+    all_places = given or time_places(layout, sample)
+    layout.time_columns = [layout.name_of(place) for place in all_places]
+    find_named_fraction(layout, all_places, sample)
+    places = all_places[:-1] if layout.fraction_unit else all_places
     heading = " ".join(layout.headings[place] for place in places)
     description = " ".join([heading, *filter(None, map(layout.unit_at, places))])
-    _find_zone(layout, description, zone)
     if not given and sample:
         _check_only_time(layout, places, sample)
     if any(
@@ -73,19 +55,40 @@ def find_times(layout: Layout, table: Table, sample: Sequence[pa.Array], zone: s
     ):
         raise ValueRefused(f"{layout.file}, column '{shown(heading)}': has no times; pass another --time-column")
     if layout.start_time:
-        _find_use_of_start(layout, heading, [sample[place] for place in places] if sample else [])
+        _find_use_of_start(layout, places, heading, sample)
         if not (given or layout.has_only_clock or TIME_WORD.search(heading)):
             layout.notes.append(f"'{shown(heading)}' is read as the time since the start; see --time-column")
+    else:
+        _find_format(layout, table, places, sample, description)
+    if not sample:
+        find_zone(layout, description, zone, None)
         return
+    # In UTC, the reader gives each local time as the clock shows it.
+    clock = time_reader(layout, UTC, Precision.MS)
+    times_ms, bad = clock.read_columns(time_cells(layout, [column[:LOOKED_AT] for column in sample]))
+    has_first = clock.is_local and not bad[0] and int(times_ms[0]) // 1_000 in SECONDS
+    first = datetime_at(int(times_ms[0]) / 1_000, UTC).replace(tzinfo=None) if has_first else None
+    find_zone(layout, description, zone, first)
+    if layout.is_zone_assumed and clock.is_local:
+        find_zone_hints(layout, all_places, sample, first)
+    if not layout.fraction_unit and not (times_ms[~bad] % 1_000).any():
+        find_possible_fraction(layout, places, sample)
+
+
+def _find_format(
+    layout: Layout, table: Table, places: Sequence[int], sample: Sequence[pa.Array], description: str
+) -> None:
+    """Check or detect the format of the time columns at `places`. `description` has their headings and units."""
+    heading = " ".join(layout.headings[place] for place in places)
     if sample and not layout.time_format:
         layout.time_format = day_of_year_pattern(places, layout.headings, sample)
     _check_format(layout)
-    pieces = (as_texts(time_cells(layout, batch.columns)) for batch in table.batches(ignore_row))
+    pieces = (as_texts(time_cells(layout, batch.columns)[: len(places)]) for batch in table.batches(ignore_row))
     if OPEN_FRACTION in layout.time_format:
         find_fraction_digits(layout, pieces)
     if layout.time_format or not sample or (len(places) == 1 and pa.types.is_temporal(sample[places[0]].type)):
         return
-    texts = as_texts(time_cells(layout, sample))
+    texts = as_texts(time_cells(layout, sample)[: len(places)])
     if any(pc.any(pc.match_substring_regex(texts[:LOOKED_AT], pattern)).as_py() for pattern in PERIODS):
         layout.notes.append("the times are periods; each row is stored at the start of its period")
     numbers = numbers_in(first_texts(texts))
@@ -96,7 +99,10 @@ def find_times(layout: Layout, table: Table, sample: Sequence[pa.Array], zone: s
             "pass --time-column twice. Otherwise pass the date of the first row, as in --start-time 2024-03-14"
         )
     if numbers and content not in (Content.MOMENT, Content.DATE):
-        layout.time_format = EXCEL if are_excel_days(numbers, heading) else unit_of(numbers[0])
+        if are_excel_days(numbers, heading):
+            layout.time_format = EXCEL
+        else:
+            find_epoch_unit(layout, places[0], numbers)
         return
     stated = stated_order(description, texts) or stated_order(layout.date_form_above, texts)
     try:
@@ -111,6 +117,7 @@ def time_reader(layout: Layout, zone: tzinfo, precision: Precision, *, is_descen
     Raises `ValueRefused` for a bad start time.
     """
     reader = TimeReader(zone, layout.time_format, precision, RepeatedHours(is_descending), year=layout.year)
+    reader.fraction_unit = layout.fraction_unit
     if layout.start_time:
         start = TimeReader(zone, "ymd", precision)
         times, bad = start.read(pa.array([printable(layout.start_time)]))
@@ -127,14 +134,15 @@ def time_reader(layout: Layout, zone: tzinfo, precision: Precision, *, is_descen
 def time_cells(layout: Layout, columns: Sequence[pa.Array]) -> list[pa.Array]:
     """Pick the time columns from all columns.
 
-    The last of several time columns gets its leading zeros if it has a heading such as `hhmm`.
+    A time of day beside its date gets its leading zeros if it has a heading such as `hhmm`.
     """
     places = [layout.place_of(name, "--time-column") for name in layout.time_columns]
     cells = [columns[place] for place in places]
-    compact = COMPACT_CLOCK_NAME.search(layout.headings[places[-1]])
-    if compact and len(cells) > 1:
-        clock = pc.utf8_trim_whitespace(as_texts(cells[-1:]))
-        cells[-1] = pc.if_else(pc.equal(clock, ""), None, pc.utf8_lpad(clock, 6 if compact["seconds"] else 4, "0"))
+    last = len(places) - (2 if layout.fraction_unit else 1)
+    compact = COMPACT_CLOCK_NAME.search(layout.headings[places[last]])
+    if compact and last > 0:
+        clock = pc.utf8_trim_whitespace(as_texts([cells[last]]))
+        cells[last] = pc.if_else(pc.equal(clock, ""), None, pc.utf8_lpad(clock, 6 if compact["seconds"] else 4, "0"))
     return cells
 
 
@@ -147,19 +155,6 @@ def is_descending(layout: Layout, sample: Sequence[pa.Array]) -> bool:
     if layout.has_only_clock and len(steps) > 1:
         steps = likely_steps(steps)
     return mostly_go_back(steps)
-
-
-def _find_zone(layout: Layout, description: str, default: str) -> None:
-    """Set the time zone of a layout.
-
-    The first that names a zone wins: the option, the heading and unit of the time columns (`description`), a label
-    above the table (only if it is a place or an offset), and `default`.
-    """
-    labelled = _exact_zone(layout.zone_above)
-    chosen = layout.time_zone or _zone_in(description, labelled or default, layout.file) or labelled
-    layout.time_zone = normalised(chosen or default)
-    mentions = [*layout.zone_mentions, *mentions_in([description]), layout.zone_above]
-    layout.zone_mentions = [] if chosen else list(filter(None, mentions))
 
 
 def _check_format(layout: Layout) -> None:
@@ -195,11 +190,14 @@ def _check_only_time(layout: Layout, places: Sequence[int], sample: Sequence[pa.
             )
 
 
-def _find_use_of_start(layout: Layout, heading: str, columns: Sequence[pa.Array]) -> None:
+def _find_use_of_start(layout: Layout, places: Sequence[int], heading: str, sample: Sequence[pa.Array]) -> None:
     """Decide whether `start_time` is the date for times of day, or the moment from which numbers count."""
+    columns = [sample[place] for place in places] if sample else []
     layout.has_only_clock = len(columns) == 1 and content_of(columns[0], heading) is Content.CLOCK
     if not layout.has_only_clock:
-        _find_elapsed_unit(layout, heading, columns)
+        if len(columns) > 1 or any(pa.types.is_temporal(column.type) for column in columns):
+            raise ValueRefused(f"--start-time needs one --time-column of numbers, not '{shown(heading)}'")
+        find_elapsed_unit(layout, places[0])
         return
     # With either of these, the user may mean durations, such as 00:05 after a start at 10:00.
     if ":" in layout.start_time or layout.time_format:
@@ -208,54 +206,3 @@ def _find_use_of_start(layout: Layout, heading: str, columns: Sequence[pa.Array]
             "--time-format; or pass a --time-column of numbers that count from the start"
         )
     layout.notes.append("the times have no date; a step back by more than an hour begins another day")
-
-
-def _find_elapsed_unit(layout: Layout, heading: str, columns: Sequence[pa.Array]) -> None:
-    """Fill in the unit of numbers that count from a start: the given one, that in the heading, or seconds."""
-    if len(columns) > 1 or any(pa.types.is_temporal(each.type) for each in columns):
-        raise ValueRefused(f"--start-time needs one --time-column of numbers, not '{shown(heading)}'")
-    written = _ELAPSED_UNIT.search(heading)
-    layout.time_format = layout.time_format or (written and written.lastgroup) or "s"
-    if layout.time_format not in ELAPSED_UNITS_NS:
-        units = ", ".join(ELAPSED_UNITS_NS)
-        raise ValueRefused(f"--time-format {shown(layout.time_format)}: with --start-time, pass one of {units}")
-
-
-def zone_notes(layout: Layout) -> list[str]:
-    """Return a note if local times are not read in the zone that the lines above the table state."""
-    if not layout.zone_above or not layout.has_local_times or _exact_zone(layout.zone_above) == layout.time_zone:
-        return []
-    stated = f"the file states the zone '{layout.zone_above}'"
-    return [f"{stated}, and its times are read in {layout.time_zone}; --time-zone chooses another one"]
-
-
-def _exact_zone(stated: str) -> str:
-    """Return the zone that a text names if the text is only a place or an offset, and otherwise "".
-
-    `CET` and `(UTC+01:00) Berlin` do not count, because they leave open whether summer time applies.
-    """
-    if "/" not in stated and not _OFFSET.fullmatch(stated) and not re.fullmatch(r"[-+]\d\d:?\d\d", stated):
-        return ""
-    try:
-        return normalised(stated.replace(" ", ""))
-    except RequestError:
-        return ""
-
-
-def _zone_in(heading: str, default: str, file: str) -> str:
-    """Find the zone that a heading names, as in `Time (UTC)` or `Date Time, GMT-05:00`. Returns "" if there is none."""
-    if found := _OFFSET.search(heading):
-        return f"{'+' if found[1] == '+' else '-'}{int(found[2]):02}:{found[3] or '00'}" if found[1] else "UTC"
-    for name in re.findall(r"[A-Z][a-z]+/[A-Za-z_/]+", heading):
-        if name in zone_names():
-            return str(name)
-    own = {datetime(datetime.now(UTC).year, month, 1, tzinfo=zone_of(default)).tzname() for month in (1, 7)}
-    names = re.findall(r"(?<![A-Za-z])[A-Z]{3,4}(?![A-Za-z])", heading)
-    names = [name for name in names if name in ZONE_HOURS or name in UNCLEAR_ZONES]
-    if not names:
-        return ""
-    if names[0] in own:
-        return default
-    if len(names) > 1 or names[0] in UNCLEAR_ZONES:
-        raise ValueRefused(f"{file}: '{shown(heading)}' does not say exactly which zone it means; pass --time-zone")
-    return f"{ZONE_HOURS[names[0]]:+03}:00"

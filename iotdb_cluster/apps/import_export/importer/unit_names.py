@@ -4,6 +4,10 @@ import re
 import unicodedata
 from collections.abc import Sequence
 
+from iotdb_cluster.apps.import_export.importer.stated_units import unit_named, words_in
+from iotdb_cluster.apps.import_export.importer.time_columns import TIME_WORD
+from iotdb_cluster.apps.import_export.importer.zone_doubts import hints_in
+
 _LABEL = re.compile(r"[#/ ]*(?:units?|einheit(?:en)?|unités?)\W*", re.IGNORECASE)
 _NO_UNIT = re.compile(r"[-–_/. ]*|n/?a|none|unitless|TS|RN", re.IGNORECASE)
 """Matches the cells of a row of units that name no unit.
@@ -28,17 +32,24 @@ _KNOWN = re.compile(rf"°[CF]|K|%|pp[mb]|psi|inHg|mmHg|mph|rpm|lx|{_SIMPLE}(?:/{
 _OF_TIME = re.compile(r"UTC|GMT|dd\W?mm|mm\W?dd", re.IGNORECASE)
 
 
-def units_among(rows: Sequence[Sequence[str]]) -> list[str]:
+def units_among(rows: Sequence[Sequence[str]], headings: Sequence[str]) -> list[str]:
     """Find the row of units among the `rows` between the headings and the data, and return its cell for each column.
 
     Other such rows have types, names or serial numbers. The row of units has a label, a well-known unit, or a
-    description of the time, such as `UTC` or `dd.mm`.
+    description of the time, such as `UTC`, `dd.mm` or `days`.
     """
+    time_places = [at for at, heading in enumerate(headings) if at == 0 or TIME_WORD.search(heading)]
     for row in rows:
         cells = [bare_unit(cell) for cell in row]
-        if _LABEL.fullmatch(row[0]) or any(_is_known(cell) or _OF_TIME.search(cell) for cell in cells):
+        # Below other headings, `Min` may be a statistic.
+        has_time = any(_describes_time(cells[at]) for at in time_places if at < len(cells))
+        if has_time or _LABEL.fullmatch(row[0]) or any(_is_known(cell) or _OF_TIME.search(cell) for cell in cells):
             return ["" if _NO_UNIT.fullmatch(cell) or _LABEL.fullmatch(cell) else cell for cell in cells]
     return []
+
+
+def _describes_time(cell: str) -> bool:
+    return any(map(unit_named, words_in(cell)[-1:])) or bool(hints_in([f"time {cell}"]))
 
 
 def are_same(unit: str, other: str) -> bool:

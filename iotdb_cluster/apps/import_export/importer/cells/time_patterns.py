@@ -31,7 +31,7 @@ def _codes(pattern: str) -> set[str]:
     return set(re.findall("%(.)", pattern))
 
 
-def _plain(pattern: str) -> str:
+def strptime_pattern(pattern: str) -> str:
     """Rewrite `%3f` and the like as `%f`, which is all that `strptime` knows."""
     return re.sub("(%%)|%[1-6]f", lambda code: code[1] or "%f", pattern)
 
@@ -53,7 +53,7 @@ class CompactClock:
         found = _COMPACT_CLOCK.search(pattern)
         if found is None or not pattern.isprintable():
             return None
-        before = datetime.min.replace(year=LEAP_YEAR).strftime(_plain(pattern[: found.start()]))  # noqa: DTZ901
+        before = datetime.min.replace(year=LEAP_YEAR).strftime(strptime_pattern(pattern[: found.start()]))  # noqa: DTZ901
         if before[-1:].isdigit():
             return None
         is_open = found["day"] or re.match("%[fYymdj]", pattern[found.end() :])
@@ -86,7 +86,7 @@ class PatternReader:
     """
 
     def __init__(self, pattern: str, year: int, *, is_descending: bool) -> None:
-        self._pattern = _plain(pattern)
+        self._pattern = strptime_pattern(pattern)
         self._end_of_day_pattern = re.sub("%.", lambda code: "24" if code[0] == "%H" else code[0], self._pattern)
         """The pattern with a literal 24 for the hour, because `%H` ends at 23."""
         self._clock = CompactClock.of(pattern)

@@ -3,8 +3,10 @@
 Whole columns are read at once. The result is times since 1970 UTC, in the unit of the cluster.
 """
 
+import re
 from dataclasses import dataclass, field
 from datetime import UTC, date, datetime, timedelta, tzinfo
+from decimal import Decimal
 from typing import Any
 
 import numpy as np
@@ -27,7 +29,10 @@ from iotdb_cluster.types.precision import Precision
 UNITS = {"s": 1, "ms": 10**3, "us": 10**6, "ns": 10**9}
 """The units of numeric timestamps, each with how many of them make a second."""
 
-ELAPSED_UNITS_NS = {"h": 3_600 * 10**9, "min": 60 * 10**9, **{unit: 10**9 // count for unit, count in UNITS.items()}}
+ELAPSED_UNITS_NS = {
+    **{unit: seconds * 10**9 for unit, seconds in {"wk": 604_800, "d": 86_400, "h": 3_600, "min": 60}.items()},
+    **{unit: 10**9 // count for unit, count in UNITS.items()},
+}
 """The units of elapsed times, which count from a given start, each with its length in nanoseconds."""
 
 EXCEL = "excel"
@@ -45,7 +50,8 @@ _GREATEST = 2**63 - 1
 _DAY_FIRST = r"^(\d\d)\.(\d\d)\.(\d{4})", r"\3-\2-\1"
 """A pattern and its replacement that convert `dd.mm.yyyy`, the most common other form of dates, to ISO 8601."""
 _NUMBER = r"^\s*(?P<sign>[+-]?)(?P<whole>\d{1,19})(?:[.,](?P<fraction>\d+))?\s*$"
-_DECIMAL = r"^[-+]?(?:\d+\.?\d*|\.\d+)(?:[eE][-+]?\d{1,2})?$"
+_DECIMAL = r"^[-+]?(?:\d+\.?\d*|\.\d+)(?:[eE][-+]?\d{1,3})?$"
+_WITH_EXPONENT = r"^\s*\+?\d+[.,]\d+[eE]\+?0?\d\d?\s*$"
 
 
 def not_a_time(precision: Precision) -> str:
@@ -98,10 +104,14 @@ class TimeReader:
     """The year of the first row, for a format of `strptime` that has none."""
     first_day: date | None = None
     """If set, the times have no date, and the first row is on this day."""
+    fraction_unit: str = ""
+    """If set, the last of several columns counts the fraction of the second in this one of `UNITS`."""
     is_local: bool = False
     """True once a time without an offset was read."""
     has_numbers: bool = False
     """True once a number since 1970 was read."""
+    has_fractions: bool = False
+    """True once such a number had a fraction."""
 
     _patterns: PatternReader | None = None
     _days: DayCounter | None = None
@@ -114,6 +124,17 @@ class TimeReader:
 
     def read_columns(self, columns: list[pa.Array], devices: pa.Array | None = None) -> tuple[Times, Mask]:
         """Read timestamps as `read` does, but from one or more columns of any type."""
+        if not self.fraction_unit:
+            return self._read_joined(columns, devices)
+        times, bad = self._read_joined(columns[:-1], devices)
+        parts = pc.extract_regex(as_texts(columns[-1:]), r"^\s*(?P<count>\d{1,9})(?:\.0+)?\s*$")
+        counts = pc.struct_field(parts, "count").cast(pa.int64()).fill_null(-1).to_numpy()
+        per_second = self.precision.per_second
+        # A time with a fraction of its own would get that fraction twice.
+        bad |= (counts < 0) | (counts >= UNITS[self.fraction_unit]) | (times % per_second != 0)
+        return times + counts * per_second // UNITS[self.fraction_unit], bad
+
+    def _read_joined(self, columns: list[pa.Array], devices: pa.Array | None) -> tuple[Times, Mask]:
         first = columns[0]
         if len(columns) > 1 or not (pa.types.is_timestamp(first.type) or pa.types.is_date(first.type)):
             return self.read(as_texts(columns), devices)
@@ -181,7 +202,7 @@ class TimeReader:
 
         The numbers are rounded, because 0.3 is a little less as a binary number.
         """
-        texts = pc.replace_substring(pc.utf8_trim_whitespace(texts), ",", ".")
+        texts = pc.replace_substring(pc.replace_substring_regex(texts, r"^\s*([-+]?) *|\s+$", r"\1"), ",", ".")
         numbers = pc.if_else(pc.match_substring_regex(texts, _DECIMAL), texts, "nan").cast(pa.float64())
         steps_per_unit = ELAPSED_UNITS_NS[self.form] * self.precision.per_second / 10**9
         with np.errstate(over="ignore"):
@@ -210,6 +231,8 @@ class TimeReader:
 
     def _parsed(self, texts: pa.Array, devices: pa.Array | None) -> tuple[Times, Mask]:
         """Read any mixture of numbers and dates as timestamps, and also return a mask of the bad strings."""
+        if self.form in UNITS and pc.any(pc.match_substring_regex(texts, _WITH_EXPONENT)).as_py():
+            texts = pa.array([_without_exponent(text or "") for text in texts.to_pylist()], pa.string())
         parts = moments_of(texts)
         local, is_real = local_times(parts, self.form, self.precision, self.years)
         offsets, has_offset, is_known = offsets_s(parts)
@@ -253,6 +276,7 @@ class TimeReader:
         times, too_large = self.scaled(pc.struct_field(parts, "whole").cast(pa.uint64()).to_numpy())
         digits = pc.utf8_rpad(pc.struct_field(parts, "fraction").fill_null(""), 9, "0")
         billionths = pc.utf8_slice_codeunits(digits, 0, 9).cast(pa.int64()).to_numpy()
+        self.has_fractions |= bool(billionths.any())
         times += self.scaled(billionths)[0] // 10**9
         return np.where(mask_of(pc.equal(pc.struct_field(parts, "sign"), "-")), -times, times), too_large
 
@@ -275,6 +299,14 @@ def parse_time(text: str, zone: tzinfo, precision: Precision = Precision.MS) -> 
     if bad[0]:
         raise ValueError(f"'{text[:60]}' {not_a_time(precision)}")
     return int(times[0])
+
+
+def _without_exponent(text: str) -> str:
+    """Write out a number such as 1.710410400e+09, unless it has lost digits, as 1.71041E+09 from a spreadsheet has."""
+    if not re.match(_WITH_EXPONENT, text, re.ASCII):
+        return text
+    number = Decimal(text.strip().replace(",", "."))
+    return f"{number:f}" if int(number.as_tuple().exponent) <= 0 else text
 
 
 def _none(texts: pa.Array) -> Mask:

@@ -29,7 +29,7 @@ from iotdb_cluster.apps.import_export.importer.sources.rows_above import first_r
 from iotdb_cluster.errors import ValueRefused
 from iotdb_cluster.types.messages.wording import counted
 
-_UNIT = re.compile(r"\[.*\]|\(.*\)|°.?|%.{0,3}|\w{1,3}/\w{1,2}")
+_UNIT = re.compile(r"\[.*\]|\((?:[^()]|\([^()]*\))*\)|°.?|%.{0,3}|\w{1,3}/\w{1,2}")
 _FULL_DATE = re.compile(r"(?<![\d.])(?:\d{4}[-./]\d\d?[-./]\d\d?|\d\d?[-./]\d\d?[-./]\d{4})(?!\d)")
 _TIME_OF_DAY = re.compile(r"(?<![\d:+-])\d\d?:\d\d(?::\d\d(?:[.,]\d+)?)?(?: ?[AP]M)?(?: ?(?:Z|UTC|[-+]\d\d:?\d\d))?")
 _ZONE_LABEL = re.compile(r"[#/* ]*(?:time[ _-]?zone|zeitzone|tz)\b[ :=]*(?P<value>.*)", re.IGNORECASE)

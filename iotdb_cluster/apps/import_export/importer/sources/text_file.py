@@ -10,10 +10,12 @@ import numpy as np
 
 from iotdb_cluster.apps.import_export.importer.layout import Layout, shown
 from iotdb_cluster.apps.import_export.importer.sources.containers import CHUNK_BYTES, Spool, chunks_of
+from iotdb_cluster.apps.import_export.importer.zone_doubts import hints_in
 from iotdb_cluster.errors import ValueRefused
 
 UTF_8 = "utf-8"
 HEAD_BYTES = 256 * 1024
+_TOP_LINES = 400
 
 _MARKS = {
     codecs.BOM_UTF8: UTF_8,
@@ -144,6 +146,10 @@ def _without_lines(path: Path, layout: Layout, spool: Spool) -> Path:
                 f"--skip-lines {shown(lines)}: pass a number of lines at the top, or ranges as in 3-4,90-"
             )
         skipped.append(range(int(found[1]), int(found[3] or 2**62) + 1) if found[2] else range(1, int(found[1]) + 1))
+    # The lines at the top may state the zone of the rows that remain.
+    with path.open("rb") as file:
+        top = enumerate(file.read(HEAD_BYTES).decode(errors="replace").split("\n")[:_TOP_LINES], 1)
+    layout.zone_hints = hints_in([line for number, line in top if any(number in each for each in skipped)])
     numbers = count(1)
 
     def emptied(chunk: bytes) -> bytes:

@@ -1,0 +1,338 @@
+"""The import uses what a file says about the unit and the zone of its times, or says that it did not."""
+
+import pytest
+
+from iotdb_cluster.apps.import_export.importer.sources import csv_table
+from iotdb_cluster.errors import ValueRefused
+from iotdb_cluster.types.precision import Precision
+from tests.apps.import_export.rig import Store, ms
+
+BERLIN = "Europe/Berlin"
+START = "2024-03-14 10:00"
+(START_MS,) = ms(START)
+SECOND, MINUTE, HOUR, DAY = 1_000, 60_000, 3_600_000, 86_400_000
+
+
+# -- the unit of elapsed times
+
+
+def elapsed(read, header, **options):
+    return read(f"{header}\n0,0.1\n5,0.2\n", start_time=START, **options)
+
+
+@pytest.mark.parametrize(
+    ("header", "unit_ms"),
+    [
+        ("Time,od\nmin,AU", MINUTE),
+        ("Time,od\n[Days],AU", DAY),
+        ("Time,od\nHours,", HOUR),
+        ("Time (min),od\nminutes,AU", MINUTE),
+        ("Time (days),od", DAY),
+        ("Time [d],od", DAY),
+        ("Time (weeks),od", 7 * DAY),
+        ("time/s,od", SECOND),
+        ("Zeit in Stunden,od", HOUR),
+        ("elapsedMinutes,od", MINUTE),
+        ("time_ms,od", 1),
+        ("Time (mSec),od", 1),
+        ("Test Day,od", DAY),
+        ("Seconds of day,od", SECOND),
+        ("Day 2 time (h),od", HOUR),
+        ("Time (1 s),od", SECOND),
+        ("Time (h since start),od", HOUR),
+        ("时间（分钟）,od", MINUTE),
+    ],
+)
+def test_a_stated_unit_is_applied(read, header, unit_ms):
+    store = elapsed(read, header, time_columns=["1"])
+    assert ([START_MS, START_MS + 5 * unit_ms], "") == (store.times, store.notes)
+
+
+@pytest.mark.parametrize("heading", ["Time", "Time (relative)", "Time (abs)", "Time of day", "Day 2 time", "dTime"])
+def test_an_assumed_unit_gets_a_note(read, heading):
+    store = elapsed(read, f"{heading},od")
+    assert [START_MS, START_MS + 5 * SECOND] == store.times
+    assert f"'{heading}' states no known unit, so it is read as seconds" in store.notes
+    assert "" == elapsed(read, f"{heading},od", time_format="s").notes
+
+
+@pytest.mark.parametrize(
+    "header",
+    [
+        "Time (months),od",
+        "Time (samples),od",
+        "Time (m),od",
+        "Time (10 ms),od",
+        "Time (0.1s),od",
+        "Time [s/100],od",
+        "Time (h:min),od",
+        "time_years,od",
+        "Time,od\nyears,AU",
+        "Time,od\nrev,V",
+        "Time (s),od\nmin,AU",
+    ],
+)
+def test_a_unit_that_cannot_be_converted_is_refused(read, header):
+    with pytest.raises(ValueRefused, match=r"which the import cannot convert.* --time-format"):
+        elapsed(read, header)
+    store = elapsed(read, header, time_format="min")
+    assert (START_MS + 5 * MINUTE, True) == (store.times[1], "but --time-format says min" in store.notes)
+
+
+def test_a_statistic_is_no_unit(read):
+    assert [] == read("time,a,b\n,Min,Avg\n2024-03-14,1,2\n").layouts[0].units
+
+
+@pytest.mark.parametrize(
+    ("heading", "cells"),
+    [
+        ("Time (s)", ["5.0E-03", "1.0e+1"]),
+        ("time/s", ["5,000E-003", "1,0E+001"]),
+        ("Time (s)", ["+ 0.005", "+ 10"]),
+        ("Time (s)", [".005", "10"]),
+        ("t (ms)", ["5", "10000"]),
+    ],
+)
+def test_the_time_is_found_beside_the_number_of_the_sample(read, heading, cells):
+    store = read(f"Sample;{heading};volt\n1;{cells[0]};3\n2;{cells[1]};4\n", start_time=START)
+    assert ([START_MS + 5, START_MS + 10_000], [1, 2]) == (store.times, store.values["Sample"])
+
+
+def test_elapsed_times_that_go_back_get_a_note(read):
+    assert "go back in 1 place" in read("Time (s);od\n900;1\n960;2\n1,020;3\n1,080;4\n", start_time=START).notes
+
+
+def test_a_duration_does_not_replace_the_time_in_the_first_column(read):
+    assert [START_MS, START_MS + 500] == read("X,period (ms)\n0,7\n0.5,8\n", start_time=START).times
+
+
+def test_an_unreadable_time_is_not_replaced_by_the_number_of_the_sample(read):
+    with pytest.raises(ValueRefused, match="'0m59s' is not a number"):
+        read("Sample,Time,volt\n1,0m59s,3\n2,1m59s,4\n", start_time=START)
+
+
+@pytest.mark.parametrize(
+    "text",
+    ["Time,od\nmin,AU\n5,0.1\n10,0.2\n", "Time (ms),od\n200000000,0.1\n200000500,0.2\n", "time,od\n73.03,1\n73.09,2\n"],
+)
+def test_elapsed_times_that_do_not_begin_with_0_need_their_start(read, text):
+    with pytest.raises(ValueRefused, match=r"implausible time 1970.* --start-time"):
+        read(text)
+
+
+def test_a_recent_time_counts_more_than_its_heading(read):
+    store = read(f"Time (s),od\n{START_MS},0.1\n")
+    assert ([START_MS], True) == (store.times, "states the unit s, but its numbers are read as ms" in store.notes)
+
+
+def test_seconds_since_1970_may_have_an_exponent_unless_it_hides_digits(read):
+    assert [START_MS + 250] == read("time,od\n1.710410400250000000e+09,0.1\n").times
+    with pytest.raises(ValueRefused, match="is not a time"):
+        read("time,od\n1.71041E+09,0.1\n")
+    assert ["pressure"] == list(read("pressure,t\n1.2000000000E+09,1710410400\n").values)
+
+
+# -- zones
+
+
+def rows(month=1):
+    return f"2024-{month:02}-14 10:00,1.5\n2024-{month:02}-14 10:10,2.5\n"
+
+
+@pytest.mark.parametrize(
+    ("heading", "winter", "summer"),
+    [
+        ("(PDH-CSV 4.0) (Eastern Standard Time)(300)", "15:00", "15:00"),
+        ("(PDH-CSV 4.0) (Eastern Daylight Time)(240)", "14:00", "14:00"),
+        ("(PDH-CSV 4.0) (Iran Standard Time)(-210)", "06:30", "06:30"),
+        ("(PDH-TSV 4.0) (Paris (heure d’été))(-120)", "08:00", "08:00"),
+        ("Time (Eastern Standard Time)", "15:00", "14:00"),
+        ("Timestamp Pacific Time", "18:00", "17:00"),
+        ("Time (GMT Standard Time)", "10:00", "09:00"),
+        ("Time (AUS Eastern Standard Time)", "23:00-1", "00:00"),
+        ("Time (Coordinated Universal Time)", "10:00", "10:00"),
+        ("TimeUTC", "10:00", "10:00"),
+        ("Time (Z)", "10:00", "10:00"),
+        ("Time (UTC+5.5)", "04:30", "04:30"),
+        ("Time [-03:00]", "13:00", "13:00"),
+        ("Time (Etc/GMT+5)", "15:00", "15:00"),
+        ("Time (US/Eastern)", "15:00", "14:00"),
+        ("Time (UTC+02:00) Athens", "08:00", "07:00"),
+        ("Time (UTC) Athens", "10:00", "10:00"),
+        ("Time\nEST", "15:00", "15:00"),
+        ("Time\nChina Standard Time", "02:00", "02:00"),
+    ],
+)
+def test_the_zone_of_the_heading_is_applied(read, heading, winter, summer):
+    header = "".join(f"{line},level\n" for line in heading.split("\n"))
+    for month, clock in ((1, winter), (7, summer)):
+        (expected,) = ms(f"2024-{month:02}-14 {clock[:5]}")
+        assert expected + int(clock[5:] or 0) * DAY == read(header + rows(month), zone=BERLIN).times[0]
+
+
+@pytest.mark.parametrize(("name", "zone"), [("Mitteleuropäische Zeit", "UTC"), ("Västeuropa", BERLIN)])
+def test_a_log_of_windows_follows_the_change_of_the_clocks(read, name, zone):
+    text = f"(PDH-CSV 4.0) ({name})(-60),load\n03/30/2024 10:00:00.123,1\n04/01/2024 10:00:00.123,2\n"
+    store = read(text, zone=zone)
+    assert (ms("2024-03-30 09:00:00.123", "2024-04-01 08:00:00.123"), "") == (store.times, store.notes)
+
+
+@pytest.mark.parametrize("header", ["Details,Values\n{},load", "{},load\n,-"])
+def test_the_heading_of_windows_is_no_unit(read, header):
+    text = header.format("(PDH-CSV 4.0) (Eastern Standard Time)(300)") + f"\n{rows()}"
+    assert ms("2024-01-14 15:00") == list(read(text, zone=BERLIN).points["load"])[:1]
+
+
+def test_a_name_above_the_table_must_agree(read):
+    text = f"All times are Eastern Standard Time\ntime,level\n{rows(7)}"
+    with pytest.raises(ValueRefused, match="probably --time-zone=America/New_York"):
+        read(text, zone=BERLIN)
+    assert ["", ""] == [read(text, zone=zone).notes for zone in ("America/Toronto", "-05:00")]
+
+
+@pytest.mark.parametrize(
+    "header",
+    [
+        "Time (AKST),level",
+        "time_est,level",
+        "Time (Singapore),level",
+        "Time (Nepal Standard Time),level",
+        "Time (US Mountain Standard Time),level",
+        "Time (Central Standard Time (Mexico)),level",
+        "Time,level\nNZST,",
+        "All times are in Brasilia time\ntime,level",
+        "Clock: SGT\ntime,level",
+        "Logger time zone = 4\ntime,level",
+        "time,DOY_UTC",
+        "time,level\n-,m\nlogger,probe in UTC+4",
+        "time,tz",
+        "time,level\n2024-01-13 10:00,1\nTimes in AKST\ntime,level",
+    ],
+)
+def test_a_zone_that_is_not_understood_gets_a_note(read, header):
+    store = read(f"{header}\n{rows()}", zone=BERLIN)
+    assert ms("2024-01-14 09:10") == store.times[-1:]
+    assert "but its times are read in Europe/Berlin. If they have another zone, pass it as --time-zone" in store.notes
+    assert "" == read(f"{header}\n{rows()}", time_zone="Asia/Tokyo").notes
+    assert "" == read(f"{header}\n2024-01-14T10:00Z,1.5\n".replace("-13 10:00", "-13 10:00Z"), zone=BERLIN).notes
+
+
+@pytest.mark.parametrize(
+    "header",
+    [
+        "Time (local),level",
+        "Time (Berlin),level",
+        "time_cet,level",
+        "Date Time (yyyy-mm-dd hh:mm),level",
+        "TIMESTAMP,level\nTS,m",
+        "Recorder DST CTD\nDie Zeit ist richtig\ntime,level",
+        "Test time: 10 min\nZone 3\ntime,Zone 1 temp",
+        "Exported 2024-07-11 08:00:00 Pacific Standard Time\ntime,level",
+    ],
+)
+def test_an_ordinary_header_gets_no_note(read, header):
+    assert "" == read(f"{header}\n{rows()}", zone=BERLIN).notes
+
+
+def test_skipped_lines_may_state_the_zone(read):
+    text = f"Timezone: UTC\nsummary,a,b\ntime,level\n{rows()}"
+    assert "probably --time-zone=UTC" in read(text, zone=BERLIN, skip_lines="2").notes
+    assert "" == read(text, zone="UTC", skip_lines="2").notes
+
+
+@pytest.mark.parametrize(
+    ("heading", "cell"),
+    [("EPOCH_TIME", "1705226402.5"), ("SECONDS", "1705226400"), ("gps_time", "2024-01-14T10:00:00Z"),
+     ("UTC", "2024-01-14 10:00")],
+)  # fmt: skip
+def test_a_column_of_absolute_times_confirms_or_doubts_the_zone(read, heading, cell):
+    text = f"time,{heading},level\n2024-01-14 10:00,{cell},1.5\n"
+    assert f"differs by 1 h from that in '{heading}'" in read(text, zone=BERLIN).notes
+    assert "" == read(text, zone="Europe/London").notes
+    assert "" == read(text.replace("-14 10:00,", "-14 11:00,", 1), zone=BERLIN).notes
+
+
+def test_an_unrelated_time_says_nothing_about_the_zone(read):
+    assert "" == read("time,due_time\n2024-01-14 10:00,2024-01-14T12:07Z\n", zone=BERLIN).notes
+
+
+# -- a column of milliseconds
+
+
+def fractions(heading, *counts):
+    return f"time,{heading},v\n" + "".join(f"{START}:00,{count},{n}.5\n" for n, count in enumerate(counts))
+
+
+@pytest.mark.parametrize("heading", ["ms", "Millitm", "Time (msec)"])
+@pytest.mark.parametrize("is_named", [False, True])
+@pytest.mark.parametrize("form", ["", "%Y-%m-%d %H:%M:%S", "%Y-%m-%d %H:%M:%S %f"])
+def test_milliseconds_that_tell_rows_apart_join_the_time(read, heading, is_named, form):
+    store = read(fractions(heading, 0, 50, 100), time_columns=["time", heading] * is_named, time_format=form)
+    assert {"v": {START_MS: 0.5, START_MS + 50: 1.5, START_MS + 100: 2.5}} == store.points
+
+
+def test_a_format_may_have_a_point_before_named_milliseconds(read):
+    store = read(fractions("ms", 0, 50), time_columns=["time", "ms"], time_format="%Y-%m-%d %H:%M:%S.%f")
+    assert [START_MS, START_MS + 50] == store.times
+
+
+def test_the_rows_of_one_second_may_come_long_after_the_first(read):
+    text = "time,ms,v\n" + "".join(f"{START_MS // 1_000 + n},5,1\n" for n in range(2_100))
+    store = read(f"{text}{START_MS // 1_000},10,1\n")
+    assert ([START_MS + 5, START_MS + 10], True) == (store.times[:2], "'ms' is added to the time" in store.notes)
+
+
+def test_a_finer_fraction_keeps_its_digits(read):
+    store = read(fractions("nsec", 5, 50), store=Store(precision=Precision.NS))
+    assert [START_MS * 10**6 + 5, START_MS * 10**6 + 50] == store.times
+
+
+@pytest.mark.parametrize("size", [30, 1_000])
+def test_milliseconds_join_a_date_and_a_clock_in_the_repeated_hour(read, monkeypatch, size):
+    monkeypatch.setattr(csv_table, "PIECE_BYTES", size)
+    lines = [f"2024-10-27,{clock},{count},1\n" for clock in ("200", "230", "200", "230") for count in (0, 500)]
+    (first,) = ms("2024-10-27 00:00")
+    expected = [first + n * 30 * MINUTE + count for n in range(4) for count in (0, 500)]
+    assert expected == read("date,hhmm,ms,v\n" + "".join(lines), zone=BERLIN).times
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        f"time,ms,v\n{START}:00,20,1\n{START}:01,30,2\n",
+        f"time,host,ms,v\n{START}:00,a,20,1\n{START}:00,b,30,2\n{START}:01,a,20,1\n{START}:01,b,30,2\n",
+    ],
+)
+def test_milliseconds_that_are_not_needed_stay_a_series(read, text):
+    store = read(text)
+    assert [START_MS, START_MS + SECOND] == store.times
+    assert "'ms' is stored as a series" in store.notes
+
+
+@pytest.mark.parametrize(
+    ("text", "options"),
+    [
+        (fractions("Delay (ms)", 20, 30), {}),
+        (fractions("ms", 20, 30), {"time_columns": ["time"]}),
+        (fractions("ms", 20, 20), {}),
+        (fractions("ms", *range(60), 1_500), {}),
+        (f"time,ms\n{START},20\n{START},30\n", {}),
+    ],
+)
+def test_other_columns_never_join_the_time(read, text, options):
+    with pytest.raises(ValueRefused, match="would be overwritten") as refusal:
+        read(text, **options)
+    assert "--device-column '" not in refusal.value.message
+
+
+@pytest.mark.parametrize(
+    ("text", "form", "message"),
+    [
+        (f"time,ms,v\n{START}:00.050,50,1\n", "", "is not a time"),
+        (fractions("ms", *range(60), 1_500), "", "line 62, .* is not a time"),
+        (fractions("part", 0, 50, 100), "%Y-%m-%d %H:%M:%S %f", "would read 5 as half a second"),
+    ],
+)
+def test_a_named_column_that_is_no_fraction_is_refused(read, text, form, message):
+    with pytest.raises(ValueRefused, match=message):
+        read(text, time_columns=["1", "2"], time_format=form)
