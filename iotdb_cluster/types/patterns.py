@@ -133,10 +133,17 @@ class Places(NamedTuple):
         The states are all equal, unless the pattern tells the names apart.
         """
         begin = len(parent) + 1
-        wanted = {self.nodes[at] for at in self.counts if at < len(self.nodes)} - WILDCARDS
-        if any(is_wildcard(name) or f"{parent}.{name}" in children for name in wanted):
+        if any(is_wildcard(name) or f"{parent}.{name}" in children for name in self.telling_nodes):
             return [self.after(child[begin:]) for child in children]
         return [self.after(child[begin:]) for child in children[:1]] * len(children)
+
+    @property
+    def telling_nodes(self) -> set[str]:
+        """The names, and wildcards such as `a*`, by which the pattern tells the children apart.
+
+        All children that match none of these have the same state.
+        """
+        return {self.nodes[at] for at in self.counts if at < len(self.nodes)} - WILDCARDS
 
     @property
     def is_match(self) -> bool:

@@ -1,9 +1,10 @@
 """Looks up the databases and series of a store."""
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 
 from iotdb_cluster.storage.columns.widening import WidenedSeries
 from iotdb_cluster.storage.timeseries.schema.crowds import Crowd, crowds
+from iotdb_cluster.storage.timeseries.schema.device_runs import DeviceRuns, matching_runs
 from iotdb_cluster.storage.timeseries.schema.listing import Listed, Listing, listed
 from iotdb_cluster.storage.timeseries.schema.tree import DeviceKinds
 from iotdb_cluster.storage.timeseries.state import StoreState
@@ -98,6 +99,9 @@ class StoreSchema:
 
     def listed(self, database: str, listing: Listing) -> Iterator[Listed]:
         return listed(self._state.schema, self._state.lock, database, listing)
+
+    def device_runs(self, database: str, pattern: Pattern, check: Callable[[], None]) -> DeviceRuns:
+        return matching_runs(self._state.schema, self._state.lock, database, pattern, check)
 
     @property
     def version(self) -> int:

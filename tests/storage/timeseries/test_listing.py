@@ -3,27 +3,34 @@
 from collections import Counter
 from contextlib import nullcontext
 from dataclasses import replace
-from itertools import islice, product
-from unittest.mock import Mock, patch
+from itertools import islice
+from unittest.mock import patch
 
 import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from iotdb_cluster.server.query.remote.listing_bytes import decode_listing, decode_rows, encode_listing, encode_rows
+from iotdb_cluster.server.query.remote.listing_bytes import (
+    decode_listing,
+    decode_rows,
+    encode_listing,
+    encode_rows,
+)
 from iotdb_cluster.sql.rules import CURRENT
+from iotdb_cluster.storage.timeseries.schema import device_runs
 from iotdb_cluster.storage.timeseries.schema import listing as listings
 from iotdb_cluster.storage.timeseries.schema.child_order import children_in_hash_order
+from iotdb_cluster.storage.timeseries.schema.device_runs import matching_runs
 from iotdb_cluster.storage.timeseries.schema.listing import Kind, Listing, listed, total
 from iotdb_cluster.storage.timeseries.schema.tree import SchemaTree
 from iotdb_cluster.types.hash_order import in_hash_order, tree_order
 from iotdb_cluster.types.paths import nodes_of, split_series
 from iotdb_cluster.types.patterns import Pattern
-from iotdb_cluster.types.schema import ALIAS, DataType, Measurement
+from iotdb_cluster.types.schema import DataType, Measurement
 from tests.counting import calls_in
 
 DATABASE = "root.a"
-NAMES = ["a", "ab", "b", "`a.b`"]
+NAMES = ["a", "ab", "a-", "b", "`a.b`"]
 PATHS = st.lists(st.sampled_from(NAMES), min_size=1, max_size=4).map(lambda nodes: ".".join([DATABASE, *nodes]))
 PATTERNS = st.lists(st.sampled_from([*NAMES, "*", "**", "a*"]), max_size=4).map(
     lambda nodes: ".".join(["root", *nodes])
@@ -52,6 +59,27 @@ def rows(tree, listing):
 def joined_paths(tree, listing):
     found = rows(tree, replace(listing, in_runs=True, joins_devices=True))
     return [f"{device}.{each.name}" for row in found for device in (row.path, *row.more_devices) for each in row.run]
+
+
+def columns(tree, pattern, *, below=False):
+    return matching_runs(
+        tree, nullcontext(), DATABASE, Pattern.of_statement(pattern, matches_below=below), lambda: None
+    )
+
+
+def check_columns(tree, pattern, *, below=False):
+    """The columns have the series of the walk, in both of its orders."""
+    found = columns(tree, pattern, below=below)
+    for by_path, own in ((False, found), (True, found.by_path())):
+        expected = [row.path for row in rows(tree, Listing(pattern, below, Kind.SERIES, by_path=by_path))]
+        entries = zip(own.devices, own.run_of, strict=True)
+        assert expected == [f"{device}.{each.name}" for device, run in entries for each in own.runs[run]]
+        names = {}
+        for device, name in map(split_series, expected):
+            names.setdefault(device, []).append(name)
+        devices, run_lists, list_of = own.by_device()
+        joined = [[each.name for run in run_lists[at] for each in own.runs[run]] for at in list_of]
+        assert list(names.items()) == list(zip(devices, joined, strict=True))
 
 
 def totals(found, level):
@@ -88,6 +116,7 @@ def test_a_listing_has_what_the_pattern_matches(steps, pattern, below, level):
             row.schema for run in runs for row in run.single_series()
         ]
         assert [row.path for row in rows(tree, listing)] == joined_paths(tree, listing)
+    check_columns(tree, pattern, below=below)
     tree.remove_database(DATABASE)
     assert {} == tree.branches
 
@@ -107,6 +136,8 @@ def test_similar_devices_are_listed_together_in_the_same_order(steps, pattern):
         for number in range(first, first + count)
         for name in (least, "u")
     )
+    with patch.object(device_runs, "_NODES_AT_ONCE", 3):
+        check_columns(tree, pattern)
     with patch.multiple(listings, HASH_ORDER_MAX=4, _CHILDREN_AT_ONCE=5, _JOINED_SERIES=5):
         for order in ({}, {"in_creation_order": False}, {"by_path": True}):
             listing = Listing(pattern, False, Kind.SERIES, **order)
@@ -120,45 +151,13 @@ def test_similar_devices_are_listed_together_in_the_same_order(steps, pattern):
             assert sum(map(CURRENT.matcher(pattern), series)) == total(rows(tree, replace(listing, summed_level=0)))
 
 
-def line_of(count):
-    return tree_after((True, f"{DATABASE}.d{number}.{name}") for number in range(count) for name in "st")[0]
+def test_the_work_for_columns_does_not_grow_with_the_devices_or_their_parents():
+    def work(count):
+        tree, _ = tree_after((True, f"{DATABASE}.m{at}.s{at % 7}.{name}") for at in range(count) for name in "st")
+        assert count == len(columns(tree, "root.**.s").devices)
+        return calls_in(lambda: columns(tree, "root.**.s").by_path().by_device())
 
-
-NEW_SERIES = (Measurement("u", DataType.INT32),)
-CHANGES = {
-    "a new device": lambda tree, device: tree.add_series(DATABASE, f"{device}x", NEW_SERIES),
-    "an older device": lambda tree, device: tree.add_series(DATABASE, f"{device}x", NEW_SERIES, first=0),
-    "a new series": lambda tree, device: tree.add_series(DATABASE, device, NEW_SERIES),
-    "a device below": lambda tree, device: tree.add_series(DATABASE, f"{device}.inner", NEW_SERIES),
-    "an alias": lambda tree, device: tree.change_properties(f"{device}.s", ((ALIAS, "u"),)),
-    "a wider type": lambda tree, device: tree.replace_series(device, Measurement("s", DataType.DOUBLE)),
-    "a deleted series": lambda tree, device: tree.remove_series(Pattern.parse(f"{device}.s")),
-    "a deleted device": lambda tree, device: tree.remove_series(Pattern.parse(device)),
-}
-
-
-@pytest.mark.parametrize("change", CHANGES)
-def test_a_listing_sees_each_change_since_an_earlier_one(change, monkeypatch):
-    monkeypatch.setattr(listings, "_CHILDREN_AT_ONCE", 4)
-    for number, pattern, by_path in product((0, 11, 12), ("root.**", "root.a.d1*.s"), (False, True)):
-        listed_before, never_listed = line_of(13), line_of(13)
-        assert 26 == len(joined_paths(listed_before, Listing("root.**", False, Kind.SERIES)))
-        for tree in (listed_before, never_listed):
-            CHANGES[change](tree, f"{DATABASE}.d{number}")
-        listing = Listing(pattern, False, Kind.SERIES, by_path=by_path, in_runs=True)
-        assert list(rows(never_listed, listing)) == list(rows(listed_before, listing))
-
-
-def test_a_listing_after_a_new_device_does_not_visit_the_old_ones(monkeypatch):
-    monkeypatch.setattr(listings, "_CHILDREN_AT_ONCE", 4)
-    tree = line_of(12)
-    listing = Listing("root.**", False, Kind.SERIES)
-    before = joined_paths(tree, listing)
-    for name in "st":
-        tree.add_series(DATABASE, f"{DATABASE}.new", (Measurement(name, DataType.INT32),))
-    tree.devices = Mock(wraps=tree.devices)
-    assert [*before, f"{DATABASE}.new.s", f"{DATABASE}.new.t"] == joined_paths(tree, listing)
-    assert [(DATABASE,), (f"{DATABASE}.new",)] == [call.args for call in tree.devices.get.call_args_list]
+    assert work(20) == work(2_000)
 
 
 @pytest.mark.parametrize("in_creation_order", [False, True])

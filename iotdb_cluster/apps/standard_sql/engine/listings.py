@@ -64,7 +64,7 @@ class ListingCache:
         tables = tables_of(schema, ListedDatabase(database, version), devices, reader.precision)
         # A grant that is revoked and given again brings its version back. So a listing must be of exactly that version.
         if reader.schema_version(database) == version:
-            series_count = sum(map(len, {id(device.series): device.series for device in devices}.values()))
+            series_count = sum(len(kind.series) for kind in devices.kinds)
             size = _DEVICE_BYTES * (1 + len(devices)) + _SERIES_BYTES * series_count
             self._listings.put(key, _Listing(version, tables), size)
         return tables

@@ -4,8 +4,8 @@ import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
 
+from iotdb_cluster.apps.standard_sql.engine.device_list import DeviceList
 from iotdb_cluster.apps.standard_sql.engine.interruption import Interruption
-from iotdb_cluster.apps.standard_sql.engine.tables import Device
 from iotdb_cluster.client.calls.device_calls import DeviceBlock
 from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.errors import Unsupported
@@ -53,12 +53,10 @@ class NodeReader:
         with self._request():
             return self._session.own_schema_version(f"{database}.**")
 
-    def devices(self, database: str) -> list[Device]:
+    def devices(self, database: str) -> DeviceList:
         with self._request():
             found = self._session.devices(f"{database}.**")
-        series = [dict(kind.measurements) for kind in found.kinds]
-        kinds = zip(found.paths, found.kind_of.tolist(), strict=True)
-        return [Device(path, series[kind], found.kinds[kind].tag_keys) for path, kind in kinds]
+        return DeviceList.of(found)
 
     def takes_clauses(self) -> bool:
         """Tell whether the nodes can filter a scan by value, limit it and aggregate it.

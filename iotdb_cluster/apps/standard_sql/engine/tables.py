@@ -1,14 +1,13 @@
 """Maps the devices of a database to tables: one for each name directly below the database, and `all_devices`."""
 
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 from typing import NamedTuple
 
 import numpy as np
 import pyarrow as pa
-from numpy.typing import NDArray
 
 from iotdb_cluster.apps.standard_sql.engine.column_types import (
     FAMILY_NAMES,
@@ -17,9 +16,12 @@ from iotdb_cluster.apps.standard_sql.engine.column_types import (
     family_of,
     stored_type,
 )
+from iotdb_cluster.apps.standard_sql.engine.device_list import DeviceList, TableKind, codes_of
 from iotdb_cluster.apps.standard_sql.engine.names import Named, Names
 from iotdb_cluster.apps.standard_sql.engine.resolution.named_columns import NamedColumns, columns_of_schema
 from iotdb_cluster.apps.standard_sql.engine.times import TIMESTAMPTZ
+from iotdb_cluster.storage.columns.numbering import numbered, numbered_rows
+from iotdb_cluster.storage.columns.runs import Positions, equal_numbers
 from iotdb_cluster.types.helpers.bounded_cache import BoundedCache
 from iotdb_cluster.types.paths import name_of, nodes_of
 from iotdb_cluster.types.precision import Precision
@@ -32,15 +34,6 @@ DEVICE = "device"
 ALL_DEVICES = "all_devices"
 
 _GROUPINGS_MAX_COUNT = 16
-
-
-@dataclass(frozen=True, slots=True)
-class Device:
-    path: str
-    series: Mapping[str, SeriesType]
-    """The type of each measurement that the user may read. Similar devices share this mapping."""
-    tag_keys: tuple[str, ...] = ()
-    """The tag keys whose values are the last nodes of the path."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,7 +75,7 @@ class Table:
         schema_name: str,
         database: ListedDatabase,
         name: str,
-        devices: Sequence[Device],
+        devices: DeviceList,
         precision: Precision,
         *,
         has_tags: bool,
@@ -95,7 +88,7 @@ class Table:
         self.precision = precision
         self.version = object()
         """A token that represents this listing of the table in cache keys, without keeping the table alive."""
-        self._groupings: BoundedCache[tuple[str, ...], NDArray[np.int32]] = BoundedCache(_GROUPINGS_MAX_COUNT)
+        self._groupings: BoundedCache[tuple[str, ...], Positions] = BoundedCache(_GROUPINGS_MAX_COUNT)
         self._has_tags = has_tags
         self._has_device = has_device
 
@@ -111,10 +104,9 @@ class Table:
     @cached_property
     def keys(self) -> dict[str, pa.Array]:
         """The columns that depend only on the device: tags and `device`. Each has a value for each of `devices`."""
-        tags = [_tags_of(device) for device in self.devices] if self._tag_keys else []
-        columns = [pa.array([each.get(key) for each in tags], pa.string()) for key in self._tag_keys]
+        columns = list(map(self.devices.tag, self._tag_keys))
         if self._has_device:
-            columns.append(pa.array([device.path for device in self.devices], pa.string()))
+            columns.append(self.devices.paths)
         return dict(zip(self.names.listed[len(self._time_columns) :], columns, strict=False))
 
     @cached_property
@@ -139,9 +131,9 @@ class Table:
 
     @cached_property
     def paths(self) -> tuple[str, ...]:
-        return tuple(device.path for device in self.devices)
+        return tuple(self.devices.paths.to_pylist())
 
-    def groups_by(self, keys: tuple[str, ...]) -> NDArray[np.int32]:
+    def groups_by(self, keys: tuple[str, ...]) -> Positions:
         """Return a group number for each device.
 
         The devices of a group agree in these key columns, and in the types of their series.
@@ -149,10 +141,8 @@ class Table:
         groups = self._groupings.get(keys)
         if groups is None:
             mixed = sorted(self.mixed_measurements)
-            types = [tuple(map(device.series.get, mixed)) for device in self.devices]
-            numbers: dict[object, int] = {}
-            traits = zip(types, *[self.keys[name].to_pylist() for name in keys], strict=True)
-            groups = np.array([numbers.setdefault(each, len(numbers)) for each in traits], np.int32)
+            _, types = numbered([tuple(map(kind.series.get, mixed)) for kind in self.devices.kinds])
+            _, groups = numbered_rows(types[self.devices.kind_of], *[codes_of(self.keys[name]) for name in keys])
             self._groupings.put(keys, groups)
         return groups
 
@@ -179,14 +169,14 @@ class Table:
 
     @cached_property
     def _tag_keys(self) -> list[str]:
-        return sorted({key for device in self.devices for key in device.tag_keys}) if self._has_tags else []
+        return sorted({key for kind in self.devices.kinds for key in kind.tag_keys}) if self._has_tags else []
 
     @cached_property
     def _series_types(self) -> dict[tuple[str, int], set[SeriesType]]:
         """The series types of each measurement column, keyed by the measurement and the number of its type family
         (numbers, text and so on)."""
         types: dict[tuple[str, int], set[SeriesType]] = defaultdict(set)
-        for series in {id(device.series): device.series for device in self.devices}.values():
+        for series in {id(kind.series): kind.series for kind in self.devices.kinds}.values():
             for measurement, series_type in series.items():
                 types[measurement, family_of(series_type)].add(series_type)
         return dict(sorted(types.items()))
@@ -206,28 +196,36 @@ class Tables(NamedTuple):
     """The tables by the names that the catalog shows for them."""
 
 
-def tables_of(schema_name: str, database: ListedDatabase, devices: Iterable[Device], precision: Precision) -> Tables:
+def tables_of(schema_name: str, database: ListedDatabase, devices: DeviceList, precision: Precision) -> Tables:
     depth = len(nodes_of(database.path))
-    everything = sorted(devices, key=lambda device: device.path)
-    members: dict[str, list[Device]] = defaultdict(list)
+    samples, sample_of = devices.similar_below(depth)
+    # Similar devices belong to the same table, and have the same tag keys there. So one of each set is looked at.
+    kinds_by_table: dict[str, list[TableKind]] = defaultdict(list)
+    table_of_sample: list[str | None] = [None] * len(samples)
+    kind_of_sample = np.zeros(len(samples), np.int64)
     needs_device: set[str] = set()
-    for device in everything:
-        nodes = nodes_of(device.path)[depth:]
+    for sample, position in enumerate(samples.tolist()):
+        nodes, kind = nodes_of(devices.path(position))[depth:], devices.kind(position)
         if not nodes:
             continue
-        name, tag_keys = _table_and_keys(nodes, device.tag_keys)
-        members[name].append(Device(device.path, device.series, tag_keys))
+        name, tag_keys = _table_and_keys(nodes, kind.tag_keys)
+        table_of_sample[sample] = name
+        kind_of_sample[sample] = len(kinds_by_table[name])
+        kinds_by_table[name].append(TableKind(kind.series, tag_keys))
         if len(tag_keys) < len(nodes) - 1:
             needs_device.add(name)
+    table_names, table_numbers = numbered(table_of_sample)
+    members = {table_names[number]: positions for number, positions in equal_numbers(table_numbers[sample_of])}
 
-    all_devices = Table(schema_name, database, ALL_DEVICES, everything, precision, has_tags=False, has_device=True)
+    all_devices = Table(schema_name, database, ALL_DEVICES, devices, precision, has_tags=False, has_device=True)
     tables = {ALL_DEVICES: all_devices}
-    spellings = sorted(members)
+    spellings = sorted(kinds_by_table)
     names = Names(
         [Named(ALL_DEVICES, "all", is_permanent=True), *(Named(each, "table") for each in spellings)], fold=str
     )
     for name, spelling in zip(names.listed[1:], spellings, strict=True):
-        own, has_device = members[spelling], spelling in needs_device
+        positions, has_device = members[spelling], spelling in needs_device
+        own = devices.take(positions, kinds_by_table[spelling], kind_of_sample[sample_of[positions]])
         tables[name] = Table(schema_name, database, name, own, precision, has_tags=True, has_device=has_device)
     return Tables(names, tables)
 
@@ -243,9 +241,3 @@ def _table_and_keys(nodes: Sequence[str], tag_keys: tuple[str, ...]) -> tuple[st
     if keyed is not None and tag_keys in ((), keyed[1]):
         name, tag_keys = keyed
     return name.rstrip("\\") or name, tag_keys
-
-
-def _tags_of(device: Device) -> dict[str, str]:
-    nodes = nodes_of(device.path)
-    values = nodes[len(nodes) - len(device.tag_keys) :]
-    return dict(zip(device.tag_keys, map(name_of, values), strict=True))

@@ -8,14 +8,16 @@ from typing import NamedTuple
 import numpy as np
 
 from iotdb_cluster.cluster.metagroup.databases.tag_keys import TagKeys
-from iotdb_cluster.server.query.scan.device_kinds import local_schema_stamp
+from iotdb_cluster.server.query.scan.device_kinds import TABLE_LEVEL, local_schema_stamp, tag_keys_of
 from iotdb_cluster.server.query.scan.device_matches import DeviceMatches, find_matches
 from iotdb_cluster.server.query.scan.devices import ReadGrants
 from iotdb_cluster.server.query.scan.routes import RouteFinder
 from iotdb_cluster.sql.rules import Rules
-from iotdb_cluster.storage.columns.runs import Positions
+from iotdb_cluster.storage.columns.numbering import numbered
+from iotdb_cluster.storage.columns.runs import Positions, equal_numbers
 from iotdb_cluster.storage.columns.values import Values, object_array
 from iotdb_cluster.types.helpers.bounded_cache import BoundedCache
+from iotdb_cluster.types.path_columns import depths_of, nodes_at
 from iotdb_cluster.types.paths import nodes_of, path_above
 
 _CACHED_ENTRIES = 1 << 20
@@ -63,9 +65,12 @@ class DeviceClasses:
         self.identity = object()
         """A key for caches that must not keep this whole object alive."""
         self._rules = rules
-        readable = [] if criteria.grants is None else list(map(ReadGrants(criteria.grants).of_device, devices))
-        self.is_all_readable = readable.count(None) == len(readable)
-        traits = [*_traits_of_paths(devices, criteria, tag_keys), readable]
+        traits = _traits_of_paths(devices, criteria, tag_keys)
+        self.is_all_readable = True
+        if criteria.grants is not None:
+            readable, readable_of = ReadGrants(criteria.grants).of_devices(devices)
+            self.is_all_readable = readable.count(None) == len(readable)
+            traits.append(readable_of.tolist())
         is_merged = bool(criteria.levels or criteria.tags)
         if not rules.in_creation_order:
             # Merged columns come in the order of their first series. That is all the same if the devices are.
@@ -101,6 +106,11 @@ class DeviceClasses:
         """Tell whether any match has a different number of nodes than its pattern, and so may lie below it."""
         depths = {pattern: set(_depths(matches.devices)) for pattern, matches in self.matches.items()}
         return any(found - {pattern.count(".") - 1} for pattern, found in depths.items())
+
+    @cached_property
+    def device_array(self) -> Values:
+        """Return `devices` as an array."""
+        return np.array(self.devices, object)
 
     @cached_property
     def labels(self) -> Values:
@@ -139,14 +149,23 @@ def _traits_of_paths(devices: Sequence[str], criteria: ClassCriteria, tag_keys: 
         shared_levels = len(nodes_of(path_above([min(devices), max(devices)])))
         if max(criteria.levels) < shared_levels:
             return [_depths(devices)]
-    paths = list(map(nodes_of, devices))
-    traits: list[Sequence[Hashable]] = [list(map(len, paths))]
-    traits += [[nodes[level] if level < len(nodes) else None for nodes in paths] for level in set(criteria.levels)]
+    traits: list[Sequence[Hashable]] = [depths_of(devices)]
+    traits += [nodes_at(devices, level) for level in set(criteria.levels)]
     if criteria.tags:
-        keys = map(tag_keys.keys_of, devices)
-        tags = [dict(zip(reversed(own), reversed(nodes), strict=False)) for own, nodes in zip(keys, paths, strict=True)]
-        traits += [[each.get(name) for each in tags] for name in criteria.tags]
+        keys, keys_of = tag_keys_of(devices, tag_keys)
+        traits += [_tag_values(devices, name, keys, keys_of) for name in criteria.tags]
     return traits
+
+
+def _tag_values(devices: Sequence[str], name: str, keys: Sequence[tuple[str, ...]], keys_of: Positions) -> list[str]:
+    """Return the node of each device that is the value of a tag, or an empty string if its path has no such tag."""
+    level_of = np.array([TABLE_LEVEL + 1 + own.index(name) if name in own else 0 for own in keys], np.int64)[keys_of]
+    values = np.full(len(devices), "", object)
+    for level, positions in equal_numbers(level_of):
+        if level:
+            values[positions] = nodes_at(list(map(devices.__getitem__, positions.tolist())), level)
+    found: list[str] = values.tolist()
+    return found
 
 
 def _depths(devices: Sequence[str]) -> list[int]:
@@ -162,8 +181,7 @@ def _numbered(traits: Sequence[Sequence[Hashable]], count: int) -> Positions:
     if not differing:
         return np.zeros(count, np.int64)
     keys = differing[0] if len(differing) == 1 else list(zip(*differing, strict=True))
-    numbers = {key: number for number, key in enumerate(dict.fromkeys(keys))}
-    return np.fromiter(map(numbers.__getitem__, keys), np.int64, count)
+    return numbered(keys)[1]
 
 
 class ClassCache(BoundedCache[ClassCriteria, tuple[object, DeviceClasses]]):

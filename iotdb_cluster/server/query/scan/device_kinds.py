@@ -3,9 +3,9 @@
 The *kind* of a device is its set of measurements with their types, together with its tag keys.
 """
 
-from collections.abc import Iterable, Sequence
-from functools import cache, partial
+from collections.abc import Sequence
 from hashlib import blake2b
+from itertools import compress
 from typing import NamedTuple
 
 import numpy as np
@@ -13,17 +13,22 @@ import numpy as np
 from iotdb_cluster.cluster.metagroup.databases.tag_keys import TagKeys
 from iotdb_cluster.errors import NotReady
 from iotdb_cluster.pending import gather
-from iotdb_cluster.server.query.scan.devices import Readable, ReadGrants
+from iotdb_cluster.server.query.scan.devices import ReadGrants
 from iotdb_cluster.server.query.scan.listings import ListingReader
 from iotdb_cluster.server.query.scan.routes import Lookup, RouteFinder, Routes, parse_pattern
 from iotdb_cluster.server.query.scan.slot_checks import check_known, check_readable, databases_met, owner_of
 from iotdb_cluster.storage.columns.device_pages import Devices
-from iotdb_cluster.storage.timeseries.schema.listing import Kind, Listed, Listing
+from iotdb_cluster.storage.columns.numbering import numbered, numbered_rows
+from iotdb_cluster.storage.columns.runs import Positions
 from iotdb_cluster.types.devices import DeviceKind
 from iotdb_cluster.types.identity import GroupId
+from iotdb_cluster.types.path_columns import depths_of, paths_at
 from iotdb_cluster.types.patterns import BELOW, Pattern
-from iotdb_cluster.types.schema import Measurement
 
+TABLE_LEVEL = 2
+"""The level of `press` in `root.plant.press.a.ulm`. The levels below it may be the values of tags."""
+
+_UNREADABLE = -1
 _VERSION_BYTES = 7
 """The length of a version hash. With 7 bytes, the version is a positive i64."""
 
@@ -49,31 +54,34 @@ async def list_devices(finder: RouteFinder, pattern: str, grants: ReadGrants | N
     The kind of a device is its measurements, types and tag keys, and includes only these series.
     """
     tag_keys = (await finder.sync_meta()).tag_keys
-    listing = Listing(pattern, matches_below=False, kind=Kind.SERIES, in_runs=True)
-    return await ListingReader(finder).listed(listing, partial(_devices_of, tag_keys, grants))
-
-
-def _devices_of(tag_keys: TagKeys, grants: ReadGrants | None, rows: Iterable[Listed]) -> Devices:
-    # Similar devices share their runs, and an id is compared much faster than measurements. `runs` keeps the ids valid.
-    runs: dict[int, tuple[Measurement, ...]] = {}
-    runs_of: dict[str, list[int]] = {}
-    for row in rows:
-        runs[id(row.run)] = row.run
-        runs_of.setdefault(row.path, []).append(id(row.run))
+    found = await ListingReader(finder).device_runs(pattern, matches_below=False)
+    paths, run_lists, list_of = found.by_device()
+    keys, keys_of = tag_keys_of(paths, tag_keys)
+    readable, readable_of = ([None], np.zeros_like(list_of)) if grants is None else grants.of_devices(paths)
     kinds: dict[DeviceKind, int] = {}
 
-    @cache
-    def kind_number(own: tuple[int, ...], readable: Readable, keys: tuple[str, ...]) -> int | None:
-        found = [each for run in own for each in runs[run] if readable is None or each.name in readable]
-        measurements = sorted((each.name, each.sql_type) for each in found)
-        return kinds.setdefault(DeviceKind(tuple(measurements), keys), len(kinds)) if measurements else None
+    def kind_number(position: int) -> int:
+        names = readable[readable_of[position]]
+        every = [measurement for run in run_lists[list_of[position]] for measurement in found.runs[run]]
+        measurements = sorted((each.name, each.sql_type) for each in every if names is None or each.name in names)
+        kind = DeviceKind(tuple(measurements), keys[keys_of[position]])
+        return kinds.setdefault(kind, len(kinds)) if measurements else _UNREADABLE
 
-    numbers: dict[str, int] = {}
-    for device, own in runs_of.items():
-        number = kind_number(tuple(own), None if grants is None else grants.of_device(device), tag_keys.keys_of(device))
-        if number is not None:
-            numbers[device] = number
-    return Devices(tuple(numbers), tuple(kinds), np.fromiter(numbers.values(), np.int32, len(numbers)))
+    samples, sample_of = numbered_rows(list_of, keys_of, readable_of)
+    kind_of = np.fromiter(map(kind_number, samples.tolist()), np.int32)[sample_of]
+    is_listed = kind_of != _UNREADABLE
+    return Devices(tuple(compress(paths, is_listed.tolist())), tuple(kinds), kind_of[is_listed])
+
+
+def tag_keys_of(devices: Sequence[str], tag_keys: TagKeys) -> tuple[list[tuple[str, ...]], Positions]:
+    """Return the different lists of tag keys that some devices have, and the position of each device's list."""
+    if not tag_keys.entries:
+        return [()], np.zeros(len(devices), np.int64)
+    # The keys of a device depend only on its path down to the level of the table, and on its depth.
+    _, table_of = numbered(paths_at(devices, TABLE_LEVEL))
+    samples, sample_of = numbered_rows(table_of, np.array(depths_of(devices), np.int64))
+    keys, numbers = numbered([tag_keys.keys_of(devices[position]) for position in samples.tolist()])
+    return keys, numbers[sample_of]
 
 
 async def schema_versions(finder: RouteFinder, pattern: str, grants: ReadGrants | None) -> SchemaVersions:

@@ -1,9 +1,9 @@
 """Lists the matches of a pattern by device, without an object for each series, and finds the devices that have rows."""
 
-from collections.abc import Container, Hashable, Iterable, Mapping, Sequence
+from collections.abc import Container, Hashable, Mapping, Sequence
 from dataclasses import dataclass
-from functools import cache, partial
-from itertools import compress, count, repeat
+from functools import cache
+from itertools import compress, count
 
 import numpy as np
 
@@ -13,15 +13,14 @@ from iotdb_cluster.server.query.scan.listings import ListingReader
 from iotdb_cluster.server.query.scan.routes import RouteFinder
 from iotdb_cluster.server.query.scan.slot_checks import owner_of
 from iotdb_cluster.server.query.selection import KnownSeries
-from iotdb_cluster.storage.timeseries.schema.listing import Kind, Listed, Listing
+from iotdb_cluster.storage.columns.numbering import numbered
+from iotdb_cluster.storage.timeseries.schema.device_runs import Run
 from iotdb_cluster.storage.timeseries.schema.tree import schema_of
 from iotdb_cluster.types.devices import Aggregation, DeviceScan, RowChoice
 from iotdb_cluster.types.hash_order import in_hash_order, tree_order
 from iotdb_cluster.types.identity import META_GROUP
 from iotdb_cluster.types.paths import series_path
 from iotdb_cluster.types.schema import ATTRIBUTE, TAG, Measurement
-
-Run = tuple[Measurement, ...]
 
 
 @dataclass(frozen=True, eq=False)
@@ -125,27 +124,15 @@ async def find_matches(
 
     Only the named `tags` are kept, so that more devices have equal measurements and can share them.
     """
-    listing = Listing(pattern, matches_below, Kind.SERIES, in_runs=True, joins_devices=True)
-    return await ListingReader(finder).listed(listing, partial(_matches_of, {TAG + name for name in tags}))
+    kept_tags = {TAG + name for name in tags}
 
-
-def _matches_of(kept_tags: Container[str], rows: Iterable[Listed]) -> DeviceMatches:
     def bare(measurement: Measurement) -> Measurement:
         props = [each for each in measurement.props if each[0] in kept_tags or not each[0].startswith((TAG, ATTRIBUTE))]
         return Measurement(measurement.name, measurement.data_type, props=tuple(props))
 
-    devices: list[str] = []
-    run_of: list[int] = []
-    runs: dict[Run, int] = {}
-    # Similar devices share their run, and an id is found much faster than measurements. The values keep the ids valid.
-    known: dict[int, tuple[int, Run]] = {}
-    for row in rows:
-        if id(row.run) not in known:
-            known[id(row.run)] = runs.setdefault(tuple(map(bare, row.run)), len(runs)), row.run
-        devices.append(row.path)
-        devices += row.more_devices
-        run_of += repeat(known[id(row.run)][0], 1 + len(row.more_devices))
-    return DeviceMatches(devices, run_of, list(runs))
+    found = await ListingReader(finder).device_runs(pattern, matches_below=matches_below)
+    runs, numbers = numbered([tuple(map(bare, run)) for run in found.runs])
+    return DeviceMatches(found.devices, numbers[found.run_of].tolist(), runs)
 
 
 async def devices_with_rows(finder: RouteFinder, devices: Sequence[str], first: int, last: int) -> set[str]:

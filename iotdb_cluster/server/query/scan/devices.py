@@ -3,6 +3,7 @@
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from functools import cache, partial
+from itertools import repeat
 from typing import NamedTuple
 
 import numpy as np
@@ -17,11 +18,14 @@ from iotdb_cluster.server.query.scan.routes import RouteFinder
 from iotdb_cluster.server.query.scan.slot_checks import check_held, check_known, check_readable
 from iotdb_cluster.server.query.scan.store_pages import page_of_store
 from iotdb_cluster.storage.columns.device_pages import DevicePage
+from iotdb_cluster.storage.columns.numbering import numbered
+from iotdb_cluster.storage.columns.runs import Positions
 from iotdb_cluster.storage.columns.scan_progress import ScanProgress
 from iotdb_cluster.storage.timeseries.read.page_reader import PageLimits, empty_page
 from iotdb_cluster.types.devices import DeviceScan
 from iotdb_cluster.types.helpers.bounded_cache import BoundedCache
 from iotdb_cluster.types.identity import GroupId, Slot
+from iotdb_cluster.types.path_columns import depths_of, paths_at
 from iotdb_cluster.types.paths import is_prefix, split_series
 
 PAGE_CELLS = 1 << 20
@@ -54,6 +58,13 @@ class ReadGrants:
                 return None
             path = split_series(path)[0]
         return self._names.get(device, frozenset())
+
+    def of_devices(self, devices: Sequence[str]) -> tuple[list[Readable], Positions]:
+        """Return the different results of `of_device` for some valid paths, and the position of each one's result."""
+        readable = np.fromiter(map(self._names.get, devices, repeat(frozenset())), object, len(devices))
+        for level in set(depths_of(list(self.places))):
+            readable[np.fromiter(map(self.places.__contains__, paths_at(devices, level)), np.bool_)] = None
+        return numbered(readable.tolist())
 
 
 class _Home(NamedTuple):

@@ -1,11 +1,12 @@
 """Lists series, devices and other nodes of the tree: in each data group, and then joined for all databases."""
 
-from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Container, Coroutine, Iterable, Iterator, Mapping, Sequence
 from contextlib import nullcontext
 from dataclasses import replace
+from functools import partial
 from heapq import merge
 from itertools import chain, islice
-from typing import TypeVar
+from typing import Any, TypeVar
 
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.cluster.metagroup.state import MetaState
@@ -16,7 +17,9 @@ from iotdb_cluster.server.query.context import QueryContext
 from iotdb_cluster.server.query.remote.listing_bytes import decode_rows, encode_listing
 from iotdb_cluster.server.query.scan.routes import Lookup, RouteFinder, Routes, names_device, parse_pattern
 from iotdb_cluster.server.query.scan.slot_checks import check_known, check_readable, databases_met
+from iotdb_cluster.storage.columns.numbering import numbered
 from iotdb_cluster.storage.slots.moves import GroupSlots
+from iotdb_cluster.storage.timeseries.schema.device_runs import DeviceRuns, joined_device_runs
 from iotdb_cluster.storage.timeseries.schema.listing import HASH_ORDER_MAX, Kind, Listed, Listing, listed
 from iotdb_cluster.storage.timeseries.schema.tree import SchemaTree, measurement_of
 from iotdb_cluster.types.formats import Feature, supports
@@ -33,6 +36,10 @@ Reading the clock takes about as long as listing a device.
 """
 
 T = TypeVar("T")
+_Regions = Mapping[str, Sequence[Slot]]
+"""The hash slots that each database has in one data group."""
+_InGroup = Callable[[Routes, GroupId, _Regions, Listing], Coroutine[Any, Any, Sequence[T]]]
+_ReadHeld = Callable[[DataGroupMember, str, Listing, Container[Slot], QueryContext], Awaitable[T]]
 
 
 class ListingReader:
@@ -57,8 +64,40 @@ class ListingReader:
 
         return await self._finder.retry_while_moving(attempt)
 
+    async def device_runs(self, pattern: str, *, matches_below: bool) -> DeviceRuns:
+        """Return all series that a pattern matches, one database after the other, and each in the order of creation.
+
+        In a sharded database, the devices are sorted by path instead.
+        """
+        listing = Listing(pattern, matches_below, Kind.SERIES, in_runs=True)
+
+        async def attempt() -> DeviceRuns:
+            found = await self._device_runs(listing)
+            if not found.devices and self._finder.may_lack_databases:
+                await self._finder.sync_meta()
+                return await self._device_runs(listing)
+            return found
+
+        return await self._finder.retry_while_moving(attempt)
+
     async def _rows(self, listing: Listing) -> Iterator[Listed]:
         """Return the rows of all databases, one database after the other."""
+        state, regions = await self._of_regions(listing, self._rows_in_group)
+        order = sorted(regions)
+        if not listing.in_creation_order:
+            order = [order[at] for at in tree_order(order)]
+        return chain.from_iterable([_of_database(state, each, regions[each], listing) for each in order])
+
+    async def _device_runs(self, listing: Listing) -> DeviceRuns:
+        state, regions = await self._of_regions(listing, self._runs_in_group)
+        parts = []
+        for database in sorted(regions):
+            found = joined_device_runs(regions[database])
+            parts.append(found.by_path() if state.slot_map.is_spread(database) else found)
+        return joined_device_runs(parts)
+
+    async def _of_regions(self, listing: Listing, in_group: _InGroup[T]) -> tuple[MetaState, dict[str, list[T]]]:
+        """Ask each data group that may have matches. Returns the results by database, one for each of its groups."""
         wide = Pattern.of_statement(listing.pattern).wide
         is_narrow = listing.kind is Kind.SERIES and not listing.matches_below and names_device(listing.pattern)
         routes = await self._finder.fresh_routes(Lookup((wide,), frozenset([wide] if is_narrow else ())))
@@ -67,28 +106,40 @@ class ListingReader:
             for region in routes.table.regions_of(database):
                 if region.group in slots:
                     slots[region.group][database] = region.slots
-        regions: dict[str, list[Iterable[Listed]]] = {}
-        answers = await gather([self._in_group(routes, group, own, listing) for group, own in slots.items()])
+        regions: dict[str, list[T]] = {}
+        answers = await gather([in_group(routes, group, own, listing) for group, own in slots.items()])
         for databases, answer in zip(slots.values(), answers, strict=True):
-            for database, rows in zip(databases, answer, strict=True):
-                regions.setdefault(database, []).append(rows)
-        order = sorted(regions)
-        if not listing.in_creation_order:
-            order = [order[at] for at in tree_order(order)]
-        return chain.from_iterable([_of_database(routes.state, each, regions[each], listing) for each in order])
+            for database, found in zip(databases, answer, strict=True):
+                regions.setdefault(database, []).append(found)
+        return routes.state, regions
 
-    async def _in_group(
-        self, routes: Routes, group: GroupId, regions: Mapping[str, Sequence[Slot]], listing: Listing
+    async def _in_member(
+        self, routes: Routes, member: DataGroupMember, regions: _Regions, listing: Listing, read: _ReadHeld[T]
+    ) -> Sequence[T]:
+        """List each database of a data group in the replica of this node."""
+        context, slots = self._finder.context, _slots_of(regions)
+        await check_readable(self._finder.node, member, slots, context.deadline, is_strong=context.is_strong)
+        found = [await read(member, database, listing, slots, context) for database in regions]
+        check_known(member, slots, routes.state.slot_map.slot_count)
+        return found
+
+    async def _runs_in_group(
+        self, routes: Routes, group: GroupId, regions: _Regions, listing: Listing
+    ) -> Sequence[DeviceRuns]:
+        """Return the matching series of each database in one data group."""
+        member = self._finder.members.find(group)
+        if member is not None:
+            return await self._in_member(routes, member, regions, listing, held_device_runs)
+        return list(map(_runs_of_rows, await self._rows_in_group(routes, group, regions, listing)))
+
+    async def _rows_in_group(
+        self, routes: Routes, group: GroupId, regions: _Regions, listing: Listing
     ) -> Sequence[Iterable[Listed]]:
-        """Return the rows of each database in one data group. `regions` has the slots of each database there."""
-        finder, state, context = self._finder, routes.state, self._finder.context
-        slots = set(chain.from_iterable(regions.values()))
+        """Return the rows of each database in one data group."""
+        finder, state, slots = self._finder, routes.state, _slots_of(regions)
         member = finder.members.find(group)
         if member is not None:
-            await check_readable(finder.node, member, slots, context.deadline, is_strong=context.is_strong)
-            found = [await held_rows(member, database, listing, slots, context) for database in regions]
-            check_known(member, slots, state.slot_map.slot_count)
-            return found
+            return await self._in_member(routes, member, regions, listing, held_rows)
         if not supports(state.format, Feature.REMOTE_LISTINGS):
             answer = await finder.ask_for_series(routes, group, [Pattern.of_statement(listing.pattern).wide], slots)
             tree = _tree_of(state, decode_schemas(answer.found[0]))
@@ -97,6 +148,18 @@ class ListingReader:
         answer = await finder.ask_for_series(routes, group, list(regions), slots, encode_listing(asked))
         rows = [decode_rows(each) for each in answer.found]
         return rows if asked == listing else [map(Listed.as_run, each) for each in rows]
+
+
+def _slots_of(regions: _Regions) -> set[Slot]:
+    return set(chain.from_iterable(regions.values()))
+
+
+def _runs_of_rows(rows: Iterable[Listed]) -> DeviceRuns:
+    """Convert the rows of a listing with `in_runs`, which another node has sent."""
+    every = list(rows)
+    runs = {id(row.run): row.run for row in every}
+    _, run_of = numbered([id(row.run) for row in every])
+    return DeviceRuns([row.path for row in every], run_of, list(runs.values()))
 
 
 def _tree_of(state: MetaState, schemas: Iterable[TimeseriesSchema]) -> SchemaTree:
@@ -118,15 +181,9 @@ async def held_rows(
     """Return the rows of a listing for one database in a local data group.
 
     Both this call and iterating over the rows raise `SlotMoving` unless the hash slots of the database that the group
-    holds are exactly those in `slots`. A store lists everything that it has, so the rows of additional slots would be
-    counted in two groups.
+    holds are exactly those in `slots`.
     """
-
-    def checked() -> GroupSlots:
-        states = member.slots.states
-        if states.held(database) != [slot for slot in states.slot_map.slots_of(database) if slot in slots]:
-            raise SlotMoving(f"a part of {database} moves from or to the data group of header {member.group}")
-        return states
+    checked = partial(_checked_slots, member, database, slots)
 
     def rows(states: GroupSlots, limit: int | None) -> Iterator[Listed]:
         for number, row in enumerate(islice(member.store.schema.listed(database, listing), limit)):
@@ -143,6 +200,38 @@ async def held_rows(
         # A step of a move changes the slots before the store.
         await member.wait_applied(member.store.applied.index, context.deadline)
     return rows(states, limit)
+
+
+async def held_device_runs(
+    member: DataGroupMember, database: str, listing: Listing, slots: Container[Slot], context: QueryContext
+) -> DeviceRuns:
+    """Return the series of one database in a local data group that match the pattern of a listing.
+
+    Raises `SlotMoving` like `held_rows`.
+    """
+
+    def check() -> None:
+        context.check()
+        _checked_slots(member, database, slots)
+
+    if _checked_slots(member, database, slots).slot_map.is_spread(database):
+        # A step of a move changes the slots before the store.
+        await member.wait_applied(member.store.applied.index, context.deadline)
+    pattern = Pattern.of_statement(listing.pattern, matches_below=listing.matches_below)
+    found = member.store.schema.device_runs(database, pattern, check)
+    check()
+    return found
+
+
+def _checked_slots(member: DataGroupMember, database: str, slots: Container[Slot]) -> GroupSlots:
+    """Return the states of a group's hash slots. Raises `SlotMoving` unless it holds just `slots` of the database.
+
+    A store lists everything that it has, so the series of additional slots would be counted in two groups.
+    """
+    states = member.slots.states
+    if states.held(database) != [slot for slot in states.slot_map.slots_of(database) if slot in slots]:
+        raise SlotMoving(f"a part of {database} moves from or to the data group of header {member.group}")
+    return states
 
 
 def _of_database(

@@ -8,22 +8,23 @@ listed as one row.
 """
 
 import itertools
-from collections.abc import Collection, Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import dataclass
 from enum import IntEnum
-from functools import cached_property, lru_cache, reduce
+from functools import lru_cache, reduce
 from heapq import heappop, heappush
-from itertools import chain, groupby, pairwise
+from itertools import chain, groupby
 from math import inf
+from operator import attrgetter
 from typing import NamedTuple
 
-from iotdb_cluster.storage.timeseries.schema.branches import NO_BRANCH, Branch, SimilarLeaves
+from iotdb_cluster.storage.timeseries.schema.branches import NO_BRANCH, Branch
 from iotdb_cluster.storage.timeseries.schema.child_order import children_in_hash_order
+from iotdb_cluster.storage.timeseries.schema.template_matches import CACHED_TEMPLATES, TemplateMatches
 from iotdb_cluster.storage.timeseries.schema.templates import NO_MEASUREMENTS, Template
 from iotdb_cluster.storage.timeseries.schema.tree import SchemaTree, measurement_of, schema_of
 from iotdb_cluster.types.hash_order import in_hash_order
-from iotdb_cluster.types.helpers.bounded_cache import BoundedCache
 from iotdb_cluster.types.paths import nodes_of, series_path, split_series
 from iotdb_cluster.types.patterns import Pattern, Places
 from iotdb_cluster.types.schema import Measurement, TimeseriesSchema
@@ -34,8 +35,6 @@ HASH_ORDER_MAX = 1_000
 A node with more lists them in the order of creation, so that the first ones are found without a sort.
 """
 
-_CACHED_RUNS = 1_024
-_CACHED_TEMPLATES = 4_096
 _CHILDREN_AT_ONCE = 1_024
 _JOINED_SERIES = 4_096
 """The most series in a row that stands for several devices, so that readers can keep their batches small."""
@@ -123,71 +122,6 @@ def total(rows: Iterable[Listed]) -> int:
     return sum(row.matches for row in rows)
 
 
-class _Matches:
-    """The measurements of a template (a set that devices share) that a pattern matches.
-
-    An alias counts if no series has that name.
-    """
-
-    def __init__(self, template: Template, places: Places) -> None:
-        self._template = template
-        self._runs: BoundedCache[tuple[str, ...], tuple[Measurement, ...]] = BoundedCache(_CACHED_RUNS)
-        self.names: Collection[str] = template.measurements
-        """The names of the matching measurements, in the order of the template."""
-        if not places.matches_all_below:
-            last = places.last_name
-            aliased = None if last in template.measurements else template.aliases.get(last)
-            self.names = {
-                name: None for name in template.measurements if places.after(last if name == aliased else name).is_match
-            }
-
-    @cached_property
-    def in_template_order(self) -> tuple[Measurement, ...]:
-        return tuple([self._template.measurements[name] for name in self.names])
-
-    @cached_property
-    def in_hash_order(self) -> tuple[Measurement, ...]:
-        """The matching measurements in hash order, for a device without children.
-
-        The order depends on the number of all names, not only of those that match.
-        """
-        every = self._template.measurements
-        return tuple([every[name] for name in in_hash_order(every) if name in self.names])
-
-    def runs(self, created: Sequence[int]) -> Iterator[tuple[int, tuple[Measurement, ...]]]:
-        """Yield a device's matching measurements in the order of creation, in groups that can be listed as one row.
-
-        No series of another device was created within a group. `created` has the creation numbers of all series of the
-        device. Each group comes with a creation number by which it is sorted among other rows.
-        """
-        if not self.names:
-            return
-        if isinstance(created, range):
-            yield created[0], self.in_template_order
-            return
-        names = self.in_creation_order(created)
-        if max(created) - min(created) < len(created):
-            yield min(created), self._run_of(names)
-            return
-        own = [created[self._template.positions[name]] for name in names]
-        gaps = [at for at in range(1, len(own)) if own[at] != own[at - 1] + 1]
-        for low, high in pairwise([0, *gaps, len(own)]):
-            yield own[low], self._run_of(names[low:high])
-
-    def in_creation_order(self, created: Sequence[int]) -> tuple[str, ...]:
-        """Return the matching names in the order of creation, for a device whose series have these creation numbers."""
-        if isinstance(created, range):
-            return tuple(self.names)
-        positions = self._template.positions
-        return tuple(sorted(self.names, key=lambda name: created[positions[name]]))
-
-    def _run_of(self, names: tuple[str, ...]) -> tuple[Measurement, ...]:
-        """Return the measurements with these names, as a tuple that devices with the same order share."""
-        return self._runs.get(names) or self._runs.put(
-            names, tuple(map(self._template.measurements.__getitem__, names))
-        )
-
-
 def _first_of(created: Sequence[int]) -> int:
     return created[0] if isinstance(created, range) else min(created)
 
@@ -206,8 +140,20 @@ class _Node(NamedTuple):
 class _Leaves(NamedTuple):
     """Devices without children that have the same measurements, of which the same ones match the pattern."""
 
-    matches: _Matches
-    devices: SimilarLeaves
+    matches: TemplateMatches
+    created: Sequence[Sequence[int]]
+    """For each device, the creation numbers of its series."""
+
+    @property
+    def were_created_in_turn(self) -> bool:
+        """True if the devices were created whole, one after the other, with their series in the template's order.
+
+        No other series may have been created in between.
+        """
+        if set(map(type, self.created)) != {range}:
+            return False
+        width, starts = len(self.created[0]), list(map(attrgetter("start"), self.created))
+        return starts == list(range(starts[0], starts[0] + width * len(starts), width))
 
 
 class _Walk:
@@ -215,7 +161,7 @@ class _Walk:
         self._tree = tree
         self._lock = lock
         self._listing = listing
-        self._matches = lru_cache(_CACHED_TEMPLATES)(_Matches)
+        self._matches = lru_cache(CACHED_TEMPLATES)(TemplateMatches)
 
     def at(self, path: str, level: int, places: Places, first: int) -> Iterator[Listed]:
         """Yield the rows at and below a node of the tree. Nothing there has a creation number below `first`."""
@@ -291,24 +237,12 @@ class _Walk:
         for begin in range(0, len(children), _CHILDREN_AT_ONCE):
             some = children[begin : begin + _CHILDREN_AT_ONCE]
             every_places = node.places.after_each(node.path, some)
-            # The last batch may still grow, and a pattern may tell the names of a batch apart.
-            may_be_kept = every_places.count(every_places[0]) == _CHILDREN_AT_ONCE
             with self._lock:
-                kept = node.branch.kept_leaves(children, begin) if may_be_kept else None
-                if kept is None:
-                    templates, created = self._leaves_among(some)
-                    if may_be_kept and templates[0] and templates.count(templates[0]) == len(some):
-                        kept = SimilarLeaves(templates[0], created)
-                        node.branch.keep_leaves(children, begin, kept)
-            if kept is not None:
-                yield some, _Leaves(self._matches(kept.template, every_places[0]), kept)
-                continue
+                templates, created = self._leaves_among(some)
             high = 0
             for (template, places), equal in groupby(zip(templates, every_places, strict=True)):
                 low, high = high, high + len(list(equal))
-                leaves = None
-                if template is not None:
-                    leaves = _Leaves(self._matches(template, places), SimilarLeaves(template, created[low:high]))
+                leaves = None if template is None else _Leaves(self._matches(template, places), created[low:high])
                 yield some[low:high], leaves
 
     def _leaves_among(self, children: Sequence[str]) -> tuple[list[Template | None], list[Sequence[int]]]:
@@ -321,10 +255,10 @@ class _Walk:
         """Return the rows for these childless devices, with the same series that `at` would list for each of them."""
         listing = self._listing
         matches = leaves.matches
-        created = leaves.devices.created
+        created = leaves.created
         is_hashed = not (listing.by_path or listing.in_creation_order or len(created[0]) > HASH_ORDER_MAX)
         may_join = listing.joins_devices and not listing.by_path
-        if may_join and ((is_hashed and not are_merged) or leaves.devices.were_created_in_turn):
+        if may_join and ((is_hashed and not are_merged) or leaves.were_created_in_turn):
             run = matches.in_hash_order if is_hashed else matches.in_template_order
             step = max(1, _JOINED_SERIES // len(run))
             shares = [(_first_of(created[low]), paths[low : low + step]) for low in range(0, len(paths), step)]
@@ -348,12 +282,12 @@ class _Walk:
         schema = schema_of(node.path, measurement)
         return Listed(created, schema.path, Kind.SERIES, 1, schema)
 
-    def _in_creation_order(self, node: _Node, matches: _Matches) -> Iterable[Listed]:
+    def _in_creation_order(self, node: _Node, matches: TemplateMatches) -> Iterable[Listed]:
         if not self._listing.in_runs:
             return (self._series(node, name) for name in matches.in_creation_order(node.created))
         return [Listed(first, node.path, Kind.SERIES, len(run), None, run) for first, run in matches.runs(node.created)]
 
-    def _in_hash_order(self, node: _Node, matches: _Matches, children: Sequence[str]) -> Iterator[Listed]:
+    def _in_hash_order(self, node: _Node, matches: TemplateMatches, children: Sequence[str]) -> Iterator[Listed]:
         """Yield a node's own series and the rows of its children, together in the hash order of their names."""
         if self._listing.in_runs and not node.branch.children:
             if run := matches.in_hash_order:

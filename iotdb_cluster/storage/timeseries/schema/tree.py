@@ -530,7 +530,6 @@ class SchemaTree:
     def _replace(self, device: Device, series: Measurement) -> None:
         template, created = device.template, device.created
         device.replace(self._templates, series)
-        self.branches[split_series(device.path)[0]].forget_leaves()
         grown_bytes = self._note_growth(device, template, created)
         above = device.path
         while above := split_series(above)[0]:
@@ -589,7 +588,6 @@ class SchemaTree:
             branch.devices -= removal.devices - before.devices
             branch.series -= removal.series - before.series
             branch.size_bytes -= removal.size_bytes - before.size_bytes
-            branch.forget_leaves()
 
     def _remove_of_device(self, device: Device, wanted: str | None, removal: _Removal) -> None:
         template, created = device.template, device.created

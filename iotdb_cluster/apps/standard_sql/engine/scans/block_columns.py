@@ -113,5 +113,6 @@ class BlockColumns:
 
         It is needed because a block has one column for types that are stored alike, such as DATE and INT32."""
         devices = self._table.devices
-        has_field = np.array([field.is_in(devices[position].series) for position in self._devices.to_pylist()])
+        kinds, kind_of = np.unique(devices.kind_of[self._devices.to_numpy()], return_inverse=True)
+        has_field = np.array([field.is_in(devices.kinds[kind].series) for kind in kinds.tolist()])[kind_of]
         return pa.array(has_field.repeat(self._block.counts))

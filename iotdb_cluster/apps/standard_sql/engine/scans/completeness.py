@@ -49,13 +49,10 @@ class CompleteScan:
         if self._reader.schema_version(self._database) == self._version:
             return
         present = self._list_tables(selection.table.schema_name, self._database, self._reader).by_name[ALL_DEVICES]
-        readable = {device.path: device.series for device in present.devices}
-        for position in selection.devices.tolist():
-            device = selection.table.devices[position]
-            if not device.series.items() <= readable.get(device.path, {}).items():
-                raise PgError(
-                    SqlState.UNDEFINED_TABLE,
-                    f"series of {device.path} were dropped, changed their type, or their privilege was revoked, while "
-                    "the query read them: its result is incomplete, so run it again",
-                )
+        if (device := selection.table.devices.first_reduced(selection.devices, present.devices)) is not None:
+            raise PgError(
+                SqlState.UNDEFINED_TABLE,
+                f"series of {device} were dropped, changed their type, or their privilege was revoked, while "
+                "the query read them: its result is incomplete, so run it again",
+            )
         self._version = present.database.schema_version
