@@ -1,7 +1,7 @@
 """Lists devices, and reads their rows in blocks."""
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any
 
 import numpy as np
@@ -85,7 +85,9 @@ class DeviceCalls:
             last=GREATEST_TIME if last is None else last,
             rows=rows,
         )
-        yield from _blocks(scan, self._scan_page)
+        for block in _blocks(scan, self._scan_page):
+            # Programs get plain columns, which they can compare, copy and pickle.
+            yield replace(block, columns={key: column.expanded() for key, column in block.columns.items()})
 
     def query(
         self, scan: DeviceScan, note_version: Callable[[int | None], None] = lambda version: None

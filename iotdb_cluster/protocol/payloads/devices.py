@@ -1,6 +1,5 @@
 """The bytes of lists of devices, and of pages of their rows (docs/internals/wire/payloads.md)."""
 
-from itertools import pairwise
 from typing import Any
 
 import numpy as np
@@ -9,9 +8,10 @@ from numpy.typing import NDArray
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.protocol.payloads.reader import PayloadReader, each, i32, i64, read_all, text
 from iotdb_cluster.storage.columns.blocks import ENDS, ColumnKey, packed, packed_texts
+from iotdb_cluster.storage.columns.coded_texts import PackedTexts, TextDictionary
 from iotdb_cluster.storage.columns.device_pages import DevicePage, Devices
-from iotdb_cluster.storage.columns.frames import Column
-from iotdb_cluster.storage.columns.values import NATIVE, TIME, Values, object_array
+from iotdb_cluster.storage.columns.frames import Column, Mask
+from iotdb_cluster.storage.columns.values import NATIVE, TIME
 from iotdb_cluster.types.block import Packed
 from iotdb_cluster.types.devices import DeviceKind
 from iotdb_cluster.types.schema import DataType, LogicalType
@@ -61,13 +61,20 @@ def encode_page(page: DevicePage) -> bytes:
         parts.append(text(name) + bytes([data_type, column.valid is not None]))
         if column.valid is not None:
             arrays.append(np.packbits(column.valid, bitorder="little").tobytes())
-        arrays.append(packed_texts(column.values.tolist()) if data_type is DataType.TEXT else packed(column.values))
+        arrays.append(_packed_strings(column) if data_type is DataType.TEXT else packed(column.values))
     size = sum(map(len, parts))
     for array in arrays:
         padding = bytes(-size % _ALIGNMENT)
         parts += (padding, array)
         size += len(padding) + len(array)
     return b"".join(parts)
+
+
+def _packed_strings(column: Column) -> bytes:
+    if not isinstance(column, PackedTexts):
+        return packed_texts(column.values.tolist())
+    texts = column.packed()
+    return b"".join((packed(texts.offsets[1:].astype(ENDS, copy=False)), texts.data))
 
 
 def decode_page(data: bytes) -> DevicePage:
@@ -93,20 +100,19 @@ def _read_page(reader: PayloadReader) -> DevicePage:
         if has_gaps:
             bits = _read_array(reader, np.dtype(np.uint8), (rows + 7) // 8)
             valid = np.unpackbits(bits, count=rows, bitorder="little").view(np.bool_)
-        columns[key] = Column(_read_values(reader, key[1], rows), valid)
+        columns[key] = _read_column(reader, key[1], rows, valid)
     return DevicePage(counts, times, columns, resume if has_resume else None)
 
 
-def _read_values(reader: PayloadReader, data_type: DataType, rows: int) -> Values:
+def _read_column(reader: PayloadReader, data_type: DataType, rows: int, valid: Mask | None) -> Column:
     if data_type is DataType.BOOLEAN:
-        return _read_array(reader, np.dtype(np.uint8), rows).astype(np.bool_)
+        return Column(_read_array(reader, np.dtype(np.uint8), rows).astype(np.bool_), valid)
     if data_type is not DataType.TEXT:
-        return _read_array(reader, NATIVE[data_type], rows)
-    bounds = np.append([0], _read_array(reader, ENDS, rows))
-    if (bounds[1:] < bounds[:-1]).any():
+        return Column(_read_array(reader, NATIVE[data_type], rows), valid)
+    offsets = np.append(np.int32(0), _read_array(reader, ENDS, rows))
+    if (offsets[1:] < offsets[:-1]).any():
         raise MalformedInput(f"{reader.what}: the strings of a column do not follow each other")
-    content = reader.take(int(bounds[-1]))
-    return object_array([content[begin:end] for begin, end in pairwise(bounds.tolist())])
+    return PackedTexts(TextDictionary(offsets, reader.take(int(offsets[-1]))), valid)
 
 
 def _read_array(reader: PayloadReader, dtype: np.dtype[Any], count: int) -> NDArray[Any]:

@@ -70,6 +70,33 @@ class CodedTexts(Column):
         return CodedTexts(self.dictionary, self.codes, valid)
 
 
+class PackedTexts(Column):
+    """A TEXT column of a page, whose strings become Python objects only at the first use of `values`.
+
+    A row without a value has an empty string.
+    """
+
+    __slots__ = ("_objects", "_texts")
+
+    def __init__(self, texts: TextDictionary, valid: Mask | None) -> None:
+        self._texts = texts
+        self._objects: Values | None = None
+        self.valid = valid
+
+    @property
+    def values(self) -> Values:  # type: ignore[override]
+        if self._objects is None:
+            self._objects = self._as_objects()
+        return self._objects
+
+    def packed(self) -> TextDictionary:
+        """Return the string of each row in one buffer, which is their layout on the wire and in Arrow."""
+        return self._texts
+
+    def _as_objects(self) -> Values:
+        return self._texts.entries()
+
+
 def text_lengths(column: Column) -> NDArray[np.int64]:
     """Return the bytes of the string in each row of a TEXT column. This decodes no string."""
     if not isinstance(column, CodedTexts):

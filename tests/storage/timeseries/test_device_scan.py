@@ -14,6 +14,8 @@ from iotdb_cluster.server.query.remote.last_point_bytes import (
     encode_last_points,
     encode_series,
 )
+from iotdb_cluster.storage.columns.arrow_arrays import column_to_arrow
+from iotdb_cluster.storage.columns.coded_texts import TextDictionary
 from iotdb_cluster.storage.columns.series_table import SeriesTable
 from iotdb_cluster.storage.timeseries.read.last_points import LastPoints, LastPointSearch
 from iotdb_cluster.storage.timeseries.read.page_reader import PageLimits
@@ -30,7 +32,11 @@ EVER = min(TIMES), max(TIMES)
 def pages_of(store, scan, limits):
     """Each page after a trip through its bytes, with the devices that it has read."""
     while scan.devices:
-        page = decode_page(encode_page(store.reads.scanner(scan, lambda: None).page(limits)))
+        built = store.reads.scanner(scan, lambda: None).page(limits)
+        page = decode_page(encode_page(built))
+        for key, column in page.columns.items():
+            if key[1] is DataType.TEXT:
+                assert built.columns[key].values.tolist() == column.values.tolist()
         yield scan.devices[: len(page.counts)], page
         finished = len(page.counts) - (page.resume is not None)
         scan = replace(scan, devices=scan.devices[finished:], resume=page.resume)
@@ -139,6 +145,33 @@ def test_long_strings_make_pages_shorter(long_strings, rows, count):
     scan = DeviceScan(["root.a.m", "root.a.n"], None, *EVER, rows)
     pages = pages_of(long_strings.store, scan, PageLimits(10_000, text_bytes=150))
     assert [1] * count == [len(page.times) for _, page in pages if len(page.times)]
+
+
+@pytest.mark.parametrize("is_flushed", [False, True])
+def test_strings_that_are_not_in_a_page_do_not_travel_with_it(bench, is_flushed):
+    bench.device("root.sg.d", n=DataType.INT32, log=DataType.TEXT)
+    logs = [b"deleted", b"kept", b"replaced", b"later"]
+    bench.write(tablet("root.sg.d", {"n": (DataType.INT32, [0] * 4), "log": (DataType.TEXT, logs)}, [1, 2, 3, 4]))
+    if is_flushed:
+        bench.flush()
+    bench.write(DeletePlan(1, "root.sg.d.log"))
+    bench.write(tablet("root.sg.d", {"log": (DataType.TEXT, [b"new"])}, [3]))
+    scanner = bench.store.reads.scanner(DeviceScan(["root.sg.d"], None, 1, 3, RowChoice.ALL), lambda: None)
+    data = encode_page(scanner.page(PageLimits(100, 1_000)))
+    assert [b"kept"] == [log for log in logs if log in data]
+    assert [b"", b"kept", b"new"] == decode_page(data).columns["log", DataType.TEXT].values.tolist()
+
+
+def test_the_strings_of_a_file_reach_arrow_without_becoming_objects(bench, monkeypatch):
+    bench.device("root.sg.d", log=DataType.TEXT)
+    logs = [b"line %d" % (time % 40) for time in range(100)]
+    bench.write(tablet("root.sg.d", {"log": (DataType.TEXT, logs)}, list(range(100))))
+    bench.flush()
+    monkeypatch.delattr(TextDictionary, "entries")
+    monkeypatch.delattr(TextDictionary, "decode")
+    scanner = bench.store.reads.scanner(DeviceScan(["root.sg.d"], None, 70, 99, RowChoice.ALL), lambda: None)
+    (column,) = decode_page(encode_page(scanner.page(PageLimits(1_000, 1_000)))).columns.values()
+    assert logs[70:] == column_to_arrow(column, DataType.TEXT, binary=True).to_pylist()
 
 
 def test_a_scan_of_two_databases_must_be_routed_again(long_strings):

@@ -12,10 +12,10 @@ import numpy as np
 from iotdb_cluster.errors import SlotMoving
 from iotdb_cluster.storage.columns.blocks import ENDS, ColumnKey
 from iotdb_cluster.storage.columns.device_pages import DevicePage
-from iotdb_cluster.storage.columns.frames import Column
+from iotdb_cluster.storage.columns.frames import Column, Mask
 from iotdb_cluster.storage.columns.runs import Positions
 from iotdb_cluster.storage.columns.series_table import ROW
-from iotdb_cluster.storage.columns.values import blank
+from iotdb_cluster.storage.columns.values import Values, blank
 from iotdb_cluster.storage.timeseries.read.chunks import DEVICE, FIRST, LAST, between
 from iotdb_cluster.storage.timeseries.read.database_reader import DatabaseReader
 from iotdb_cluster.storage.timeseries.read.edge_rows import with_edge_rows
@@ -27,7 +27,6 @@ from iotdb_cluster.storage.timeseries.read.page_reader import (
     PageStrings,
     empty_page,
     fitting_page,
-    kept_rows,
 )
 from iotdb_cluster.storage.timeseries.read.row_search import RowSearch
 from iotdb_cluster.storage.timeseries.read.scan_columns import ScanColumns
@@ -119,7 +118,7 @@ class DeviceScanner:
             values, valid = blank(count, key[1]), np.zeros(count, np.bool_)
             values[series.device_of[own]] = points.values[key[1]][own]
             valid[series.device_of[own]] = True
-            found[key] = kept_rows(values, valid, has_row)
+            found[key] = _kept_rows(values, valid, has_row)
         return DevicePage(has_row.astype(ENDS), times[has_row], found)
 
 
@@ -148,3 +147,9 @@ def _with_known_rows(pages: PageReader, parts: Positions, limits: PageLimits) ->
         return parts
     chosen = columns.of_devices(pages.in_request[parts[:, DEVICE]])
     return with_edge_rows(pages.reader, parts, [*chosen, *columns.tested])
+
+
+def _kept_rows(values: Values, valid: Mask, keep: Mask) -> Column:
+    if not keep.all():
+        values, valid = values[keep], valid[keep]
+    return Column(values, None if valid.all() else valid)

@@ -14,8 +14,9 @@ from iotdb_cluster.storage.columns.blocks import ENDS, ColumnKey
 from iotdb_cluster.storage.columns.coded_texts import text_lengths
 from iotdb_cluster.storage.columns.device_pages import DevicePage
 from iotdb_cluster.storage.columns.frames import Column, Mask, last_of_equal, ranges
+from iotdb_cluster.storage.columns.page_texts import TextCollector
 from iotdb_cluster.storage.columns.runs import Positions
-from iotdb_cluster.storage.columns.values import TIME, Times, Values, blank
+from iotdb_cluster.storage.columns.values import TIME, Times, blank
 from iotdb_cluster.storage.timeseries.read.chunks import (
     BEGIN,
     CHUNK,
@@ -282,9 +283,9 @@ class PageReader:
                 continue
             chosen = column.where(source)
             if chosen.valid is None:
-                builder.put(key, target, chosen.values)
+                builder.put(key, target, chosen)
             else:
-                builder.put(key, targets[chosen.valid], chosen.values[chosen.valid])
+                builder.put(key, targets[chosen.valid], chosen.where(chosen.valid))
         if self.scan.rows is not RowChoice.WITH_VALUES and self.columns.filter is None:
             exists = existing_rows(self.reader, chunk, self.columns.row_rule)
             builder.exists[target if exists is None else targets[exists[source]]] = True
@@ -295,9 +296,9 @@ class PageReader:
         if len(devices) == 1 and isinstance(chunk.source, FileSource) and chunk.source.file.is_tile:
             # A band has few of the columns of its device, so its own are the ones to look at.
             used = self.columns.used_by(devices.item())
-            return [key for key in chunk.source.reader.index.keys if key in used and key in builder.values]
+            return [key for key in chunk.source.reader.index.keys if key in used and builder.has(key)]
         keys = self.columns.of_devices(devices)
-        return [key for key in dict.fromkeys([*keys, *self.columns.tested]) if key in builder.values]
+        return [key for key in dict.fromkeys([*keys, *self.columns.tested]) if builder.has(key)]
 
 
 def _positions_in(devices: Sequence[str], some: tuple[str, ...]) -> Positions:
@@ -314,20 +315,27 @@ class _PageBuilder:
     """
 
     def __init__(self, keys: Sequence[ColumnKey], count: int) -> None:
-        self.values = {key: blank(count, key[1]) for key in keys}
+        self._numbers = {key: blank(count, key[1]) for key in keys if key[1] is not DataType.TEXT}
+        self._texts = {key: TextCollector(count) for key in keys if key[1] is DataType.TEXT}
         self._valid = {key: np.zeros(count, np.bool_) for key in keys}
         self.exists = np.zeros(count, np.bool_)
         self._text_sizes = np.zeros(count, np.int64)
         self._text_bytes = 0
 
-    def put(self, key: ColumnKey, rows: Positions | slice, values: Values) -> None:
-        self.values[key][rows] = values
+    def has(self, key: ColumnKey) -> bool:
+        return key in self._valid
+
+    def put(self, key: ColumnKey, rows: Positions | slice, cells: Column) -> None:
+        """Set the values of some rows in one column. Each of the `cells` must have a value."""
         self._valid[key][rows] = True
         self.exists[rows] = True
-        if key[1] is DataType.TEXT:
-            lengths = text_lengths(Column(values))
-            self._text_sizes[rows] += lengths
-            self._text_bytes += int(lengths.sum())
+        if key in self._numbers:
+            self._numbers[key][rows] = cells.values
+            return
+        self._texts[key].put(rows, cells)
+        lengths = text_lengths(cells)
+        self._text_sizes[rows] += lengths
+        self._text_bytes += int(lengths.sum())
 
     def keep_fitting(self, text_bytes: int) -> int:
         """Drop the last rows until the strings of the others take at most `text_bytes`, but keep at least one row.
@@ -336,8 +344,9 @@ class _PageBuilder:
         """
         if self._text_bytes > text_bytes:
             count = max(1, int(self._text_sizes.cumsum().searchsorted(text_bytes, "right")))
-            # A slice would keep the strings of the dropped rows.
-            self.values = {key: values[:count].copy() for key, values in self.values.items()}
+            self._numbers = {key: values[:count].copy() for key, values in self._numbers.items()}
+            for texts in self._texts.values():
+                texts.keep_first(count)
             self._valid = {key: valid[:count] for key, valid in self._valid.items()}
             self.exists = self.exists[:count]
             self._text_sizes = self._text_sizes[:count]
@@ -346,12 +355,18 @@ class _PageBuilder:
 
     def keep_passing(self, row_filter: RowFilter) -> None:
         """Mark only the rows that pass the filter as existing."""
-        tested = {key: Column(self.values[key], self._valid[key]) for key in row_filter.keys}
+        tested = {key: self._column(key, slice(None)) for key in row_filter.keys}
         self.exists = row_filter.holds(tested, len(self.exists))
 
     def columns(self, keys: Sequence[ColumnKey]) -> dict[ColumnKey, Column]:
         """Return these columns with only the rows that exist."""
-        return {key: kept_rows(self.values[key], self._valid[key], self.exists) for key in keys}
+        rows = slice(None) if self.exists.all() else self.exists
+        return {key: self._column(key, rows) for key in keys}
+
+    def _column(self, key: ColumnKey, rows: Mask | slice) -> Column:
+        has_value = self._valid[key][rows]
+        valid = None if has_value.all() else has_value
+        return Column(self._numbers[key][rows], valid) if key in self._numbers else self._texts[key].column(rows, valid)
 
 
 def _merged(of_parts: Positions, counts: Positions, times: Times) -> tuple[Positions, Times, Positions]:
@@ -385,12 +400,6 @@ def _as_slice(positions: Positions) -> Positions | slice:
     """Return a slice if the positions are consecutive, else the positions. A slice copies several times as fast."""
     is_run = (np.diff(positions) == 1).all()
     return slice(int(positions[0]), int(positions[-1]) + 1) if is_run else positions
-
-
-def kept_rows(values: Values, valid: Mask, keep: Mask) -> Column:
-    if not keep.all():
-        values, valid = values[keep], valid[keep]
-    return Column(values, None if valid.all() else valid)
 
 
 def empty_page(devices: int) -> DevicePage:
