@@ -8,8 +8,10 @@ from tests.random_sql.database import Database, Value
 from tests.random_sql.queries import Tag, drawn
 from tests.random_sql.select import Windows
 from tests.random_sql.steps import Command, Create, Delete, Spread, Step, Write
+from tests.random_sql.weighted import drawn_weighted
 
-DEVICES = 40
+DEVICES = 120
+"""So many that a single measurement has enough series for a statement to be bound to samples."""
 TYPES = {"i": "INT32", "d": "DOUBLE", "t": "TEXT", "b": "BOOLEAN"}
 KINDS = ("idtb", "idtb", "idtb", "dt", "ti", "d")
 """The measurements that a device may have. The first device has all of them."""
@@ -21,7 +23,7 @@ VALUES: dict[str, tuple[Value, ...]] = {
 }
 SPAN = 40
 ROUNDS = 3
-QUESTIONS = 40
+QUESTIONS = 50
 """After each round of writes."""
 
 
@@ -37,7 +39,7 @@ def fleet_scenario(seed: int, databases: tuple[str, ...]) -> list[Step]:
 
 def _steps(draw: random.Random, database: Database, name: str) -> Iterator[Step]:
     yield Spread(name, NODES)
-    kinds = {f"{name}.d{number:02}": draw.choice(KINDS) if number else KINDS[0] for number in range(DEVICES)}
+    kinds = {f"{name}.d{number:03}": draw.choice(KINDS) if number else KINDS[0] for number in range(DEVICES)}
     for device, kind in kinds.items():
         yield from (Create(f"{device}.{measurement}", TYPES[measurement]) for measurement in kind)
         if draw.random() < 0.3:
@@ -51,7 +53,11 @@ def _steps(draw: random.Random, database: Database, name: str) -> Iterator[Step]
         for _ in range(QUESTIONS):
             length = draw.randint(1, 20)
             windows = Windows(0, draw.randint(1, SPAN), length, draw.choice((length, draw.randint(1, 20))), open=True)
-            yield drawn(draw, database, [draw.randrange(SPAN) for _ in range(3)], windows, source=f"{name}.*")
+            times = [draw.randrange(SPAN) for _ in range(3)]
+            if draw.random() < 0.2:
+                yield drawn_weighted(draw, database, times[:2], windows, source=f"{name}.*")
+            else:
+                yield drawn(draw, database, times, windows, source=f"{name}.*")
 
 
 def _write(draw: random.Random, device: str, kind: str) -> Write:

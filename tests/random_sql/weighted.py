@@ -29,6 +29,8 @@ class WeightedQuery:
     calls: tuple[WeightedCall, ...]
     bounds: tuple[tuple[str, int], ...]
     windows: Windows | None
+    source: str = ""
+    """A pattern for FROM that matches these devices, and no others with the series. Without it, they are listed."""
 
     def __str__(self) -> str:
         return f"{self.text}  -- {self.dialect}"
@@ -38,7 +40,7 @@ class WeightedQuery:
         """The count at the end is an ordinary aggregate. It also keeps the 2020 dialect from leaving out a row."""
         items = [*map(str, self.calls), f"count({self.calls[0].measurement})"]
         where = " AND ".join(f"time {op} {at}" for op, at in self.bounds)
-        words = [f"SELECT {', '.join(items)} FROM {', '.join(self.devices)}", where and f"WHERE {where}"]
+        words = [f"SELECT {', '.join(items)} FROM {self.source or ', '.join(self.devices)}", where and f"WHERE {where}"]
         return " ".join([*filter(None, words), str(self.windows or ""), "ALIGN BY DEVICE"])
 
     def apply(self, database: Database) -> None:
@@ -91,7 +93,9 @@ class WeightedQuery:
         ]
 
 
-def drawn_weighted(draw: random.Random, database: Database, times: list[int], windows: Windows) -> WeightedQuery:
+def drawn_weighted(
+    draw: random.Random, database: Database, times: list[int], windows: Windows, source: str = ""
+) -> WeightedQuery:
     first = draw.choice(list(database.series.values()))
     kind = first.measurement, first.data_type
     devices = sorted(each.device for each in database.series.values() if (each.measurement, each.data_type) == kind)
@@ -105,6 +109,7 @@ def drawn_weighted(draw: random.Random, database: Database, times: list[int], wi
         tuple(calls),
         tuple(each for each in bounds if draw.random() < 0.4),
         windows if draw.random() < 0.7 else None,
+        source,
     )
 
 

@@ -12,7 +12,7 @@ import pytest
 
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import RequestError
-from iotdb_cluster.server.query.aggregate import source_choice
+from iotdb_cluster.server.query.aggregate import source_choice, weighted
 from iotdb_cluster.server.query.plan import aggregate_planner, by_device, class_binder, planner
 from iotdb_cluster.server.query.plan.binder import Binder
 from iotdb_cluster.server.query.plan.class_binder import ClassBinder
@@ -40,6 +40,11 @@ EXPRESSIONS = (
 AGGREGATES = (
     *("sum(a) + count(b)", "stddev(a)", "var_pop(*)", "max_by(c, a)", "min_by(time, b)", "mode(*)", "avg(a * b)"),
     *("count_if(a > 1, keep >= 2)", "time_duration(b)", "max_time(a + b)", "sum(diff(a))", "diff(count(a))"),
+)
+MERGED = ("stddev(a)", "var_pop(b)", "avg(a * b)", "sum(a * 2)", "time_duration(*)", "count(b IS NULL)", "sum(diff(a))")
+WEIGHTED = (
+    *("increase(a)", "time_weighted_avg(b)", "time_weighted_avg(a, 'method'='linear', 'max_gap'='20h')"),
+    *("time_in_state(c, 'value'='x')", "increase(CASE WHEN a > 0 THEN a END)", "time_weighted_sum(b) / count(a)"),
 )
 ROW_GROUPS = ("SESSION(6h)", "VARIATION(a, 3)", "VARIATION(c)", "CONDITION(a > 1, KEEP >= 1)", "COUNT(b, 2)")
 ORDERS = ("TIME", "TIME DESC", "DEVICE DESC", "DEVICE, TIME DESC")
@@ -71,21 +76,26 @@ def random_statement(random, db):
     def sometimes(share, *choices):
         return random.choice(choices) if random.random() < share else ""
 
-    form = random.choice(["rows", "rows", "device", "device", "device", "level", "level", "tags"])
-    by_device = form in ("rows", "device")
+    form = random.choice(["rows", "rows", "device", "device", "device", "weighted", "level", "level", "tags", "tags"])
+    by_device = form in ("rows", "device", "weighted")
     names = random.sample(["a", "b", "c", "*"], random.randint(1, 2))
     items = [f"{random.choice(OF_NUMBERS if name in 'ab' else FUNCTIONS)}({name})" for name in names]
     items = names if form == "rows" else items
     if extra := sometimes(0.6 if by_device else 0.3, *(EXPRESSIONS if form == "rows" else AGGREGATES)):
         items = [*items[: random.randrange(2)], extra]
+    if extra := sometimes(
+        {"weighted": 1, "tags": 0.3, "level": 0.1}.get(form, 0), *(WEIGHTED if by_device else MERGED)
+    ):
+        items = [*items[: random.randrange(2)], extra, sometimes(0.3 * by_device, *WEIGHTED)]
     if form == "device" and random.random() < 0.05:
         items = ["count_time(*)"]
     sources = random.choice([f"{db}.**", f"{db}.m.*.*", f"{db}.m.*.*", f"{db}.m.h1.*", f"{db}.m.h2.*, {db}.m.*.d1*"])
     times = sometimes(0.6, f"time >= {TIMES[8]}", f"time < {TIMES[3]}", "time < 5", f"time != {TIMES[5]}")
-    where = " AND ".join(f"({each})" for each in (times, sometimes(0.4 if by_device else 0.05, *CONDITIONS)) if each)
+    values = sometimes({"level": 0.05, "weighted": 0.05, "tags": 0.7}.get(form, 0.4), *CONDITIONS)
+    where = " AND ".join(f"({each})" for each in (times, values) if each)
     lengths = random.choice(["7h", "1d", "1d", "1mo", "30h", "5h, 10h", "12h, 8h", "2d, 1d"])
     windows = (f"([{START + HOUR}, {TIMES[-2]}), {lengths})", f"(({START}, {TIMES[-1]}], {lengths})")
-    windows += (random.choice(ROW_GROUPS),) * by_device
+    windows += (random.choice(ROW_GROUPS),) * (form in ("rows", "device"))
     merged = {"level": f"LEVEL = {random.choice(['1', '3', '2, 3', '4'])}", "tags": "TAGS(hall)"}.get(form)
     groups = ", ".join(filter(None, [sometimes(0.6 * (form != "rows"), *windows), merged]))
     by_value = "a DESC" if form == "rows" else "max_value(a) DESC"
@@ -110,7 +120,9 @@ def rounded(cell):
 def outcome(session, statement):
     try:
         with session.query(statement) as result:
-            return [result.columns, *[repr([*map(rounded, row)]) for row in result]]
+            found = [result.columns, *[repr([*map(rounded, row)]) for row in result]]
+            # With LIMIT, the warnings depend on how many devices were read ahead.
+            return found, None if " LIMIT" in statement else session.warning
     except RequestError as error:
         return error.message
 
@@ -129,6 +141,7 @@ def test_samples_give_the_answer_of_all_series(trio, new_name, seed, monkeypatch
         monkeypatch.setattr(by_device, "BLOCK_CELLS", 300)
         monkeypatch.setattr(whole_devices, "BATCH_CELLS", 100)
         monkeypatch.setattr(device_scans, "PAGE_CELLS", 150)
+        monkeypatch.setattr(weighted, "BATCH_CELLS", 40)
     bound, sampled = ClassBinder.bound, []
 
     async def noting_samples(*arguments):
@@ -188,6 +201,11 @@ def line(node, new_name):
         ("SELECT avg(a) FROM {}.** GROUP BY ([0, 4), 2ms) ALIGN BY DEVICE", 400, 1),
         ("SELECT count(a) FROM {}.** WHERE a > 5 ALIGN BY DEVICE", 200, 1),
         ("SELECT avg(a) FROM {}.** GROUP BY ([0, 4), 2ms), LEVEL = 1", 2, 1),
+        ("SELECT stddev(a) FROM {}.** GROUP BY LEVEL = 1", 1, 1),
+        ("SELECT avg(a) FROM {}.** WHERE a > 5 GROUP BY TAGS(hall)", 1, 1),
+        ("SELECT stddev(a * 2) FROM {}.** WHERE a % 2 = 1 GROUP BY ([0, 4), 2ms), TAGS(hall)", 2, 1),
+        ("SELECT increase(a), count(a) FROM {}.** ALIGN BY DEVICE", 200, 1),
+        ("SELECT time_weighted_avg(a, 'method'='linear') FROM {}.** WHERE time < 2 ALIGN BY DEVICE", 200, 1),
         ("SHOW DEVICES {}.** WHERE time > 1", 3, 0),
     ],
 )
@@ -232,6 +250,68 @@ def test_a_refusal_names_its_device_and_not_the_sample(line, item):
     session.execute(f"INSERT INTO {db}.d150(time, a) VALUES (3, {2**53 + 1})")
     with pytest.raises(RequestError, match=r"d150\.a.*: the result is DOUBLE"):
         rows(session, f"SELECT {item} FROM {db}.* ALIGN BY DEVICE")
+
+
+@pytest.mark.parametrize(
+    ("item", "rest", "refusal"),
+    [
+        ("increase(a)", "ALIGN BY DEVICE", r"increase of \S+d150\.a: the result is DOUBLE"),
+        ("sum(a)", "WHERE a > 0 GROUP BY TAGS(hall)", r"sum\(a\): the result is DOUBLE"),
+        ("max_value(a + 0)", "WHERE a > 0 GROUP BY TAGS(hall)", r"d150\.a.*: the result is DOUBLE"),
+    ],
+)
+def test_merged_and_weighted_classes_keep_their_refusals(line, item, rest, refusal):
+    session, db = line
+    session.execute(f"INSERT INTO {db}.d150(time, a) VALUES (3, {2**60 + 1})")
+    with pytest.raises(RequestError, match=refusal):
+        rows(session, f"SELECT {item} FROM {db}.* {rest}")
+
+
+def test_a_warning_about_a_restart_names_its_device_and_not_the_sample(line):
+    session, db = line
+    session.execute(f"INSERT INTO {db}.d150(time, a) VALUES (3, 1)")
+    rows(session, f"SELECT increase(a) FROM {db}.* ALIGN BY DEVICE")
+    assert f"restart from zero, first of {db}.d150.a" in session.warning
+
+
+@pytest.mark.parametrize("batch_cells", [3, 1 << 18])
+@pytest.mark.parametrize("condition", ["b > 1", "b * 2 > 2", "b > 1 OR c = 1", "b IS NULL", "b > 1 AND time > 1"])
+def test_each_class_of_a_group_is_tested_with_its_own_series(line, condition, batch_cells, monkeypatch):
+    """Most devices lack `b`. One has it as an integer, one as a decimal, and one under an alias."""
+    session, db = line
+    monkeypatch.setattr(whole_devices, "BATCH_CELLS", batch_cells)
+    session.execute(f"CREATE TIMESERIES {db}.d002.z(b) INT32")
+    for device, name, values in (("d000", "b", (2, 1)), ("d001", "b", (0.5, 1.5)), ("d002", "z", (7, 7))):
+        session.execute(f"INSERT INTO {db}.{device}(time, {name}) VALUES (1, {values[0]}), (2, {values[1]})")
+    session.execute(f"ALTER TIMESERIES {db}.d001.a ADD TAGS hall=north")
+    counts = {"b IS NULL": (197, 0), "b > 1 AND time > 1": (1, 1)}.get(condition, (3, 1))
+    found = rows(session, f"SELECT count(a) FROM {db}.* WHERE {condition} GROUP BY TAGS(hall)")
+    assert dict(zip(("NULL", "north"), counts, strict=True)) == dict(found)
+
+
+@pytest.mark.parametrize(
+    ("statement", "result"),
+    [
+        ("SELECT count(*.a) FROM {0} WHERE d001.a = 1 GROUP BY TAGS(hall)", 203),
+        ("SELECT count(a) FROM {0}.* WHERE {0}.d001.a = 1 GROUP BY TAGS(hall)", 203),
+        ("SELECT count(a IS NULL) FROM {0}.* GROUP BY TAGS(hall)", 400),
+        ("SELECT count(a * b) FROM {0}.* GROUP BY LEVEL = 1", 200),
+        ("SELECT count(a) FROM {0}.* WHERE a >= 0 GROUP BY LEVEL = 1", 200),
+        ("SELECT count_if(a < 9, keep >= 1) FROM {0}.* GROUP BY TAGS(hall)", 9),
+    ],
+)
+def test_a_result_that_depends_on_other_devices_is_not_merged_from_classes(line, statement, result):
+    session, db = line
+    session.execute(f"INSERT INTO {db}.d007(time, b) VALUES (1, 1)")
+    assert [result] == [row[-1] for row in rows(session, statement.format(db))]
+
+
+def test_a_refusal_for_the_tags_of_a_single_device_names_its_series(line):
+    session, db = line
+    names = [f"s{number}" for number in range(class_binder.MANY_MATCHES)]
+    session.insert_rows([(f"{db}.wide", 1, names, [2**60 + 1] * len(names))])
+    with pytest.raises(RequestError, match=r"wide\.s\d+\): the result is DOUBLE"):
+        rows(session, f"SELECT sum(*) FROM {db}.wide WHERE s0 > 0 GROUP BY TAGS(hall)")
 
 
 def test_the_newest_rows_are_found_behind_many_newer_ones_that_fail_the_condition(line):

@@ -27,10 +27,12 @@ class StoredCall(NamedTuple):
 class AggregatePlan:
     """The aggregate functions to compute for a list of series, independent of windows and condition.
 
-    Queries in several threads may share a plan.
+    Queries in several threads may share a plan. `names` has the argument of each call as a refusal shows it. By
+    default, that is the path of the call's first series.
     """
 
-    def __init__(self, series: Sequence[KnownSeries], calls: Sequence[StoredCall]) -> None:
+    def __init__(self, series: Sequence[KnownSeries], calls: Sequence[StoredCall], names: Sequence[str] = ()) -> None:
+        self._names = names
         self.series = series
         self.calls = calls
         self.data_types: DataTypes = tuple(
@@ -57,6 +59,10 @@ class AggregatePlan:
     def of_each(cls, series: Sequence[KnownSeries], function: Function) -> "AggregatePlan":
         """Build a plan that applies one function to each series separately."""
         return cls(series, [StoredCall(function, (position,)) for position in range(len(series))])
+
+    def argument_text(self, call: int) -> str:
+        """Return the argument of the call with this index, for a refusal."""
+        return self._names[call] if self._names else self.series[self.calls[call].positions[0]].path
 
     def scans_of(self, group: GroupId) -> Sequence[PlannedScan]:
         """Return the device scans that compute the aggregates of the plan's series in one data group."""

@@ -19,7 +19,7 @@ from iotdb_cluster.server.query.aggregate.aggregators import (
     stored_aggregator,
 )
 from iotdb_cluster.server.query.aggregate.scan_aggregator import ScanAggregator
-from iotdb_cluster.server.query.aggregate.scan_plan import Members, PlannedScan, planned_scans
+from iotdb_cluster.server.query.aggregate.scan_plan import Members, PlannedScan, WantedSeries, planned_scans
 from iotdb_cluster.server.query.aggregate.source_choice import ReadPath, SourceChoice, can_scan
 from iotdb_cluster.server.query.functions.partial_aggregates import SeriesAggregates
 from iotdb_cluster.server.query.functions.windows import Grid, Windows
@@ -66,10 +66,19 @@ def class_aggregator(
     """Build an aggregator for many devices, from a plan that names only a few sample devices.
 
     Each sample stands for a class of devices that the statement treats alike, and `members` lists these devices.
-    `can_scan_aggregates` must be true for the plan.
+    Scans must be able to test `condition` together with that of each sample. Samples with equal conditions share them.
     """
-    scans = planned_scans(plan.wanted_at(plan.wanted), members)
-    return _by_scans(finder, scans, scan_condition(condition, plan.series))
+    alike: dict[str, list[WantedSeries]] = {}
+    for series in plan.wanted_at(plan.wanted):
+        # Python takes the constants 1 and true as equal, but a scan does not.
+        alike.setdefault(repr(members.conditions.get(series.device)), []).append(series)
+    common = scan_condition(condition, plan.series)
+    aggregators = []
+    for wanted in alike.values():
+        own = members.conditions.get(wanted[0].device)
+        scanned = common if own is None else common.together_with(own)
+        aggregators.append(_by_scans(finder, planned_scans(wanted, members), scanned))
+    return SequentialAggregator(aggregators)
 
 
 def _by_scans(finder: RouteFinder, scans: Sequence[PlannedScan], condition: ScanCondition) -> Aggregator:

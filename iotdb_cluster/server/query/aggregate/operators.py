@@ -4,7 +4,7 @@ Both give a row for each group of GROUP BY, such as a time window. The columns a
 then the last time of the group (`__endTime`).
 """
 
-from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Hashable, Iterator, Mapping, Sequence
 from contextlib import closing
 from functools import partial
 from math import inf
@@ -18,7 +18,7 @@ from iotdb_cluster.server.query.context import BatchTooLarge, Guard
 from iotdb_cluster.server.query.functions.aggregates import accumulator, arguments_of, check_exact, prefer_numbers
 from iotdb_cluster.server.query.functions.evaluation import Batch, Layout
 from iotdb_cluster.server.query.functions.partial_aggregates import SeriesAggregates, merged
-from iotdb_cluster.server.query.functions.sql_types import stored_as, stored_type
+from iotdb_cluster.server.query.functions.sql_types import SqlType, stored_as, stored_type
 from iotdb_cluster.server.query.functions.windows import Grid, Groups
 from iotdb_cluster.server.query.operators.streams import Computed, RowStream, Step
 from iotdb_cluster.server.query.operators.string_batches import fitting_steps
@@ -112,10 +112,10 @@ async def results_of(
         return merged(parts).result(call.function)
 
     columns = []
-    for function, at, is_exact in plan.calls:
+    for number, (function, at, is_exact) in enumerate(plan.calls):
         together = found[at[0]] if len(at) == 1 else merged([found[each] for each in at])
         if is_exact:
-            check_exact(together, function, plan.series[at[0]].path)
+            check_exact(together, function, plan.argument_text(number))
         columns.append(together.result(function, rules.empty_sum_is_zero))
     if not rules.nan_is_greatest:
         for number in plan.greatest_decimals:
@@ -124,16 +124,64 @@ async def results_of(
     return columns
 
 
-class Input(NamedTuple):
-    """A source of rows to aggregate. `open` returns the rows between two timestamps, and possibly more.
+class Feed(NamedTuple):
+    """An aggregate call, by its index, with the arguments for which it consumes rows.
 
-    `feeds` lists the calls that consume the rows, each as its index and its arguments. With GROUP BY LEVEL or TAGS, a
-    call has a feed for each of its series.
+    With GROUP BY LEVEL or TAGS, a call has a feed for each of its series.
     """
+
+    call: int
+    arguments: Sequence[Expression]
+
+
+class Input(NamedTuple):
+    """A source of rows to aggregate. `open` returns the rows between two timestamps, and possibly more."""
 
     open: Callable[[int, int], RowStream]
     layout: Layout
-    feeds: Sequence[tuple[int, Sequence[Expression]]]
+    feeds: Sequence[Feed]
+
+
+class Accumulators:
+    """The running state of some aggregate calls for each group, such as a window. `kinds` has the argument types."""
+
+    def __init__(
+        self, calls: Sequence[Call], kinds: Mapping[Expression, SqlType], rules: Rules, guard: Guard, groups: Groups
+    ) -> None:
+        self._guard = guard
+        self._groups = groups
+        self._types = [[stored_type(argument, kinds) for argument in arguments_of(call)] for call in calls]
+        self._of_call = [
+            accumulator(call, types, groups, rules, None, guard.count_strings)
+            for call, types in zip(calls, self._types, strict=True)
+        ]
+
+    async def read(self, inputs: Sequence[Input]) -> None:
+        """Add the rows of some inputs, one after the other and batch by batch."""
+        for source in inputs:
+            with closing(source.open(self._groups.first, self._groups.last)) as stream:
+                while len(rows := await stream.next_rows()):
+                    batch = Batch(rows, source.layout)
+                    for number, feed in enumerate(source.feeds):
+                        self.add(feed.call, Rows(rows.times, self.arguments(batch, feed)), (id(source), number))
+
+    def arguments(self, batch: Batch, feed: Feed) -> tuple[Column, ...]:
+        """Evaluate the arguments of a feed, in the types that its call takes."""
+        self._guard.check()
+        return tuple(map(batch.column, feed.arguments, self._types[feed.call]))
+
+    def add(self, call: int, arguments: Rows, source: Hashable) -> None:
+        """Add rows in order of time to the call with this index. `source` tells its series apart."""
+        self._of_call[call].add(arguments, source)
+        self._guard.track_memory(self._of_call[call], self._of_call[call].size_bytes)
+
+    def results(self) -> list[Column]:
+        return [of_call.result() for of_call in self._of_call]
+
+    def close(self) -> None:
+        """Stop counting the memory of the rows that calls such as `mode` keep."""
+        for of_call in self._of_call:
+            self._guard.track_memory(of_call, 0)
 
 
 async def aggregate_rows(
@@ -144,22 +192,9 @@ async def aggregate_rows(
     `times` has the timestamp that the result shows for each group.
     """
     guard.check()
-    types = [[stored_type(each, inputs[0].layout.kinds) for each in arguments_of(call)] for call in calls]
-    found = [accumulator(*each, groups, rules, None, guard.count_strings) for each in zip(calls, types, strict=True)]
-    try:
-        for number, (open_rows, layout, feeds) in enumerate(inputs):
-            with closing(open_rows(groups.first, groups.last)) as stream:
-                while len(rows := await stream.next_rows()):
-                    batch = Batch(rows, layout)
-                    for feed, (call, arguments) in enumerate(feeds):
-                        guard.check()
-                        columns = tuple(map(batch.column, arguments, types[call]))
-                        found[call].add(Rows(rows.times, columns), (number, feed))
-                        guard.track_memory(found[call], found[call].size_bytes)
-        return Rows(times, (*[each.result() for each in found], Column(groups.lasts)))
-    finally:
-        for each in found:
-            guard.track_memory(each, 0)
+    with closing(Accumulators(calls, inputs[0].layout.kinds, rules, guard, groups)) as accumulators:
+        await accumulators.read(inputs)
+        return Rows(times, (*accumulators.results(), Column(groups.lasts)))
 
 
 def aggregate_batch(

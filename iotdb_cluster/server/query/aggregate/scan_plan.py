@@ -14,6 +14,7 @@ from typing import NamedTuple
 import numpy as np
 
 from iotdb_cluster.server.query.functions.partial_aggregates import Function
+from iotdb_cluster.server.query.scan.scan_conditions import ScanCondition
 from iotdb_cluster.storage.columns.blocks import ColumnKey
 from iotdb_cluster.storage.columns.frames import ranges
 from iotdb_cluster.storage.columns.runs import Positions
@@ -67,6 +68,8 @@ class Members(NamedTuple):
     """
 
     of_sample: Mapping[str, Sequence[str]]
+    conditions: Mapping[str, ScanCondition]
+    """For some samples, a condition that the rows of their devices must meet in addition to the common one."""
     keeps_apart: bool = False
 
 

@@ -3,7 +3,7 @@
 The operators carry this choice out, and EXPLAIN shows it.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from enum import Enum, auto
 
 from iotdb_cluster.server.query.aggregate.aggregate_plan import AggregatePlan
@@ -17,6 +17,7 @@ from iotdb_cluster.server.query.predicates import PointFilters, Predicate, teste
 from iotdb_cluster.server.query.scan.aggregate_source import END_VALUES, AggregateSource, cheapest_source
 from iotdb_cluster.server.query.scan.scan_conditions import scan_condition
 from iotdb_cluster.server.query.scan.sources import Sources
+from iotdb_cluster.server.query.selection import KnownSeries
 from iotdb_cluster.storage.columns.blocks import ColumnKey
 from iotdb_cluster.storage.columns.filters import is_time_range, time_bounds
 from iotdb_cluster.types.devices import SCAN_MAX_TESTS, PartialFunction
@@ -63,7 +64,12 @@ def can_scan_aggregates(plan: AggregatePlan, condition: Predicate | None, *, spa
     tested = tested_positions(condition)
     if tested and len({split_series(plan.series[at].path)[0] for at in tested.union(plan.wanted)}) > 1:
         return False
-    scanned = scan_condition(condition, plan.series)
+    return can_scan_condition(condition, plan.series, spare_tests=spare_tests)
+
+
+def can_scan_condition(condition: Predicate | None, series: Sequence[KnownSeries], *, spare_tests: int = 1) -> bool:
+    """Tell whether scans can test the whole of a condition on `series`, if it tests the device that they read."""
+    scanned = scan_condition(condition, series)
     is_short = len(scanned.spans) <= _MOST_SPANS and scanned.test_count + spare_tests <= SCAN_MAX_TESTS
     return scanned.is_whole and is_short
 

@@ -11,14 +11,18 @@ cells cover.
 
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager
-from itertools import islice
+from dataclasses import replace
+from functools import cached_property
+from itertools import accumulate, chain, pairwise, repeat
 from typing import NamedTuple
 
 import numpy as np
 
 from iotdb_cluster.pending import gather
 from iotdb_cluster.server.query.aggregate.aggregate_plan import AggregatePlan
-from iotdb_cluster.server.query.aggregate.aggregate_scan import aggregate_once
+from iotdb_cluster.server.query.aggregate.aggregate_scan import aggregate_once, class_aggregator
+from iotdb_cluster.server.query.aggregate.scan_plan import Members
+from iotdb_cluster.server.query.context import QueryContext
 from iotdb_cluster.server.query.functions.cells import CellRuns, Cells, QueryRange
 from iotdb_cluster.server.query.functions.held_values import AFTER, BEFORE, HeldValues, PointRefused
 from iotdb_cluster.server.query.functions.options import ExpressionRefused
@@ -27,22 +31,24 @@ from iotdb_cluster.server.query.functions.sql_types import stored_as
 from iotdb_cluster.server.query.functions.weighted import Formula
 from iotdb_cluster.server.query.functions.windows import Grid, Groups
 from iotdb_cluster.server.query.predicates import time_range
-from iotdb_cluster.server.query.rows import empty_column
+from iotdb_cluster.server.query.rows import concat_columns, empty_column
 from iotdb_cluster.server.query.scan.devices import DeviceCursor
+from iotdb_cluster.server.query.scan.slot_checks import owners_of
 from iotdb_cluster.server.query.scan.sources import Sources
 from iotdb_cluster.server.query.selection import KnownSeries
 from iotdb_cluster.storage.columns.blocks import ColumnKey
 from iotdb_cluster.storage.columns.device_pages import DevicePage
-from iotdb_cluster.storage.columns.frames import Column
-from iotdb_cluster.storage.columns.runs import Positions
+from iotdb_cluster.storage.columns.frames import Column, ranges
+from iotdb_cluster.storage.columns.numbering import numbered
+from iotdb_cluster.storage.columns.runs import Positions, equal_numbers
 from iotdb_cluster.storage.columns.series_table import SeriesTable
 from iotdb_cluster.storage.columns.widening import check_no_wider
 from iotdb_cluster.storage.timeseries.read.last_points import LastPoints
 from iotdb_cluster.storage.timeseries.read.ordered_chunks import OrderedChunks
 from iotdb_cluster.types.devices import DeviceScan, RowChoice
 from iotdb_cluster.types.formats import Feature
-from iotdb_cluster.types.identity import GroupId
-from iotdb_cluster.types.paths import split_series
+from iotdb_cluster.types.identity import META_GROUP, GroupId
+from iotdb_cluster.types.paths import series_path, split_series
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.schema import DataType
 
@@ -71,41 +77,128 @@ class WeightedCall(NamedTuple):
     formula: Formula
 
 
+class CallOfDevices(NamedTuple):
+    """A call that names the series of a sample, and the devices for whose series of that name it is computed."""
+
+    call: WeightedCall
+    devices: Sequence[str]
+
+
+class _Piece(NamedTuple):
+    """A call for a few devices, with the data group of each. `series` is that of the first device."""
+
+    series: KnownSeries
+    formula: Formula
+    devices: Sequence[str]
+    groups: Sequence[GroupId]
+
+
 class WeightedAggregator:
     """Computes the time-weighted aggregates of one query."""
 
     def __init__(self, sources: Sources, within: QueryRange, *, is_left_open: bool) -> None:
         self._sources = sources
+        self._state = sources.node.cluster.ready_state()
         self._within = within
         self._is_left_open = is_left_open
 
     async def columns(self, calls: Sequence[WeightedCall], windows: Groups) -> list[Column]:
         """Return a column for each call, with its results in the given windows."""
-        if self._within.is_empty or windows.first > self._within.last + 1:
+        pieces = [_Piece(series, formula, [split_series(series.path)[0]], [series.group]) for series, formula in calls]
+        cells = self._cells_of(windows)
+        if cells is None:
             return [empty_column(windows.count, DataType.DOUBLE)] * len(calls)
-        if not all(map(self._sources.is_local, {call.series.group for call in calls})):
+        return await self._columns_of(pieces, cells)
+
+    async def columns_of_devices(self, calls: Sequence[CallOfDevices], windows: Groups) -> list[Column]:
+        """Return a column for each call, with all windows of its first device, then those of the second, and so on.
+
+        Two calls must have either the same list of devices, or no device in common.
+        """
+        cells = self._cells_of(windows)
+        if cells is None:
+            return [empty_column(windows.count * len(call.devices), DataType.DOUBLE) for call in calls]
+        groups = {devices[0]: devices for _, devices in calls}
+        groups_of = {
+            first: [each or META_GROUP for each in owners_of(self._state, own)] for first, own in groups.items()
+        }
+        pieces = [list(_pieces_of(call, groups_of[call.devices[0]], _most_series(cells))) for call in calls]
+        columns = iter(await self._columns_of(list(chain.from_iterable(pieces)), cells))
+        return [concat_columns([next(columns) for _ in of_call]) for of_call in pieces]
+
+    def _cells_of(self, windows: Groups) -> Cells | None:
+        """Return the cells of some windows, or None if the windows have no time in the query's range."""
+        if self._within.is_empty or windows.first > self._within.last + 1:
+            return None
+        return Cells(windows, self._within, is_left_open=self._is_left_open)
+
+    async def _columns_of(self, pieces: Sequence[_Piece], cells: Cells) -> list[Column]:
+        if not all(map(self._sources.is_local, set(chain.from_iterable(piece.groups for piece in pieces)))):
             self._sources.node.cluster.state.require(Feature.DEVICE_SCANS)
-        cells = Cells(windows, self._within, is_left_open=self._is_left_open)
         # Calls that differ only in their spelling are computed once.
-        numbers_of_calls: dict[tuple[str, Formula], int] = {}
-        firsts = [numbers_of_calls.setdefault((call.series.path, call.formula), at) for at, call in enumerate(calls)]
+        numbers: dict[tuple[str, Formula], int] = {}
+        firsts = [numbers.setdefault((piece.series.path, piece.formula), at) for at, piece in enumerate(pieces)]
         # The series of a device stay together, because they share their rows.
-        waiting = iter(sorted(numbers_of_calls.values(), key=lambda number: calls[number].series.path))
-        found: dict[int, Column] = {}
-        while numbers := list(islice(waiting, max(1, BATCH_CELLS // cells.count))):
-            batch = _Batch(self._sources, [calls[number] for number in numbers], cells)
-            found.update(zip(numbers, await batch.columns(has_end=self._within.has_end), strict=True))
-        return [found[number] for number in firsts]
+        distinct = sorted(numbers.values(), key=lambda number: pieces[number].series.path)
+        columns: dict[int, Column] = {}
+        for some in _in_batches(distinct, pieces, _most_series(cells)):
+            batch = _Batch(self._sources, [pieces[number] for number in some], cells)
+            columns.update(zip(some, await batch.columns(has_end=self._within.has_end), strict=True))
+        return [columns[number] for number in firsts]
 
 
-class _Table(NamedTuple):
+def _most_series(cells: Cells) -> int:
+    return max(1, BATCH_CELLS // cells.count)
+
+
+def _pieces_of(call: CallOfDevices, groups: Sequence[GroupId], most: int) -> Iterator[_Piece]:
+    """Divide the devices of a call into pieces of at most `most` devices."""
+    (sample, formula), devices = call
+    for low in range(0, len(devices), most):
+        schema = replace(sample.schema, path=series_path(devices[low], split_series(sample.path)[1]))
+        yield _Piece(KnownSeries(schema, groups[low]), formula, devices[low : low + most], groups[low : low + most])
+
+
+def _in_batches(numbers: Sequence[int], pieces: Sequence[_Piece], most: int) -> Iterator[list[int]]:
+    """Divide the pieces with these numbers into batches of at most `most` series."""
+    batch: list[int] = []
+    series_count = 0
+    for number in numbers:
+        if batch and series_count + len(pieces[number].devices) > most:
+            yield batch
+            batch = []
+            series_count = 0
+        batch.append(number)
+        series_count += len(pieces[number].devices)
+    if batch:
+        yield batch
+
+
+class _Table:
     """The running state of a batch's time-weighted calls that have the same formula, and so differ only in series.
 
-    `calls` has, for each row of `values`, the position of its call in the batch.
+    `values` has a row for each device of each piece.
     """
 
-    values: HeldValues
-    calls: Positions
+    def __init__(self, pieces: Sequence[_Piece], cells: Cells, context: QueryContext) -> None:
+        self.pieces = pieces
+        self.starts = list(accumulate([len(piece.devices) for piece in pieces], initial=0))
+        """The first row of each piece, followed by the number of rows."""
+        self.devices = list(chain.from_iterable(piece.devices for piece in pieces))
+        self.groups = np.array(list(chain.from_iterable(piece.groups for piece in pieces)), np.int64)
+        names = [repeat(split_series(piece.series.path)[1], len(piece.devices)) for piece in pieces]
+        self.measurements = list(chain.from_iterable(names))
+        self.data_type = stored_as(pieces[0].formula.series_kind)
+        self.values = HeldValues(pieces[0].formula, len(self.devices), cells, context.precision, context.rise_gap)
+
+    def path(self, row: int) -> str:
+        return series_path(self.devices[row], self.measurements[row])
+
+    @cached_property
+    def series(self) -> SeriesTable:
+        devices, device_of = numbered(self.devices)
+        names, key_of = numbered(self.measurements)
+        return SeriesTable(devices, [(name, self.data_type) for name in names], device_of, key_of)
 
 
 _Feed = tuple[ColumnKey, int]
@@ -118,58 +211,54 @@ class _Batch:
     It is small enough that the state of all calls, for all intervals between window borders, fits into memory.
     """
 
-    def __init__(self, sources: Sources, calls: Sequence[WeightedCall], cells: Cells) -> None:
+    def __init__(self, sources: Sources, pieces: Sequence[_Piece], cells: Cells) -> None:
         self._sources = sources
-        self._calls = calls
         self._cells = cells
         self._first, self._last = int(cells.firsts[0]), int(cells.firsts[-1]) - 1
         """The first and the last timestamp that a point in the cells can have."""
         by_formula: dict[Formula, list[int]] = {}
-        for position, call in enumerate(calls):
-            by_formula.setdefault(call.formula, []).append(position)
-        self._places = [split_series(call.series.path) for call in calls]
-        """The device and the measurement of each call."""
-        context = sources.context
-        self._tables = [
-            _Table(HeldValues(formula, len(own), cells, context.precision, context.rise_gap), np.array(own))
-            for formula, own in by_formula.items()
-        ]
+        for position, piece in enumerate(pieces):
+            by_formula.setdefault(piece.formula, []).append(position)
+        self._positions = list(by_formula.values())
+        """For each table, the positions of its pieces in the batch."""
+        self._tables = [_Table([pieces[at] for at in own], cells, sources.context) for own in self._positions]
 
     async def columns(self, *, has_end: bool) -> list[Column]:
-        found: dict[int, Column] = {}
-        for feeds, rows_of_devices in self._similar_devices().items():
-            devices, rows = list(rows_of_devices), np.array(list(rows_of_devices.values()))
+        """Return a column for each piece."""
+        for feeds, rows in self._similar_devices().items():
+            devices = list(map(self._tables[feeds[0][1]].devices.__getitem__, rows[:, 0].tolist()))
             left = self._read_local(feeds, devices, rows)
             await self._scan(feeds, [devices[at] for at in left], rows[left])
-        for table in self._tables:
+        found: dict[int, Column] = {}
+        for table, positions in zip(self._tables, self._positions, strict=True):
             await self._find_previous(table)
             if table.values.formula.holding.is_linear:
                 await self._find_next(table)
             with self._naming_series(table):
-                found.update(zip(table.calls.tolist(), table.values.results(has_end=has_end), strict=True))
+                results = table.values.results(has_end=has_end)
+            window_count = len(results.values) // len(table.devices)
+            for position, (low, high) in zip(positions, pairwise(table.starts), strict=True):
+                found[position] = results.slice(low * window_count, high * window_count)
             self._report(table)
-        return [found[position] for position in range(len(self._calls))]
+        return [found[position] for position in range(len(found))]
 
     def _report(self, table: _Table) -> None:
-        context, series = self._sources.context, self._series_of(table)
+        context = self._sources.context
         for assumption, row, first, last in table.values.assumptions():
-            context.assumptions.add(assumption, series[row].path, first, last)
+            context.assumptions.add(assumption, table.path(row), first, last)
         if table.values.is_counter and context.rise_gap is not None:
             is_found, times = table.values.previous_times
             for row in np.flatnonzero(is_found).tolist():
-                context.assumptions.add_base(series[row].path, table.values.formula.argument, int(times[row]))
+                context.assumptions.add_base(table.path(row), table.values.formula.argument, int(times[row]))
 
     @contextmanager
     def _naming_series(self, table: _Table) -> Iterator[None]:
         try:
             yield
         except PointRefused as refusal:
-            series, formula = self._calls[table.calls[refusal.row]]
-            path = formula.rules.path_text(series.path)
+            formula = table.values.formula
+            path = formula.rules.path_text(table.path(refusal.row))
             raise ExpressionRefused(f"{formula.function} of {path[:200]}: {refusal}") from None
-
-    def _series_of(self, table: _Table) -> list[KnownSeries]:
-        return [self._calls[position].series for position in table.calls.tolist()]
 
     # ---- the points next to the range
 
@@ -202,9 +291,7 @@ class _Batch:
                 length *= _SEARCH_GROWTH
 
     async def _add_last_points(self, table: _Table, wanted: Positions, first: int, last: int) -> LastPoints:
-        data_type = stored_as(table.values.formula.series_kind)
-        points = LastPoints(_series_table([self._places[position] for position in table.calls.tolist()], data_type))
-        groups = np.array([each.group for each in self._series_of(table)])[wanted]
+        points, groups = LastPoints(table.series), table.groups[wanted]
         searches = [
             self._sources.find_last_points(GroupId(group), points, wanted[groups == group], first, last)
             for group in np.unique(groups).tolist()
@@ -212,18 +299,17 @@ class _Batch:
         await gather(searches)
         (rows,) = points.is_found.nonzero()
         if len(rows):
-            values = points.values[data_type]
+            values = points.values[table.data_type]
             with self._naming_series(table):
                 table.values.add_neighbours(BEFORE, rows, points.times[rows], values[rows])
         return points
 
     async def _add_earlier_points(self, table: _Table, rows: Positions, first: int, last: int) -> None:
         """Add all points from `first` to `last` as candidates for the last point before the range."""
-        data_type = stored_as(table.values.formula.series_kind)
+        data_type = table.data_type
         by_name: dict[str, dict[str, int]] = {}
         for row in rows.tolist():
-            device, name = self._places[table.calls[row]]
-            by_name.setdefault(name, {})[device] = row
+            by_name.setdefault(table.measurements[row], {})[table.devices[row]] = row
         for name, by_device in by_name.items():
             row_of_device = np.array(list(by_device.values()))
             scan = DeviceScan(list(by_device), frozenset({name}), first, last, RowChoice.WITH_VALUES)
@@ -243,38 +329,43 @@ class _Batch:
     async def _find_next(self, table: _Table) -> None:
         first = self._last + 1
         last = min(GREATEST_TIME, int(self._cells.edges[-1]) + table.values.max_gap)
-        plan = AggregatePlan.of_each(self._series_of(table), Function.FIRST_VALUE)
-        found = await aggregate_once(self._sources, plan, time_range(first, last), Grid(1))
-        points = [
-            (row, each.together.min_time[each.number], each.together.partials["first"][each.number])
-            for row, each in found.items()
-            if each.together.count[each.number]
-        ]
-        if points:
-            rows, times, values = map(np.array, zip(*points, strict=True))
-            with self._naming_series(table):
-                table.values.add_neighbours(AFTER, rows, times, values)
+        plan = AggregatePlan.of_each([piece.series for piece in table.pieces], Function.FIRST_VALUE)
+        if len(table.pieces) == len(table.devices):
+            found = await aggregate_once(self._sources, plan, time_range(first, last), Grid(1))
+        else:
+            members = Members({piece.devices[0]: piece.devices for piece in table.pieces}, {}, keeps_apart=True)
+            aggregator = class_aggregator(self._sources.finder, members, plan, time_range(first, last))
+            found = await aggregator.aggregate(Grid(1))
+        of_pieces = [found[position].alone for position in range(len(table.pieces))]
+        (rows,) = np.concatenate([partials.count for partials in of_pieces]).nonzero()
+        times = np.concatenate([partials.min_time for partials in of_pieces])
+        values = np.concatenate([partials.partials["first"] for partials in of_pieces])
+        with self._naming_series(table):
+            table.values.add_neighbours(AFTER, rows, times[rows], values[rows])
 
     # ---- the points in the range
 
-    def _similar_devices(self) -> dict[tuple[_Feed, ...], dict[str, list[int]]]:
+    def _similar_devices(self) -> dict[tuple[_Feed, ...], Positions]:
         """Group the devices by their feeds, so that one scan can read each group.
 
-        A feed is a measurement and the `_Table` that takes its points. Within a group, each device maps to its row
-        number in the table of each feed.
+        A feed is a measurement and the `_Table` that takes its points. A group is given as a matrix that has, for each
+        of its devices and each feed, the device's row in the table of that feed.
         """
-        of_device: dict[str, list[tuple[_Feed, int]]] = {}
+        of_devices: dict[tuple[str, int], list[tuple[_Feed, int]]] = {}
         for number, table in enumerate(self._tables):
-            data_type = stored_as(table.values.formula.series_kind)
-            for row, position in enumerate(table.calls.tolist()):
-                device, name = self._places[position]
-                of_device.setdefault(device, []).append((((name, data_type), number), row))
-        found: dict[tuple[_Feed, ...], dict[str, list[int]]] = {}
-        for device, own in of_device.items():
+            for piece, start in zip(table.pieces, table.starts, strict=False):
+                feed = (table.measurements[start], table.data_type), number
+                of_devices.setdefault((piece.devices[0], len(piece.devices)), []).append((feed, start))
+        first_rows: dict[tuple[_Feed, ...], list[tuple[int, ...]]] = {}
+        for (_, count), own in of_devices.items():
             own.sort(key=lambda pair: pair[0][0][0])
             for low in range(0, len(own), _SCAN_COLUMNS):
-                feeds, rows = zip(*own[low : low + _SCAN_COLUMNS], strict=True)
-                found.setdefault(feeds, {})[device] = list(rows)
+                feeds, starts = zip(*own[low : low + _SCAN_COLUMNS], strict=True)
+                first_rows.setdefault(feeds, []).append((count, *starts))
+        found = {}
+        for feeds, pieces in first_rows.items():
+            counts, *of_feeds = np.array(pieces).T
+            found[feeds] = np.column_stack([ranges(starts_of_feed, counts) for starts_of_feed in of_feeds])
         return found
 
     def _read_local(self, feeds: Sequence[_Feed], devices: Sequence[str], rows: Positions) -> list[int]:
@@ -282,15 +373,16 @@ class _Batch:
 
         Returns the positions of the other devices, which need `_scan`.
         """
-        positions = {device: at for at, device in enumerate(devices)}
-        by_group: dict[GroupId, list[str]] = {}
-        for device, call in zip(devices, self._tables[feeds[0][1]].calls[rows[:, 0]].tolist(), strict=True):
-            by_group.setdefault(self._calls[call].series.group, []).append(device)
-        local = {group: own for group, own in by_group.items() if self._sources.is_local(group)}
+        positions = dict(zip(devices, range(len(devices)), strict=True))
+        local = {
+            GroupId(group): list(map(devices.__getitem__, own.tolist()))
+            for group, own in equal_numbers(self._tables[feeds[0][1]].groups[rows[:, 0]])
+            if self._sources.is_local(GroupId(group))
+        }
         is_read = np.zeros(len(devices), np.bool_)
         with ExitStack() as stack:
             for reader in [stack.enter_context(closing(each)) for each in self._sources.open_devices(local)]:
-                own = np.array([positions[device] for device in reader.devices])
+                own = np.fromiter(map(positions.__getitem__, reader.devices), np.int64)
                 for key, _ in feeds:
                     reader.widened.check_current(key, reader.devices)
                 reader.timeline.choose_measurements(name for (name, _), _ in feeds)
@@ -334,12 +426,3 @@ class _Batch:
                 )
             with self._naming_series(self._tables[number]):
                 self._tables[number].values.add(rows[:, place], runs, values)
-
-
-def _series_table(places: Sequence[tuple[str, str]], data_type: DataType) -> SeriesTable:
-    """Build a `SeriesTable` from pairs of device and measurement that all have one type."""
-    devices: dict[str, int] = {}
-    names: dict[str, int] = {}
-    device_of = np.array([devices.setdefault(device, len(devices)) for device, _ in places], np.int64)
-    key_of = np.array([names.setdefault(name, len(names)) for _, name in places], np.int64)
-    return SeriesTable(list(devices), [(name, data_type) for name in names], device_of, key_of)

@@ -40,6 +40,11 @@ _BY_ANOTHER = frozenset({"max_by", "min_by"})
 STANDARD = frozenset(Function)
 AGGREGATES = STANDARD | {"mode", "count_if", "time_duration", "count_time", *_BY_ANOTHER, *_MOMENTS, *WEIGHTED}
 """The names of all aggregate functions."""
+MERGEABLE = STANDARD - {Function.FIRST_VALUE, Function.LAST_VALUE} | {"time_duration", *_MOMENTS}
+"""The functions whose result for several series does not depend on the order of the series, and that keep no rows.
+
+`first_value` is not among them: if several series have a point at the same time, the first series must win.
+"""
 
 _PICKED = frozenset({"min_value", "max_value", "first_value", "last_value", "extreme", "mode", *_BY_ANOTHER})
 _ORDERED: frozenset[SqlType] = NUMBERS | {LogicalType.STRING, LogicalType.DATE, LogicalType.TIMESTAMP}

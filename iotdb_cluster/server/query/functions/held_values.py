@@ -165,8 +165,11 @@ class HeldValues:
         for table in (self._first, self._last):
             table.put((rows[kept], side), points.take(kept))
 
-    def results(self, *, has_end: bool) -> list[Column]:
-        """Return a column for each series, with a row for each window. A range without an end has one window."""
+    def results(self, *, has_end: bool) -> Column:
+        """Return the results in all windows for the first series, then those for the second one, and so on.
+
+        A range without an end has one window.
+        """
         with np.errstate(over="ignore", invalid="ignore"):
             amounts, held = map(self._cells.by_window, self._of_cells())
             valid = held > 0
@@ -179,7 +182,7 @@ class HeldValues:
                 amounts /= np.where(valid, held, 1) if self.formula.function is Weighted.AVG else self._unit
                 if not has_end:
                     self._note_long_tails(held[:, 0])
-        return list(map(Column, amounts, [None] * len(amounts) if valid.all() else valid))
+        return Column(amounts.ravel(), None if valid.all() else valid.ravel())
 
     def assumptions(self) -> Iterator[tuple[Assumption, int, int, int]]:
         """Yield each `Assumption` behind the `results`, with the series' row and the first and last affected time."""

@@ -6,33 +6,32 @@ If possible, points are aggregated where they are stored, and for many scopes at
 from collections.abc import Iterator, Sequence
 from contextlib import closing
 from dataclasses import replace
-from functools import lru_cache, partial
-from itertools import groupby, islice, product, repeat
+from functools import partial
+from itertools import chain, groupby, islice, repeat
 
 import numpy as np
 
-from iotdb_cluster.server.query.aggregate.aggregate_scan import aggregator_of, class_aggregator
+from iotdb_cluster.server.query.aggregate.aggregate_scan import aggregator_of
 from iotdb_cluster.server.query.aggregate.operators import (
-    AggregatorFor,
+    Feed,
     Input,
     aggregate_rows,
     combine_aggregates,
     window_steps,
 )
-from iotdb_cluster.server.query.aggregate.scan_plan import Members
 from iotdb_cluster.server.query.aggregate.source_choice import can_scan, has_many_series, uses_partial_aggregates
 from iotdb_cluster.server.query.aggregate.weighted import WeightedAggregator
-from iotdb_cluster.server.query.functions.aggregates import arguments_of
 from iotdb_cluster.server.query.functions.calendar import Calendar
 from iotdb_cluster.server.query.functions.evaluation import Batch, needs_all_rows
 from iotdb_cluster.server.query.functions.groups import kept_rows, row_groups
 from iotdb_cluster.server.query.functions.options import flag
-from iotdb_cluster.server.query.functions.sql_types import ARITHMETIC, kind_of, stored_as
+from iotdb_cluster.server.query.functions.sql_types import kind_of, stored_as
 from iotdb_cluster.server.query.functions.windows import Grid, Groups
 from iotdb_cluster.server.query.operators.evaluate import filter_rows
 from iotdb_cluster.server.query.operators.sort import materialize
 from iotdb_cluster.server.query.operators.streams import Computed, Concat, RowStream, SharedRows, all_rows, in_memory
-from iotdb_cluster.server.query.plan.scopes import BoundQuery, Scope
+from iotdb_cluster.server.query.plan.merged_classes import MergedClasses
+from iotdb_cluster.server.query.plan.scopes import BoundQuery, Scope, joined_scope
 from iotdb_cluster.server.query.plan.weighted_clauses import range_of
 from iotdb_cluster.server.query.predicates import Predicate, all_of, time_range
 from iotdb_cluster.server.query.rows import DataTypes, Rows, empty_rows
@@ -41,14 +40,11 @@ from iotdb_cluster.server.query.scan.row_scan import scan_rows
 from iotdb_cluster.server.query.scan.scan_conditions import scan_condition
 from iotdb_cluster.server.query.scan.sources import Sources
 from iotdb_cluster.server.query.selection import BOUND_MATCHES
-from iotdb_cluster.sql.expressions import Call, Expression, Path, merged_in, parts_of, paths_in, replaced
+from iotdb_cluster.sql.expressions import paths_in
 from iotdb_cluster.sql.tree import Grouping, TimeGroups
 from iotdb_cluster.storage.columns.frames import Column
 from iotdb_cluster.types.paths import split_series
 from iotdb_cluster.types.schema import DataType
-
-_NULL_IF_NULL = ARITHMETIC | {"negative", "abs", "cast"}
-"""Some of the functions whose result is null if any argument is null."""
 
 _CELLS_TOGETHER = 131_072
 """The maximum number of windows times columns when several scopes, such as devices, are aggregated at once.
@@ -58,8 +54,6 @@ All their results wait in memory.
 
 _SERIES_TOGETHER = 16
 """The approximate number of series that are open at once when rows are aggregated. Each holds a batch in memory."""
-
-_Feed = tuple[int, Sequence[Expression]]
 
 
 def filtered_rows(scope: Scope, times: Predicate | None, sources: Sources, limit: int | None = None) -> RowStream:
@@ -86,21 +80,21 @@ class AggregatePlanner:
         self._grouping = grouping = bound.query.grouping
         self._context = context = sources.context
         self._sources = sources
-        self._merged = None if bound.classes is None or bound.query.by_device else bound.classes
-        """The classes of similar devices, if GROUP BY LEVEL or TAGS was bound to only one sample device of each class.
-
-        The results of all devices of a class are then merged. This is None with ALIGN BY DEVICE, where a device that is
-        computed alone has a scope of its own.
-        """
         self.calendar = (
             Calendar(grouping, context.zone, context.precision) if isinstance(grouping, TimeGroups) else None
         )
         self._shows_last = isinstance(grouping, TimeGroups) and grouping.left_open
-        self._weighted: WeightedAggregator | None = None
+        self._merged: MergedClasses | None = None
+        """The operator for a GROUP BY LEVEL or TAGS that was bound to only one sample device of each class."""
+        if bound.classes is not None and not bound.query.by_device:
+            self._merged = MergedClasses(
+                sources.finder, bound, bound.classes, self._inputs, shows_last=self._shows_last
+            )
+        self.weighted: WeightedAggregator | None = None
         if scope := next((each for each in bound.scopes if each.weighted), None):
             present = sources.node.now() if context.present is None else context.present
             within = range_of(scope, bound.times, has_windows=self.calendar is not None).until(present)
-            self._weighted = WeightedAggregator(sources, within, is_left_open=self._shows_last)
+            self.weighted = WeightedAggregator(sources, within, is_left_open=self._shows_last)
 
     def streams(self, scopes: Sequence[Scope], offset: int, limit: int | None) -> Iterator[tuple[Scope, RowStream]]:
         """Yield each scope (independent part of the query) with a stream that has a row for each of its groups.
@@ -111,7 +105,7 @@ class AggregatePlanner:
         count = 1 if self.calendar is None else self.calendar.count
         end = count * len(scopes) if limit is None else offset + limit
         if len(scopes) == 1 and offset < min(count, end):
-            yield scopes[0], self._groups(scopes[0], range(offset, min(count, end)))
+            yield scopes[0], self._groups((scopes[0],), range(offset, min(count, end)))
             return
         chosen = (
             (scope, range(max(0, offset - at * count), min(count, end - at * count))) for at, scope in enumerate(scopes)
@@ -121,11 +115,10 @@ class AggregatePlanner:
                 continue
             for some in self._together([scope for scope, _ in run], numbers):
                 if len(some) == 1:
-                    yield some[0], self._groups(some[0], numbers)
+                    yield some[0], self._groups(some, numbers)
                     continue
-                joined = joined_scope(some)
-                shared = SharedRows(self._groups(joined, numbers))
-                end_of_group, at = len(joined.aggregates), 0
+                shared = SharedRows(self._groups(some, numbers))
+                end_of_group, at = sum(len(scope.aggregates) for scope in some), 0
                 for scope in some:
                     yield scope, shared.columns([*range(at, at + len(scope.aggregates)), end_of_group])
                     at += len(scope.aggregates)
@@ -140,7 +133,9 @@ class AggregatePlanner:
         run: list[Scope] = []
         size = 0
         for scope in scopes:
-            can_share = scope.where is None and (scope.unweighted is None or scope.unweighted.stored is not None)
+            can_share = self._merged is not None or (
+                scope.where is None and (scope.unweighted is None or scope.unweighted.stored is not None)
+            )
             # Strings have no known size, so they must not wait in memory.
             can_share = can_share and DataType.TEXT not in _types_of(scope)
             own = max(len(scope.series), len(scope.aggregates)) if can_share else most + 1
@@ -153,12 +148,16 @@ class AggregatePlanner:
 
     def of_scope(self, scope: Scope) -> RowStream:
         """Return a stream with a row of aggregates for each group, such as a window, of one scope."""
-        return self._groups(scope, range(1 if self.calendar is None else self.calendar.count))
+        return self._groups((scope,), range(1 if self.calendar is None else self.calendar.count))
 
-    def _groups(self, scope: Scope, numbers: range) -> RowStream:
+    def _groups(self, scopes: tuple[Scope, ...], numbers: range) -> RowStream:
+        """Return a stream whose rows have the aggregates of all `scopes`, for the windows with `numbers`."""
+        scope = scopes[0] if len(scopes) == 1 else joined_scope(scopes)
         if self.calendar is None and self._grouping is not None:
             return Computed(_types_of(scope), [partial(self._groups_of_rows, scope, self._grouping)])
         grids = iter([Grid(1)]) if self.calendar is None else self.calendar.grids(numbers)
+        if self._merged is not None:
+            return Computed(_types_of(scope), chain.from_iterable(map(self._merged.steps, repeat(scopes), grids)))
         others = scope.unweighted
         inputs = self._inputs(others) if others is not None and others.stored is None else None
         if self.calendar is None or self.calendar.is_regular:
@@ -171,11 +170,10 @@ class AggregatePlanner:
             return Computed(_types_of(scope), (partial(self._with_weighted, scope, each, inputs) for each in blocks))
         plan, condition = scope.pushed_calls, all_of(self._times, scope.pushed[0])
         if plan is not None and uses_partial_aggregates(self._sources.node, plan, condition, grid):
-            aggregators = self._aggregators(grid)
+            aggregators = partial(aggregator_of, self._sources, windows=grid.windows)
             return combine_aggregates(
                 aggregators, plan, condition, grid, scope.rules, self._context, shows_last=self._shows_last
             )
-        assert self._merged is None, "the rows of a sample would pass for those of its class"
         rows_of = partial(aggregate_rows, inputs or self._inputs(scope), scope.aggregates, scope.rules, self._context)
 
         async def of_block(block: Grid) -> Rows:
@@ -183,18 +181,13 @@ class AggregatePlanner:
 
         return Computed(_types_of(scope), window_steps(self._context, grid, len(scope.aggregates), of_block))
 
-    def _aggregators(self, grid: Grid) -> AggregatorFor:
-        if self._merged is None:
-            return partial(aggregator_of, self._sources, windows=grid.windows)
-        return partial(class_aggregator, self._sources.finder, Members(self._merged.members))
-
     async def _with_weighted(self, scope: Scope, block: Grid, inputs: Sequence[Input] | None) -> Rows:
         """Compute a block of windows for a scope with time-weighted aggregates.
 
         Its other aggregates are computed in the usual way.
         """
-        assert self._weighted is not None, "the planner has seen the scope"
-        found = await self._weighted.columns(list(scope.weighted.values()), Groups.of(block))
+        assert self.weighted is not None, "the planner has seen the scope"
+        found = await self.weighted.columns(list(scope.weighted.values()), Groups.of(block))
         weighted, lasts = dict(zip(scope.weighted, found, strict=True)), block.lasts()
         others: Iterator[Column] = iter(())
         if scope.unweighted is not None:
@@ -215,7 +208,7 @@ class AggregatePlanner:
             groups = Groups(rows.times[positions.starts], rows.times[positions.lasts])
             if not groups.count:
                 return empty_rows(_types_of(scope))
-            inputs = [Input(lambda *_: in_memory(rows, everything.data_types), scope.layout, _feeds(scope))]
+            inputs = [Input(lambda *_: in_memory(rows, everything.data_types), scope.layout, scope.feeds)]
             return await aggregate_rows(inputs, scope.aggregates, scope.rules, self._context, groups, groups.starts)
 
     def _all_rows(self, scope: Scope) -> RowStream:
@@ -229,11 +222,11 @@ class AggregatePlanner:
         """
         if scope.devices:
             return [each for device in scope.devices for each in self._inputs(device)]
-        feeds = _feeds(scope)
+        feeds = scope.feeds
         if needs_all_rows(scope.where, *scope.aggregates):
             shared = SharedRows(self._all_rows(scope))
             return [Input(lambda *_: shared.columns(range(len(scope.series))), scope.layout, feeds)]
-        if scope.where is not None or not all(_ignores_other_rows(arguments) for _, arguments in feeds):
+        if scope.where is not None or not scope.ignores_other_rows:
             return [Input(partial(self._between, scope), scope.layout, feeds)]
         known = {series.path: series for series in scope.series}
         inputs: list[Input] = []
@@ -270,31 +263,16 @@ def _types_of(scope: Scope) -> DataTypes:
     return (*[stored_as(scope.kinds[call]) for call in scope.aggregates], DataType.INT64)
 
 
-def _feeds(scope: Scope) -> list[_Feed]:
-    """Return the index and the arguments of each aggregate call of a scope.
-
-    A call on series that GROUP BY LEVEL or TAGS merges appears once for each of these series, or for each combination
-    of them if the call has several merged arguments. Only `count_time` always appears once.
-    """
-    feeds: list[_Feed] = []
-    for number, call in enumerate(scope.aggregates):
-        merged = merged_in(call) if call.name != "count_time" else []
-        for chosen in product(*[map(Path, each.paths) for each in merged]):
-            series = dict(zip(merged, chosen, strict=True))
-            feeds.append((number, [replaced(each, series) for each in arguments_of(call)]))
-    return feeds
-
-
-def _divided_feeds(scope: Scope, feeds: Sequence[_Feed]) -> Iterator[tuple[list[str], list[_Feed]]]:
+def _divided_feeds(scope: Scope, feeds: Sequence[Feed]) -> Iterator[tuple[list[str], list[Feed]]]:
     """Divide aggregate calls (`feeds`) into lists whose series are read together, and yield each with their paths."""
-    of_paths: dict[tuple[str, ...], list[_Feed]] = {}
-    of_devices: dict[frozenset[str], list[_Feed]] = {}
-    for number, arguments in feeds:
-        paths = tuple(paths_in(*arguments))
-        if flag(scope.aggregates[number], "ignoreNull", default=True):
-            of_paths.setdefault(paths, []).append((number, arguments))
+    of_paths: dict[tuple[str, ...], list[Feed]] = {}
+    of_devices: dict[frozenset[str], list[Feed]] = {}
+    for feed in feeds:
+        paths = tuple(paths_in(*feed.arguments))
+        if flag(scope.aggregates[feed.call], "ignoreNull", default=True):
+            of_paths.setdefault(paths, []).append(feed)
         else:
-            of_devices.setdefault(frozenset(split_series(path)[0] for path in paths), []).append((number, arguments))
+            of_devices.setdefault(frozenset(split_series(path)[0] for path in paths), []).append(feed)
     # Series of one device mostly have the same times, so their rows are joined at no cost.
     for _, run in groupby(of_paths, key=lambda paths: split_series(paths[0])[0]):
         while some := list(islice(run, _SERIES_TOGETHER)):
@@ -306,21 +284,3 @@ def _divided_feeds(scope: Scope, feeds: Sequence[_Feed]) -> Iterator[tuple[list[
         paths_of.setdefault(split_series(series.path)[0], []).append(series.path)
     for devices, own in of_devices.items():
         yield list(dict.fromkeys(path for device in sorted(devices) for path in paths_of[device])), own
-
-
-def _ignores_other_rows(arguments: Sequence[Expression]) -> bool:
-    """Tell whether a call is known to ignore the rows in which its own series have no value.
-
-    The last argument decides this: it must have a series, and no functions other than those in `_NULL_IF_NULL`.
-    """
-    parts = list(parts_of(arguments[-1]))
-    is_strict = all(part.name in _NULL_IF_NULL for part in parts if isinstance(part, Call))
-    return is_strict and any(isinstance(part, Path) for part in parts)
-
-
-@lru_cache(8)
-def joined_scope(scopes: tuple[Scope, ...]) -> Scope:
-    """Return one scope that has the series and the aggregates of all the given scopes."""
-    series = tuple([each for scope in scopes for each in scope.series])
-    kinds = {name: kind for scope in scopes for name, kind in scope.kinds.items()}
-    return Scope(scopes[0].rules, (), series, kinds, (), tuple([call for each in scopes for call in each.aggregates]))

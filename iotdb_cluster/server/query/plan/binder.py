@@ -98,11 +98,13 @@ class Binder:
     Raises `ExpressionRefused` if it is invalid.
 
     Clients repeat statements with other time ranges. So the conditions on time are set aside, and the binding of the
-    rest is cached.
+    rest is cached. With `has_samples`, each device of the catalog may stand for several. Such bindings need a cache of
+    their own.
     """
 
-    def __init__(self, query: Query, rules: Rules, cache: "StatementCache") -> None:
+    def __init__(self, query: Query, rules: Rules, cache: "StatementCache", *, has_samples: bool = False) -> None:
         self._query = query
+        self._has_samples = has_samples
         self._cache = cache
         self.times, where = without_times(query.where, rules)
         grouping = _ANY_WINDOWS if isinstance(query.grouping, TimeGroups) else query.grouping
@@ -148,7 +150,7 @@ class Binder:
         else:
             query, rules = self._key
             check_matches(sum([len(catalog[each]) * uses for each, uses in self._shape.patterns.items()]))
-            found = _QueryBinder(query, catalog, rules).bound()
+            found = _QueryBinder(query, catalog, rules).bound(has_samples=self._has_samples)
             if not all(catalog.values()):
                 found = replace(found, unmatched=_unmatched(query, catalog))
             characters = query.characters or sum(map(len, self.patterns))  # Some calls have paths, but no text.
@@ -261,13 +263,13 @@ def _devices_of(query: Query, catalog: Catalog) -> list[str]:
 
 
 class _QueryBinder(ScopeBinder):
-    def bound(self) -> BoundQuery:
+    def bound(self, *, has_samples: bool) -> BoundQuery:
         if self.query.last:
             return self.last_points()
         if self.query.by_device:
             bound = self.by_device()
         elif self.query.tags:
-            bound = self.by_tags()
+            bound = self.by_tags(has_samples=has_samples)
         else:
             bound = self.by_time()
         if not self._items:
@@ -377,7 +379,7 @@ class _QueryBinder(ScopeBinder):
 
     # ---- GROUP BY TAGS
 
-    def by_tags(self) -> BoundQuery:
+    def by_tags(self, *, has_samples: bool) -> BoundQuery:
         query = self.query
         if query.limit or query.offset or query.series_limit or query.series_offset:
             raise ExpressionRefused("Limit or slimit are not supported yet in GROUP BY TAGS")
@@ -420,7 +422,7 @@ class _QueryBinder(ScopeBinder):
         outputs, parts = self._divided(items, groups, of_tags, names, *query.tags)
         devices = {path: {split_series(series.path)[0] for series in self.matches(path)} for path in paths}
         selected = {device for some in devices.values() for device in some}
-        is_divided = len(selected) > 1 and needs_devices_apart(query)
+        is_divided = (has_samples or len(selected) > 1) and needs_devices_apart(query)
         if is_divided and not isinstance(query.grouping, TimeGroups | None):
             raise ExpressionRefused(_TAGS_WITH_ROW_GROUPS)
         tested = ConditionSeries(cache(self._tested_series), devices)

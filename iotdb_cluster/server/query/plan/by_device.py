@@ -6,7 +6,6 @@ from dataclasses import replace
 import numpy as np
 
 from iotdb_cluster.server.query.context import BatchTooLarge
-from iotdb_cluster.server.query.functions.calendar import Calendar
 from iotdb_cluster.server.query.functions.evaluation import Batch
 from iotdb_cluster.server.query.functions.options import ExpressionRefused
 from iotdb_cluster.server.query.functions.windows import BLOCK_CELLS
@@ -14,8 +13,10 @@ from iotdb_cluster.server.query.operators.evaluate import evaluated
 from iotdb_cluster.server.query.operators.fill import fill_devices
 from iotdb_cluster.server.query.operators.sort import sorted_devices
 from iotdb_cluster.server.query.operators.streams import Computed, RowStream
+from iotdb_cluster.server.query.plan.aggregate_planner import AggregatePlanner
+from iotdb_cluster.server.query.plan.class_rows import ClassRows
 from iotdb_cluster.server.query.plan.device_scopes import DeviceScopes
-from iotdb_cluster.server.query.plan.device_sources import ClassRows, DeviceSource
+from iotdb_cluster.server.query.plan.device_sources import DeviceSource
 from iotdb_cluster.server.query.plan.row_order import RowOrder
 from iotdb_cluster.server.query.plan.scopes import BoundQuery, Scope
 from iotdb_cluster.server.query.rows import DataTypes, Rows, RowsByDevice, concat_rows, empty_rows
@@ -26,9 +27,6 @@ from iotdb_cluster.sql.tree import FillMethod
 from iotdb_cluster.storage.columns.frames import Column, ranges
 from iotdb_cluster.storage.columns.values import TIME
 from iotdb_cluster.types.devices import RowChoice, RowLimit
-
-_FEWER = 8
-"""The factor by which a batch of devices shrinks for a retry, after an expression failed or strings were too long."""
 
 
 class DeviceBatches:
@@ -42,7 +40,7 @@ class DeviceBatches:
         finder: RouteFinder,
         bound: BoundQuery,
         scopes: DeviceScopes,
-        calendar: Calendar | None,
+        aggregates: AggregatePlanner,
         order: RowOrder,
         types: DataTypes,
     ) -> None:
@@ -51,7 +49,7 @@ class DeviceBatches:
         self._scopes = scopes
         self._order = order
         self._types = types
-        self._source = DeviceSource(finder, bound, scopes, calendar)
+        self._source = DeviceSource(finder, bound, scopes, aggregates.calendar, aggregates.weighted)
         width = max(len(types), *[len(scope.aggregates) for scope in scopes.samples.values()])
         self._most = max(1, BLOCK_CELLS // (self._source.window_count * width))
         self._done = 0
@@ -80,7 +78,7 @@ class DeviceBatches:
         Only rows within the time range of the query's scans count. If there is only one scan, the rows must also meet
         its condition on values. Returns None if there are fewer rows.
         """
-        scans = self._source.scans
+        scans = self._source.reader.scans
         scan = replace(
             scans[0],
             devices=self._scopes.devices.tolist(),
@@ -106,9 +104,8 @@ class DeviceBatches:
                 batch = await self._source.read(offered)
             parts = [part._replace(rows=self._answer(part.scope, part.rows)) for part in batch.parts]
         except (ExpressionRefused, BatchTooLarge):
-            # A refusal names a sample. Smaller batches close in on the device, which then fails under its own name.
             # A device whose strings are too long is also computed alone in the end, a few windows at a time.
-            self._offers.count = (offered.stop - offered.start) // _FEWER
+            self._offers.shrink(offered.stop - offered.start)
             return empty_rows(self._types)
         self._done += batch.device_count
         self._offers.note(batch.device_count, batch.share)

@@ -7,14 +7,14 @@ to one *sample* device of each class, and that binding stands for all members of
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 
-from iotdb_cluster.server.query.aggregate.source_choice import can_scan, can_scan_aggregates
-from iotdb_cluster.server.query.functions.aggregates import AGGREGATES, STANDARD
-from iotdb_cluster.server.query.functions.partial_aggregates import Function
-from iotdb_cluster.server.query.functions.weighted import WEIGHTED
+from iotdb_cluster.server.query.aggregate.source_choice import can_scan
+from iotdb_cluster.server.query.functions.aggregates import AGGREGATES, MERGEABLE
 from iotdb_cluster.server.query.plan.binder import Binder, StatementCache
 from iotdb_cluster.server.query.plan.device_scopes import can_batch
+from iotdb_cluster.server.query.plan.merged_classes import can_merge
 from iotdb_cluster.server.query.plan.scope_binder import check_matches
 from iotdb_cluster.server.query.plan.scopes import BoundQuery
+from iotdb_cluster.server.query.plan.tag_devices import needs_devices_apart
 from iotdb_cluster.server.query.scan.catalog import CatalogReader
 from iotdb_cluster.server.query.scan.device_classes import ClassCriteria, DeviceClasses, find_classes
 from iotdb_cluster.server.query.selection import BOUND_MATCHES, Catalog
@@ -34,13 +34,6 @@ _MOST_PATTERNS = 64
 """The maximum number of patterns for which a statement is bound to sample devices only.
 
 Each pattern needs a schema listing of its own, whereas single series are found for all patterns at once.
-"""
-
-_MERGEABLE = STANDARD - {Function.FIRST_VALUE, Function.LAST_VALUE}
-"""The functions that a scan can compute when it merges the series of many similar devices into one result.
-
-`first_value` and `last_value` are excluded: if several series have a point at the same time, the first series must win,
-but a scan would take any.
 """
 
 
@@ -98,14 +91,16 @@ class ClassBinder:
         classes = await self._classes(grants)
         if classes is None:
             return None
-        binder = Binder(self._query, self._rules, self._caches.of(SampleStatements))
+        binder = Binder(self._query, self._rules, self._caches.of(SampleStatements), has_samples=True)
         catalog = seen(self._series_of(classes))
         if more := binder.device_patterns(catalog):
             catalog = {**catalog, **seen(await self._catalog.matching(more, self._rules))}
         bound = binder.bind(catalog)
         if not bound.scopes:
             return bound
-        can_stand_for_all = can_batch(self._finder, bound) if self._query.by_device else _can_merge(bound)
+        can_stand_for_all = (
+            can_batch(self._finder, bound) if self._query.by_device else all(map(can_merge, bound.scopes))
+        )
         return replace(bound, classes=classes) if can_stand_for_all else None
 
     async def _classes(self, grants: frozenset[str] | None) -> DeviceClasses | None:
@@ -128,7 +123,8 @@ class ClassBinder:
             grants=grants,
         )
         classes = await find_classes(self._finder, criteria)
-        if classes.series_count < MANY_MATCHES:
+        # GROUP BY TAGS of a single device tests the condition as a statement without tags does.
+        if classes.series_count < MANY_MATCHES or (query.tags and len(classes.devices) == 1):
             return None
         if query.by_device and rules.matches_below and _other_paths(query) and classes.has_matches_below:
             # Such a path may then mean series of other devices, which the classes know nothing of.
@@ -151,19 +147,6 @@ class ClassBinder:
         return catalog
 
 
-def _can_merge(bound: BoundQuery) -> bool:
-    """Tell whether scans can compute a GROUP BY LEVEL or TAGS that is bound to sample devices only.
-
-    Each sample stands for a class of similar devices, and a scan merges the points of all of them into one result. That
-    is impossible with a condition on values, because a scan tests each device by itself, whereas a condition on the
-    merged series applies to all devices together.
-    """
-    return all(
-        scope.where is None and scope.pushed_calls is not None and can_scan_aggregates(scope.pushed_calls, bound.times)
-        for scope in bound.scopes
-    )
-
-
 def _other_paths(query: Query) -> list[str]:
     return paths_in(query.where, query.having, query.control, *query.sort_expressions)
 
@@ -179,6 +162,15 @@ def _has_form(query: Query, rules: Rules) -> bool:
     parts = [part for each in expressions if each is not None for part in parts_of(each)]
     functions = {part.name for part in parts if isinstance(part, Call) and part.name in AGGREGATES}
     if not query.by_device:
-        return functions <= _MERGEABLE and isinstance(query.grouping, TimeGroups | None)
-    names_other_devices = rules.matches_below and any(len(nodes_of(path)) > 1 for path in _other_paths(query))
-    return functions.isdisjoint(WEIGHTED) and not names_other_devices
+        return functions <= MERGEABLE and isinstance(query.grouping, TimeGroups | None) and _has_own_series(query)
+    return not (rules.matches_below and _names_devices(_other_paths(query)))
+
+
+def _has_own_series(query: Query) -> bool:
+    """Tell whether GROUP BY TAGS tests and combines only series of the same device, if it reads its devices apart."""
+    paths = paths_in(query.where, *[item.expression for item in query.items])
+    return not (query.tags and needs_devices_apart(query) and _names_devices(paths))
+
+
+def _names_devices(paths: Sequence[str]) -> bool:
+    return any(len(nodes_of(path)) > 1 for path in paths)

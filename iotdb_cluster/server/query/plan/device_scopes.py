@@ -43,12 +43,11 @@ def can_batch(finder: RouteFinder, bound: BoundQuery) -> bool:
     """Tell whether the devices of an ALIGN BY DEVICE query can be computed many at a time.
 
     The results of each device must need only the rows of that device, and its time windows must fit into memory. The
-    cluster must support scans with conditions, and the query must have neither time-weighted aggregates nor the FILL of
-    IoTDB 0.10.
+    cluster must support scans with conditions, and the query must not have the FILL of IoTDB 0.10.
     """
     if not bound.query.by_device or bound.query.fill_at or not can_scan(finder.node):
         return False
-    if any(scope.weighted or scope.device is None for scope in bound.scopes):
+    if any(scope.device is None for scope in bound.scopes):
         return False
     return _fits_batch(bound, finder.context)
 
@@ -97,7 +96,7 @@ def _of_samples(finder: RouteFinder, bound: BoundQuery, classes: DeviceClasses) 
     keys = bound.query.order
     if keys and keys[0].by is SortBy.DEVICE:
         order = order[np.argsort(classes.labels[order], kind="stable")[:: -1 if keys[0].descending else 1]]
-    devices = np.array(classes.devices, object)[order]
+    devices = classes.device_array[order]
     class_of = classes.class_of[order]
     state = finder.node.cluster.ready_state()
 

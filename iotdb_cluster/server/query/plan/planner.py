@@ -275,7 +275,7 @@ class _Plan:
     # ---- batches of devices
 
     def _batches(self, devices: DeviceScopes, order: RowOrder, types: DataTypes) -> DeviceBatches:
-        return DeviceBatches(self._sources.finder, self._bound, devices, self._aggregates.calendar, order, types)
+        return DeviceBatches(self._sources.finder, self._bound, devices, self._aggregates, order, types)
 
     def _needs_only_edge(self, order: RowOrder) -> bool:
         """Tell whether LIMIT takes the newest or oldest rows of all devices, and these depend on no other rows."""

@@ -7,22 +7,25 @@ derived from them.
 
 from collections.abc import Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
-from functools import cached_property
+from functools import cached_property, lru_cache
+from itertools import product
 
 from iotdb_cluster.server.query.aggregate.aggregate_plan import AggregatePlan, StoredCall
+from iotdb_cluster.server.query.aggregate.operators import Feed
 from iotdb_cluster.server.query.aggregate.select_last import LastSeries
 from iotdb_cluster.server.query.aggregate.weighted import WeightedCall
-from iotdb_cluster.server.query.functions.aggregates import STANDARD, must_be_exact
+from iotdb_cluster.server.query.functions.aggregates import STANDARD, arguments_of, must_be_exact
 from iotdb_cluster.server.query.functions.evaluation import Layout, needs_all_rows
 from iotdb_cluster.server.query.functions.partial_aggregates import Function
 from iotdb_cluster.server.query.functions.scalars import SPARSE
-from iotdb_cluster.server.query.functions.sql_types import SqlType
+from iotdb_cluster.server.query.functions.sql_types import ARITHMETIC, SqlType
 from iotdb_cluster.server.query.functions.weighted import WEIGHTED, formula_of
 from iotdb_cluster.server.query.operators.evaluate import InCommonType, Output
 from iotdb_cluster.server.query.plan.pushdown import push_down
 from iotdb_cluster.server.query.predicates import Predicate, tested_positions
 from iotdb_cluster.server.query.remote.condition_bytes import MAX_DEPTH
 from iotdb_cluster.server.query.scan.device_classes import DeviceClasses
+from iotdb_cluster.server.query.scan.scan_conditions import ScanCondition, scan_condition
 from iotdb_cluster.server.query.scan.series_runs import SeriesRun, runs_of
 from iotdb_cluster.server.query.selection import KnownSeries, OutputColumn
 from iotdb_cluster.sql.expressions import (
@@ -32,8 +35,10 @@ from iotdb_cluster.sql.expressions import (
     MergedSeries,
     Path,
     depth_of,
+    merged_in,
     parts_of,
     paths_in,
+    replaced,
     with_paths,
 )
 from iotdb_cluster.sql.rules import Rules
@@ -44,6 +49,9 @@ from iotdb_cluster.types.identity import GroupId
 from iotdb_cluster.types.paths import series_path, split_series
 
 Kinds = Mapping[Expression, SqlType]
+
+_NULL_IF_NULL = ARITHMETIC | {"negative", "abs", "cast"}
+"""Some of the functions whose result is null if any argument is null."""
 
 _MAX_PUSHED_DEPTH = MAX_DEPTH - 20
 """The maximum depth of a condition that is pushed down.
@@ -137,6 +145,31 @@ class Scope:
         return found, None if is_whole else self.where
 
     @cached_property
+    def scanned_where(self) -> ScanCondition:
+        """Return the part of WHERE that a scan of the scope's device tests."""
+        return scan_condition(self.pushed[0], self.series)
+
+    @cached_property
+    def feeds(self) -> Sequence[Feed]:
+        """Return the arguments of each aggregate call.
+
+        A call on series that GROUP BY LEVEL or TAGS merges appears once for each of these series, or for each
+        combination of them if the call has several merged arguments. Only `count_time` always appears once.
+        """
+        feeds: list[Feed] = []
+        for number, call in enumerate(self.aggregates):
+            merged = merged_in(call) if call.name != "count_time" else []
+            for chosen in product(*[map(Path, each.paths) for each in merged]):
+                series = dict(zip(merged, chosen, strict=True))
+                feeds.append(Feed(number, [replaced(each, series) for each in arguments_of(call)]))
+        return feeds
+
+    @cached_property
+    def ignores_other_rows(self) -> bool:
+        """Tell whether each aggregate call is known to ignore the rows in which its own series have no value."""
+        return all(_is_null_without_series(feed.arguments[-1]) for feed in self.feeds)
+
+    @cached_property
     def layout(self) -> Layout:
         """Return the layout of the raw rows, which have a column for each series."""
         return Layout([Path(series.path) for series in self.series], self.kinds, self.rules.nan_is_greatest)
@@ -198,11 +231,17 @@ class Scope:
     def pushed_calls(self) -> AggregatePlan | None:
         """Return the plan of the aggregates if all of them follow from partial aggregates of plain series.
 
-        Returns None otherwise. It also returns None if a part of WHERE cannot be pushed down, if the scope has nested
-        `devices`, or if a call other than `count` merges series of different types.
+        Returns None otherwise. It also returns None if a part of WHERE cannot be pushed down, or if the scope has
+        nested `devices`.
         """
-        if self.pushed[1] is not None or self.devices:
-            return None
+        return None if self.pushed[1] is not None or self.devices else self.plain_calls
+
+    @cached_property
+    def plain_calls(self) -> AggregatePlan | None:
+        """Return the plan of the aggregates if they follow from partial aggregates of plain series, apart from WHERE.
+
+        Returns None otherwise, and also if a call other than `count` merges series of different types.
+        """
         places = {series.path: place for place, series in enumerate(self.series)}
         calls: list[StoredCall] = []
         for call in self.aggregates:
@@ -242,6 +281,21 @@ class Scope:
         The table has the data group of each series, and the name and the type that the result shows for it.
         """
         return LastSeries.of(runs_of(self.series), self.rules, self.aliases)
+
+
+def _is_null_without_series(argument: Expression) -> bool:
+    """Tell whether an expression has a series, and no functions other than those in `_NULL_IF_NULL`."""
+    parts = list(parts_of(argument))
+    is_strict = all(part.name in _NULL_IF_NULL for part in parts if isinstance(part, Call))
+    return is_strict and any(isinstance(part, Path) for part in parts)
+
+
+@lru_cache(8)
+def joined_scope(scopes: tuple[Scope, ...]) -> Scope:
+    """Return one scope that has the series and the aggregates of all the given scopes, and no condition."""
+    series = tuple([each for scope in scopes for each in scope.series])
+    kinds = {name: kind for scope in scopes for name, kind in scope.kinds.items()}
+    return Scope(scopes[0].rules, (), series, kinds, (), tuple([call for each in scopes for call in each.aggregates]))
 
 
 @value

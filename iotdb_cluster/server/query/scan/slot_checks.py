@@ -5,9 +5,8 @@ While a slot moves, a member may lack some of its series. Then a read must fail 
 A slot is the unit of data that a data group owns, and that can move to another group.
 """
 
-from bisect import bisect_left
 from collections.abc import Collection, Container, Iterable, Sequence
-from functools import partial
+from itertools import repeat, takewhile
 
 from iotdb_cluster.clock import Deadline
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
@@ -19,7 +18,7 @@ from iotdb_cluster.storage.slots.hashing import SLOT_COUNT, slot_of
 from iotdb_cluster.types.buckets import BUCKETS, buckets_of
 from iotdb_cluster.types.identity import GroupId, Slot
 from iotdb_cluster.types.messages.old_wording import MOVE, SLOT
-from iotdb_cluster.types.paths import is_prefix, nodes_of, split_series
+from iotdb_cluster.types.paths import nodes_of, split_series
 from iotdb_cluster.types.patterns import Pattern
 from iotdb_cluster.types.schema import TimeseriesSchema
 
@@ -101,7 +100,7 @@ def owner_of(state: MetaState, device: str) -> GroupId | None:
 
 
 def owners_of(state: MetaState, devices: Sequence[str]) -> list[GroupId | None]:
-    """Return `owner_of` each device, without a Python loop over them. Devices of one database must be adjacent."""
+    """Return `owner_of` each device, without a Python loop over them."""
     table, low = state.table, 0
     found: list[GroupId | None] = []
     while low < len(devices):
@@ -109,7 +108,7 @@ def owners_of(state: MetaState, devices: Sequence[str]) -> list[GroupId | None]:
         if database is None or table is None:
             found.append(None)
         else:
-            high = bisect_left(devices, True, low, key=partial(_is_outside, database))
+            high = _end_of_database(database, devices, low + 1)
             groups = [GroupId(table.header_of(slot)) for slot in table.slot_map.slots_of(database)]
             found += (
                 groups * (high - low) if len(groups) == 1 else map(groups.__getitem__, buckets_of(devices[low:high]))
@@ -118,8 +117,10 @@ def owners_of(state: MetaState, devices: Sequence[str]) -> list[GroupId | None]:
     return found
 
 
-def _is_outside(database: str, path: str) -> bool:
-    return not is_prefix(database, path)
+def _end_of_database(database: str, devices: Sequence[str], low: int) -> int:
+    """Return the first position from `low` on whose device does not lie below a database."""
+    is_below = map(str.startswith, map(devices.__getitem__, range(low, len(devices))), repeat(f"{database}."))
+    return low + sum(takewhile(bool, is_below))
 
 
 def slots_here(node: NodeParts, member: DataGroupMember, series: str) -> Sequence[Slot]:

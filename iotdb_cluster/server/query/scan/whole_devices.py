@@ -43,6 +43,13 @@ class Offers:
         if device_count:
             self._skipped_count = 1
 
+    def shrink(self, offered_count: int) -> None:
+        """Request fewer devices after a batch of `offered_count` has failed, for example because of a refusal.
+
+        A refusal names a sample. Smaller batches close in on the device, which then fails alone, under its own name.
+        """
+        self.count = offered_count // _GROWTH
+
     def skip(self) -> int:
         """Return how many devices to read alone after a device was too large for a batch.
 
