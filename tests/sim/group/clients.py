@@ -100,13 +100,13 @@ class Operator:
             world.nodes[raft.me].deliver(ChangeMembership(Batch([]), wanted))
 
     def _wanted(self, raft: Raft, random: Random) -> Membership | None:
-        """Some membership that may follow the leader's: add, promote, demote, remove, replace, swap."""
+        """Some membership that may follow the leader's: add, promote, demote, remove, replace."""
         current = raft.membership
         if current is None or current.is_joint:
             return None
         outside = sorted(set(self._world.knobs.nodes) - current.members - self._tombstones)
         learners, voters = sorted(current.learners), sorted(current.voters)
-        kinds = ["add"] * bool(outside) + ["promote", "promote", "replace", "swap", "drop"] * bool(learners)
+        kinds = ["add"] * bool(outside) + ["promote", "promote", "replace", "drop"] * bool(learners)
         kinds += ["remove", "demote"] * (len(voters) > 1) + ["shrink"] * (len(voters) > 3)
         kind = random.choice(kinds) if kinds else None
         if kind == "add":
@@ -119,9 +119,9 @@ class Operator:
         if kind == "promote":
             chosen = {random.choice(learners)}
             return Membership(current.voters | chosen, current.learners - chosen)
-        if kind in ("replace", "swap"):
+        if kind == "replace":
             chosen, gone = {random.choice(learners)}, {random.choice(voters)}
-            demoted = gone if kind == "swap" else set()
+            demoted = gone if self._world.knobs.demotes_replaced else set()
             return Membership((current.voters | chosen) - gone, (current.learners - chosen) | demoted)
         if kind in ("remove", "demote"):
             gone = {random.choice(voters)}

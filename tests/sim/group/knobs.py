@@ -57,6 +57,8 @@ class Knobs:
     fault_gap_ms: int
     faults: tuple[str, ...]
     weather: Weather
+    demotes_replaced: bool
+    """A replaced voter stays as a learner, as in the meta group; else it leaves, as in a data group."""
 
     @property
     def nodes(self) -> tuple[NodeId, ...]:
@@ -129,6 +131,7 @@ def draw_knobs(random: Random) -> Knobs:
         fault_gap_ms=random.choice([election_ms // 2, election_ms, 2 * election_ms]),
         faults=tuple(sorted(kinds)),
         weather=_draw_weather(random, election_ms),
+        demotes_replaced=random.random() < 0.3,
     )
 
 
