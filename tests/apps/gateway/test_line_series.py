@@ -1,10 +1,12 @@
 """Each series of InfluxDB has a path of its own, and keeps the last value that was sent."""
 
 import json
+from unittest.mock import Mock
 
 import pytest
 from structlog.testing import capture_logs
 
+from iotdb_cluster.apps.gateway.joining import Joiner
 from iotdb_cluster.apps.gateway.names import path_of
 from iotdb_cluster.apps.line_protocol.writer import LineWriter
 from iotdb_cluster.client.admin.calls import ask_report
@@ -258,3 +260,9 @@ def test_only_clients_of_questdb_get_its_escapes(http, session, database, agent,
     body = f'{database},path=C:\\\\dir s="a\\\nb"'
     assert 204 == http.post("/write", body, headers=headers, **parameters).status
     assert [string] == [value for _, value in session.query(f"SELECT s FROM root.metrics.{database}.`{tag}`")]
+
+
+def test_escapes_of_questdb_are_never_parsed_together_with_other_requests(http, database, monkeypatch):
+    assert 204 == http.post("/write", "").status  # Only an account whose login has succeeded is joined.
+    monkeypatch.setattr(Joiner, "result", Mock(side_effect=AssertionError("the request was joined")))
+    assert 204 == http.post("/write", f"{database},path=C:\\\\dir v=1").status
