@@ -164,6 +164,7 @@ class Feature(Enum):
 
     VOTE_SWAPS = FORMAT_12, "joint memberships in which an outgoing voter becomes a learner"
     SURE_MINIMA = FORMAT_12, "data files that say that no NaN has hidden a minimum in their statistics"
+    ORDERED_REPLACEMENTS = FORMAT_12, "records that say whether a person has ordered a replacement"
 
     def __init__(self, first_format: int, description: str) -> None:
         self.first_format = first_format

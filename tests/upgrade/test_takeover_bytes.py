@@ -1,4 +1,4 @@
-"""The bytes of `Feature.TAKEOVERS` and `Feature.VOTE_SWAPS`, which different releases must share. Never change them."""
+"""The bytes of takeovers, their records and vote swaps, which different releases must share. Never change them."""
 
 import pytest
 
@@ -28,12 +28,20 @@ def test_the_addition_of_a_successor_ends_with_one_more_byte():
     assert body + b"\x01" == successor.payload(NODE).body
     assert [plain, successor] == [decode_change(0, body + end).arrival for end in (b"", b"\x01")]
     with pytest.raises(MalformedInput, match="unknown byte"):
-        decode_change(0, body + b"\x02")
+        decode_change(0, body + b"\x03")
 
 
-def test_the_section_of_a_meta_snapshot():
-    state = MetaState(successions=Successions((Succession(7, (3,)),)))
-    records = bytes.fromhex("00000001 0a0001 0000000000000007 0f0002 0a 00000001 0000000000000003 00")
+def test_from_format_12_on_that_byte_says_whether_a_person_has_ordered_the_replacement():
+    plain = Arrival("", frozenset({3}), frozenset({1, 2, 3}))
+    ordered = plain._replace(takes_over=True, is_ordered=True)
+    body = plain.payload(NODE).body + b"\x02"
+    assert (body, ordered) == (ordered.payload(NODE).body, decode_change(0, body).arrival)
+
+
+@pytest.mark.parametrize(("is_ordered", "field"), [(False, ""), (True, "020003 01")], ids=["format 11", "format 12"])
+def test_the_section_of_a_meta_snapshot(is_ordered, field):
+    state = MetaState(successions=Successions((Succession(7, (3,), is_ordered),)))
+    records = bytes.fromhex(f"00000001 0a0001 0000000000000007 0f0002 0a 00000001 0000000000000003 {field} 00")
     encoded = encode_state(MetaState()) + b"\0\0\0\x0bsuccessions" + len(records).to_bytes(4) + records
     assert encoded == encode_state(state)
     assert state == decode_state(encoded)

@@ -522,7 +522,10 @@ class MetaState:
         if not arrival.takes_over or after is roster:
             return state
         self.require(Feature.TAKEOVERS)
-        return replace(state, successions=self.successions.after_arrival(node.identifier, arrival.replaced))
+        if arrival.is_ordered:
+            self.require(Feature.ORDERED_REPLACEMENTS)
+        successions = self.successions.after_arrival(node.identifier, arrival.replaced, is_ordered=arrival.is_ordered)
+        return replace(state, successions=successions)
 
     def _after_progress(self, progress: Progress, roster: Roster, index: LogIndex) -> "MetaState":
         self._check_progress(progress)

@@ -242,8 +242,8 @@ class NodeChanges:
             if node.identifier in inherited and await is_alive(context, node):
                 raise RequestError(
                     f"{new.node} can't join now: the node that it would replace takes part in another replacement, "
-                    f"together with {node}, which is running. Wait until that replacement is done. To replace both "
-                    f"nodes, stop {node} first"
+                    f"together with {node}, which is running. 'iotdb-cluster status' says how to finish or cancel that "
+                    "replacement"
                 )
 
     async def _choose(self, nodes: list[Node], identifier: NodeId, deadline: Deadline) -> Node:
@@ -283,7 +283,10 @@ def _addition(state: MetaState, new: Introduction) -> Payload | None:
 
 
 def _arrival(state: MetaState, roster: Roster, new: Introduction) -> Arrival:
-    return arrival_of(new, roster, state.successions if supports(state.format, Feature.TAKEOVERS) else None)
+    arrival = arrival_of(new, roster, state.successions if supports(state.format, Feature.TAKEOVERS) else None)
+    # A node with `--auto` names no predecessor. It only replaces the members at its address.
+    is_ordered = arrival.takes_over and new.replaces is not None
+    return arrival._replace(is_ordered=is_ordered and supports(state.format, Feature.ORDERED_REPLACEMENTS))
 
 
 def _candidates(roster: Roster, meta_address: tuple[str, int], identifier: NodeId) -> list[Node]:

@@ -1,6 +1,7 @@
 """Asks for the removal of the members that this node replaces (docs/internals/life-cycle.md, "Replacing a node").
 
-The meta log says who they are, so a node that restarts continues. The meta leader checks each request.
+The meta log says who they are, so a node that restarts continues, and a start option cannot give a member a new
+predecessor. The meta leader checks each request.
 
 From format 11 on, a new node asks for a *takeover* while it is still a learner. That is one entry which puts it on the
 ring, and makes the replaced members leave. A node that is on the ring already asks for a plain removal instead. That
@@ -138,8 +139,23 @@ class Predecessors:
         me, options = self._context.me, self._options
         if node == me or not (options.is_auto or options.removes_replaced):
             return False
-        is_listed = self._cluster.state.zones.successors.get(node.identifier) == me.identifier
-        return is_listed or node.identifier == options.replaces or node.meta_address == me.meta_address
+        state = self._cluster.state
+        if supports(state.format, Feature.ZONES):
+            is_named = state.zones.successors.get(node.identifier) == me.identifier
+        else:
+            is_named = node.identifier == options.replaces  # The meta log does not record replacements yet.
+        return is_named or node.meta_address == me.meta_address
+
+    @property
+    def _is_ordered(self) -> bool:
+        """True if the meta log says that a person has ordered this node's replacement, or if this start has ordered it.
+
+        An order for another member than the recorded ones does not count.
+        """
+        state, me, options = self._cluster.state, self._context.me.identifier, self._options
+        recorded = state.successions.predecessors_of(me)
+        is_ordered_now = options.removes_replaced and (not recorded or options.replaces in recorded)
+        return is_ordered_now or state.successions.is_ordered(me)
 
     async def _record_if_automatic(self, node: Node) -> None:
         """Record a replacement that no person has ordered, if `confirm_replacements` is set and the format allows it.
@@ -147,9 +163,8 @@ class Predecessors:
         Raises `RequestError` if the replacement must wait.
         """
         context = self._context
-        is_automatic = not self._options.removes_replaced
         has_record = supports(self._cluster.state.format, Feature.CONFIRMED_REPLACEMENTS)
-        if not (is_automatic and has_record and context.settings.confirm_replacements) or node in self._recorded:
+        if self._is_ordered or not (has_record and context.settings.confirm_replacements) or node in self._recorded:
             return
         replacement = Replacement(
             address_text(context.me.meta_address), node.identifier, context.clock.wall_ns() // 1_000_000

@@ -13,7 +13,7 @@ Takeovers need `Feature.TAKEOVERS`, and the meta group's swap needs `Feature.VOT
 predecessor loses its vote first. `tests/models/takeovers.py` checks these rules in a model.
 """
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Annotated
 
 from iotdb_cluster.errors import MetadataRefused
@@ -30,6 +30,8 @@ class Succession:
 
     successor: Annotated[int, 1]
     predecessors: Annotated[tuple[int, ...], 2]
+    is_ordered: Annotated[bool, 3] = False
+    """True if a person has ordered the replacement. Without `Feature.ORDERED_REPLACEMENTS`, that is not recorded."""
 
 
 @dataclass(frozen=True)
@@ -63,6 +65,10 @@ class Successions:
         own_records = (record for record in self.records if record.successor == successor)
         return frozenset(NodeId(node) for record in own_records for node in record.predecessors)
 
+    def is_ordered(self, successor: NodeId) -> bool:
+        """Tell whether the record says that a person has ordered this node to replace its predecessors."""
+        return any(record.is_ordered for record in self.records if record.successor == successor)
+
     def is_awaiting_takeover(self, node: NodeId, roster: Roster) -> bool:
         """Tell whether the node has joined in order to replace other nodes, and has no place on the ring yet."""
         return roster.is_joining(node) and node in self.successors
@@ -79,9 +85,11 @@ class Successions:
                 replaced |= involved
         return replaced
 
-    def after_arrival(self, successor: NodeId, replaced: frozenset[NodeId]) -> "Successions":
+    def after_arrival(
+        self, successor: NodeId, replaced: frozenset[NodeId], *, is_ordered: bool = False
+    ) -> "Successions":
         """Return the records with a new node added, which will later take over from the `replaced` nodes."""
-        return Successions((*self.records, Succession(successor, tuple(sorted(replaced)))))
+        return Successions((*self.records, Succession(successor, tuple(sorted(replaced)), is_ordered)))
 
     def limited_to(self, roster: Roster) -> "Successions":
         """Return the records without the nodes that are no longer in `roster`.
@@ -90,7 +98,7 @@ class Successions:
         """
         present = {node.identifier for node in roster.nodes}
         remaining = (
-            Succession(record.successor, tuple(node for node in record.predecessors if node in present))
+            replace(record, predecessors=tuple(node for node in record.predecessors if node in present))
             for record in self.records
             if record.successor in present - roster.leaving
         )

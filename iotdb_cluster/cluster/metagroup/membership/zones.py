@@ -23,6 +23,9 @@ from iotdb_cluster.types.zones import zone_fault, zone_of
 TAKES_OVER = b"\x01"
 """The byte that ends the ADD_NODE entry of a node that will ask for a takeover."""
 
+TAKES_OVER_BY_ORDER = b"\x02"
+"""The byte that stands for `TAKES_OVER` if a person has ordered the replacement."""
+
 
 class NodeZone(NamedTuple):
     """The body of a NODE_ZONE entry: `i32 identifier | str name`. The name is the node's setting, and may be empty."""
@@ -46,7 +49,7 @@ class Arrival(NamedTuple):
 
     From format 6 on, it follows the node in an ADD_NODE entry, as `str zone | nodes replaced | nodes known`.
 
-    From format 11 on, the byte `TAKES_OVER` may follow.
+    From format 11 on, the byte `TAKES_OVER` may follow, and from format 12 on, `TAKES_OVER_BY_ORDER` instead.
     """
 
     zone: str
@@ -59,6 +62,8 @@ class Arrival(NamedTuple):
     """
     takes_over: bool = False
     """True if the node waits as a learner until it takes the place of the `replaced` nodes (`takeovers.py`)."""
+    is_ordered: bool = False
+    """True if the node takes over because a person has named its predecessor, as `replace` and `rejoin` do."""
 
     def predecessor(self, roster: Roster) -> NodeId | None:
         """Return one of the nodes to be replaced that has a place on the ring, or None if none has."""
@@ -66,15 +71,17 @@ class Arrival(NamedTuple):
 
     def payload(self, node: Node) -> Payload:
         body = encode_node(node) + text(self.zone) + encode_nodes(self.replaced) + encode_nodes(self.known)
-        return Payload(EntryKind.ADD_NODE, body + (TAKES_OVER if self.takes_over else b""))
+        if self.takes_over:
+            body += TAKES_OVER_BY_ORDER if self.is_ordered else TAKES_OVER
+        return Payload(EntryKind.ADD_NODE, body)
 
     @classmethod
     def read(cls, reader: PayloadReader) -> "Arrival":
         zone, replaced, known = _read_name(reader), read_nodes(reader), read_nodes(reader)
-        takes_over = bool(reader.left)
-        if takes_over and reader.take(1) != TAKES_OVER:
+        ending = reader.take(1) if reader.left else b""
+        if ending not in (b"", TAKES_OVER, TAKES_OVER_BY_ORDER):
             raise MalformedInput("an ADD_NODE entry ends with an unknown byte")
-        return cls(zone, replaced, known, takes_over)
+        return cls(zone, replaced, known, takes_over=bool(ending), is_ordered=ending == TAKES_OVER_BY_ORDER)
 
 
 class NodeAddition(NamedTuple):

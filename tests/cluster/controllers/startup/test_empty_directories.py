@@ -18,7 +18,7 @@ from iotdb_cluster.cluster.metagroup.membership.replacements import Replacement,
 from iotdb_cluster.errors import StartRefused
 from iotdb_cluster.pending import Pending, drive
 from iotdb_cluster.settings import Settings
-from iotdb_cluster.types.formats import FORMAT_8, FORMAT_9, FORMAT_11
+from iotdb_cluster.types.formats import FORMAT_8, FORMAT_9, FORMAT_11, FORMAT_12
 from iotdb_cluster.types.identity import Node, NodeId
 from iotdb_cluster.types.status.report import ReplacementReport
 
@@ -64,7 +64,7 @@ def test_only_the_replacement_of_a_second_member_waits(monkeypatch, members, unc
 class Succession:
     """This node has joined at the address of `OLD`. From format 11 on, it is a learner that waits for its takeover."""
 
-    def __init__(self, options=AUTO, unconfirmed=(), cluster_format=FORMAT_9, **settings):
+    def __init__(self, options=AUTO, unconfirmed=(), cluster_format=FORMAT_9, is_ordered=False, **settings):
         self.unconfirmed = unconfirmed
         self.node = Mock()
         self.remove = AsyncMock()
@@ -72,6 +72,7 @@ class Succession:
         takes_over = cluster_format >= FORMAT_11
         state.is_awaiting_takeover.return_value = takes_over
         state.successions.predecessors_of.return_value = {OLD.identifier}
+        state.successions.is_ordered.return_value = is_ordered
         state.roster.table.nodes = (OLD, OTHER)
         state.roster.staying = {OLD.identifier if takes_over else ME.identifier}
         state.roster.membership.learners = {ME.identifier}
@@ -101,12 +102,19 @@ def test_an_automatic_replacement_is_recorded_once(cluster_format):
     [
         {"options": StartOptions(replaces=OLD.identifier, removes_replaced=True)},
         {"options": StartOptions(replaces=OLD.identifier, removes_replaced=True), "cluster_format": FORMAT_11},
+        {"cluster_format": FORMAT_12, "is_ordered": True},
+        {"cluster_format": FORMAT_12, "is_ordered": True, "options": StartOptions()},
         {"confirm_replacements": False},
         {"cluster_format": FORMAT_8},
     ],
 )
 def test_other_replacements_are_not_recorded(case):
     assert ([], 1) == Succession(**case).step()
+
+
+@pytest.mark.parametrize("options", [StartOptions(), StartOptions(replaces=OTHER.identifier, removes_replaced=True)])
+def test_an_automatic_replacement_keeps_its_guard_after_a_start_without_an_order_for_it(options):
+    assert ([(HERE, 1)], 1) == Succession(options, cluster_format=FORMAT_12).step()
 
 
 @pytest.mark.parametrize("cluster_format", [FORMAT_9, FORMAT_11])
