@@ -341,12 +341,15 @@ def add(
     joined.
     """
     from iotdb_cluster.cli.local.background_node import BackgroundNode
+    from iotdb_cluster.cli.local.node_orders import NodeOrders
 
+    node = BackgroundNode(conf, say, to_start=background)
+    orders = NodeOrders(node, say)
     if not background:
+        orders.check_addition()
         _replace_process("iotdb_cluster", "-a", "-c", str(conf))
-    node = BackgroundNode(conf, say)
     with explain_interruption(lambda: node.outlook):
-        node.add(timeout_s)
+        orders.add(timeout_s)
 
 
 def replace(
@@ -363,11 +366,12 @@ def replace(
     second cluster meanwhile, that data is kept in the subdirectory left-IDENTIFIER.
     """
     from iotdb_cluster.cli.local.background_node import BackgroundNode
+    from iotdb_cluster.cli.local.node_orders import NodeOrders
     from iotdb_cluster.types.identity import NodeId
 
     node = BackgroundNode(conf, say)
     with explain_interruption(lambda: node.outlook):
-        raise typer.Exit(node.replace(NodeId(old), timeout_s))
+        raise typer.Exit(NodeOrders(node, say).replace(NodeId(old), timeout_s))
 
 
 def rejoin(
@@ -393,6 +397,7 @@ def rejoin(
       iotdb-cluster rejoin 10.0.0.4:9003
     """
     from iotdb_cluster.cli.local.background_node import BackgroundNode
+    from iotdb_cluster.cli.local.node_orders import NodeOrders
     from iotdb_cluster.cli.local.single_node import configured_among
     from iotdb_cluster.cli.target import CONF_DIRECTORIES, address_of
     from iotdb_cluster.client.admin.node_changes import Readmission
@@ -411,7 +416,7 @@ def rejoin(
         return
     local_node = BackgroundNode(conf, say)
     with explain_interruption(lambda: local_node.outlook):
-        raise typer.Exit(local_node.rejoin(timeout_s))
+        raise typer.Exit(NodeOrders(local_node, say).rejoin(timeout_s))
 
 
 def check(

@@ -14,7 +14,7 @@ import pytest
 from typer.testing import CliRunner
 
 from iotdb_cluster import __main__ as node_program
-from iotdb_cluster.cli.local import background_node, safe_restart, stop_node
+from iotdb_cluster.cli.local import background_node, node_orders, safe_restart, stop_node
 from iotdb_cluster.cli.main import app
 from iotdb_cluster.client.admin import node_changes
 from iotdb_cluster.errors import CommandRefused, NodeEnded
@@ -140,7 +140,7 @@ def test_the_advice_of_each_refusal_leads_to_a_rejoin_which_survives_an_interrup
 
         second.stop()
         assert "Start the nodes that are off" in refusal_of(f"rejoin -c {conf}")
-        assert "Start the nodes that are off" in refusal_of(f"replace {old} -c {spare_conf}")
+        assert address_text(second.meta_address) in refusal_of(f"replace {old} -c {spare_conf}")
         assert (False, []) == (spare.directory.exists(), list(lost.directory.glob("left-*")))
         second.start()
         wait_for(lambda: second.is_ready and first.is_ready, "the majority is back")
@@ -216,6 +216,18 @@ def test_a_second_rejoin_by_address_watches_the_node_that_is_joining(monkeypatch
     assert ("node 1 is joining already, so this command only watches it", True) == (said[0], " is in: " in said[-1])
 
 
+@pytest.mark.parametrize(
+    ("later", "words"),
+    [(None, "a:1 has not responded for 30 s"), (report([], is_removed=True, obstacle="it stays out"), "it stays out")],
+)
+def test_a_rejoin_by_address_notices_that_its_node_dies_or_is_removed(monkeypatch, later, words):
+    Clock(monkeypatch)
+    reports = iter([report([1, 2], states={ME: "learner"}, slots={OTHER: 10})])
+    monkeypatch.setattr(node_changes, "ask_report", lambda *_, **__: next(reports, later))
+    with pytest.raises(CommandRefused, match=words):
+        node_changes.Readmission(("a", 1), print).run(3_600.0)
+
+
 def test_an_old_member_that_receives_slots_is_not_taken_for_a_joining_node():
     receiving = report([1, 2], states={ME: "voter"}, moves=(MoveReport(1, OTHER, ME, 9, "copying"),))
     assert not node_changes.is_arriving(receiving)
@@ -238,15 +250,15 @@ def test_the_end_of_a_watched_node_is_not_explained_by_an_earlier_run(
 
     monkeypatch.setattr(node, "own_report", end_node)
     with pytest.raises(NodeEnded, match=expected):
-        node.add(timeout_s=1)
+        node.join(timeout_s=1)
 
 
 def test_of_several_members_at_its_address_a_new_node_names_the_one_that_is_not_leaving():
     cluster = report([1, 2, 3], states={ME: "leaving", OTHER: "voter", LEAVER: "voter"})
-    assert OTHER == background_node._first_to_replace(cluster.members[:2], cluster).identifier
+    assert OTHER == node_orders._first_to_replace(cluster.members[:2], cluster).identifier
 
 
 def test_a_node_that_is_being_replaced_does_not_take_its_successor_for_a_predecessor():
     cluster = report([1, 2, 3], successors={ME: OTHER})
-    assert [] == background_node._predecessors(ME, ("a", 1), cluster)
-    assert [ME] == [node.identifier for node in background_node._predecessors(OTHER, ("a", 1), cluster)]
+    assert [] == node_orders._predecessors(ME, ("a", 1), cluster)
+    assert [ME] == [node.identifier for node in node_orders._predecessors(OTHER, ("a", 1), cluster)]

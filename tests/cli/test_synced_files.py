@@ -147,6 +147,6 @@ def test_a_directory_that_rejoin_puts_aside(syncs):
     disk = RealDisk(node.directory)
     disk.write_durably("raft/1.log", b"the only copy of some writes")
     disk.close()
-    aside = node._put_aside(7)
+    aside = node.put_aside(7)
     assert (aside / "raft" / "1.log").exists()
     assert [] == syncs.at_risk()

@@ -1,4 +1,4 @@
-"""Starts a node in the background: `sbin/start-node.sh -d`, `iotdb-cluster add -d`, `replace` and `rejoin`.
+"""Starts a node in the background, for `sbin/start-node.sh -d`, and for the commands of `node_orders.py`.
 
 This module only needs the libraries of a node. So the scripts work on machines without the console command's libraries.
 """
@@ -13,22 +13,14 @@ import sys
 import time
 from collections.abc import Callable, Generator, Mapping, Sequence
 from contextlib import closing
+from functools import partial
 from pathlib import Path
 
+from iotdb_cluster.cli.local.node_orders import START_REFUSED, NodeOrders
 from iotdb_cluster.cli.local.single_node import note_on_new_database
 from iotdb_cluster.cli.local.stop_node import STOP_OUTLOOK, running_pid, stop_node, written_pid
 from iotdb_cluster.client.admin.calls import ask_report, refusal_at
-from iotdb_cluster.client.admin.health.lost_nodes import group_without_majority
-from iotdb_cluster.client.admin.node_changes import (
-    JoinWatch,
-    Readmission,
-    Removal,
-    RemovalResult,
-    how_to_watch,
-    is_arriving,
-    start_progress,
-    survey_from,
-)
+from iotdb_cluster.client.admin.node_changes import JoinWatch, how_to_watch, start_progress
 from iotdb_cluster.client.connections.cluster_secrets import remember_configuration
 from iotdb_cluster.client.connections.failover import Address
 from iotdb_cluster.errors import ClusterError, CommandRefused, Corruption, NodeEnded, NotAuthenticated, StartRefused
@@ -46,9 +38,8 @@ from iotdb_cluster.system.interruptions import NOTHING_CHANGED, explain_interrup
 from iotdb_cluster.system.launcher import command_for
 from iotdb_cluster.system.new_files import make_directories
 from iotdb_cluster.system.option_defaults import CONFIGURED
-from iotdb_cluster.types.identity import Node, NodeId, address_text
+from iotdb_cluster.types.identity import NodeId, address_text
 from iotdb_cluster.types.processes.exits import explain_exit
-from iotdb_cluster.types.status.needed_members import group_that_needs
 from iotdb_cluster.types.status.report import Report
 
 OUTPUT_FILE = "log/output.txt"
@@ -62,8 +53,6 @@ LEADER_TIMEOUT_S = 10.0
 POLL_S = 0.1
 STILL_STARTING = 3
 """The exit status if the node is still starting, for example reading its log, when the script stops waiting."""
-START_REFUSED = 2
-"""Exit status of a node that cannot start until a person has done something."""
 
 Say = Callable[[str], None]
 
@@ -73,14 +62,17 @@ class BackgroundNode:
 
     Another node may be using the same address or data directory. So a report is trusted only if it comes from the
     process that holds the directory, at the configured address. `own_report` checks that.
+
+    Without `to_start`, the object is only used to look, so the directory may belong to another user.
     """
 
-    def __init__(self, conf: Path, say: Say) -> None:
+    def __init__(self, conf: Path, say: Say, *, to_start: bool = True) -> None:
         self.conf = conf
         self._configuration = load(conf)
         self.settings: Settings = self._configuration.settings
         self.directory = Path(self.settings.data_dir)
-        _check_owner(self.directory)
+        if to_start:
+            _check_owner(self.directory)
         self.address: Address = (self.settings.local_ip, self.settings.local_meta_port)
         remember_configuration(self.settings)
         redirect(own_redirects(self.settings))  # This node runs on this machine, even if it has never done so before.
@@ -160,14 +152,14 @@ class BackgroundNode:
 
     def _is_from_directory(self, report: Report) -> bool:
         """Tell whether the data directory is in use, and belongs to the node that sent this report."""
-        identity = self._identity()
+        identity = self.identity()
         if identity is None or identity.identifier != report.node.identifier:
             return False
         return (identity.address.ip, identity.address.meta_port) == self.address and self.is_running
 
     def _check_address_of(self, pid: int) -> None:
         """Raise `CommandRefused` if the process that serves from the directory was started with another address."""
-        identity = self._identity()
+        identity = self.identity()
         if identity is not None and (address := (identity.address.ip, identity.address.meta_port)) != self.address:
             raise CommandRefused(
                 f"{self.directory} is in use by node {identity.identifier} at {address_text(address)} (process {pid}), "
@@ -248,49 +240,20 @@ class BackgroundNode:
 
     # -- join a running cluster ----------------------------------------------------------------------------------------
 
-    def cluster(self, *, having: NodeId | None = None) -> Report:
-        """Find a running member of a cluster, and return its report. Raises `CommandRefused`.
+    def member_reports(self, *, listens: bool) -> Generator[Report, None, None]:
+        """Yield the reports of members of any cluster: of the seed nodes, and of the members that this node knew.
 
-        With `having`, only a cluster that contains that node counts.
-        """
-        found: list[Report] = []
-        with closing(self._possible_members()) as addresses:
-            for report in filter(None, map(self._member_report, addresses)):
-                if having is None or having in (node.identifier for node in report.members):
-                    return report
-                found.append(report)
-        if found:
-            if any(node.identifier == having for report in found for node in report.removed_members):
-                raise CommandRefused(
-                    f"node {having} has been removed already, so there is nothing left to replace. If this machine's "
-                    "node does not run yet, 'iotdb-cluster add -d' starts it and adds it to the cluster"
-                )
-            known = ", ".join(map(str, found[0].members))
-            advice = ". To look for another cluster, stop this node first" if self.is_running else ""
-            raise CommandRefused(f"the cluster has no node {having}; it has {known}{advice}")
-        raise CommandRefused(
-            f"no seed node responds as a member of a cluster ({self.settings.seed_nodes}), and no member calls this "
-            "address: start one of them, or name nodes that run in seed_nodes. If there is no other node, "
-            f"{self._rescue_advice}"
-        )
-
-    @property
-    def _rescue_advice(self) -> str:
-        return f"keep {self.directory}, and see 'After the loss of a majority' in docs/recovery.md"
-
-    def _possible_members(self) -> Generator[Address, None, None]:
-        """Yield the addresses to try: the seed nodes, the members that this node knew, and then nodes that call it.
-
-        It listens for callers only if this node is not running.
+        With `listens`, the nodes that call this address follow, unless this node is running. That takes some seconds.
         """
         named = (*self.settings.seeds, *known_members(self.settings))
-        yield from dict.fromkeys((node.ip, node.meta_port) for node in named)
-        if not self.is_running:
+        yield from filter(None, map(self._member_report, dict.fromkeys((node.ip, node.meta_port) for node in named)))
+        if listens and not self.is_running:
             # The server and its logging take long to import, and the scripts that only start a node need neither.
             from iotdb_cluster.cli.local.calling_members import calling_members
 
             self._say(f"listening for members that call {address_text(self.address)}")
-            yield from calling_members(self.settings)
+            with closing(calling_members(self.settings)) as callers:
+                yield from filter(None, map(self._member_report, callers))
 
     def _member_report(self, address: Address) -> Report | None:
         try:
@@ -302,19 +265,15 @@ class BackgroundNode:
             self._say(refusal)
         return None if report is None or report.blind else report
 
-    def add(self, timeout_s: float) -> Report:
-        """Start the node unless it is running, and wait until it has joined. Raises `NodeEnded` or `CommandRefused`."""
-        return self._join(timeout_s).wait(timeout_s)
-
-    def _join(self, timeout_s: float, cluster: Report | None = None, replaced: Node | None = None) -> JoinWatch:
+    def join(self, timeout_s: float, cluster: Report | None = None, replaces: NodeId | None = None) -> JoinWatch:
         """Start the node unless it is running, wait until it responds, and return a watcher for its join.
 
         The node joins `cluster`, or else the cluster of its seed nodes.
         """
-        options = ["-a"] if replaced is None else ["-a", f"--replaces={replaced.identifier}", "--then-remove"]
+        options = ["-a"] if replaces is None else ["-a", f"--replaces={replaces}", "--then-remove"]
         if cluster is not None:
             options += ["--seed-nodes", members_text(cluster.members)]
-        change = "continues to join" if replaced is None else f"continues to replace node {replaced.identifier}"
+        change = "continues to join" if replaces is None else f"continues to replace node {replaces}"
         self.outlook = f"the new node keeps running in the background, and {change}. {how_to_watch()}"
         self._skip_old_lines()
         process = None if self.is_running else self._run(*options)
@@ -331,140 +290,9 @@ class BackgroundNode:
             if time.monotonic() >= ends_at_s:
                 raise CommandRefused(f"the node does not respond after {timeout_s:.0f} s: see {self.directory}/log")
             time.sleep(POLL_S)
-        return JoinWatch(self.address, check_runs, self._say)
+        return JoinWatch(self.address, check_runs, self._say, replaces=replaces)
 
-    def replace(self, old: NodeId, timeout_s: float) -> RemovalResult:
-        """Add this node, then remove `old`; raises `CommandRefused` if there is nothing to replace."""
-        report = self.cluster(having=old)
-        gone = next(node for node in report.members if node.identifier == old)
-        if self._identifier() == gone.identifier:
-            raise CommandRefused(
-                f"{self.directory} belongs to node {gone.identifier} itself: run 'iotdb-cluster start', or, if it is "
-                "damaged, 'iotdb-cluster rejoin'"
-            )
-        # If this directory has a member already, starting that node may be just what restores a majority.
-        if not self.is_running and self._identifier() not in [node.identifier for node in report.members]:
-            _check_replaceable(gone, report)
-        self._put_other_cluster_aside(report)
-        return self._take_place_of(gone, report, timeout_s)
-
-    def _put_other_cluster_aside(self, report: Report) -> None:
-        """Move the data directory's content into a subdirectory if this machine has bootstrapped a second cluster at a
-        member's address.
-
-        Raises `CommandRefused` if the other cluster's node still runs, or if no member has this node's address.
-        """
-        identity = self._identity()
-        if identity is None or identity.cluster_id is None or identity.cluster_id.hex() == report.cluster_id:
-            return
-        belongs = f"{self.directory} belongs to another cluster ({identity.cluster_id.hex()}, not {report.cluster_id})"
-        if self.address not in (node.meta_address for node in report.members):
-            raise CommandRefused(f"{belongs}: set data_dir to an empty directory, or correct seed_nodes")
-        if self.is_running:
-            raise CommandRefused(f"{belongs}, and its node runs: run 'iotdb-cluster stop' first")
-        aside = self._put_aside(identity.identifier)
-        self._say(
-            f"the data of the second cluster is kept; 'iotdb-cluster backup DEST --from-dir {aside}' saves its points"
-        )
-
-    def rejoin(self, timeout_s: float) -> RemovalResult:
-        """Move the content of the directory away, and replace the old node by a new one in this directory.
-
-        A removed node that still runs is asked to do that itself. If the directory has the new node of an earlier call,
-        and that node has not finished, this call continues with it. Raises `CommandRefused` before anything is changed
-        if another member runs here, or if the cluster needs the data in this directory.
-        """
-        identity = self._identity()
-        if self.is_running and identity is not None and identity.tombstone is not None:
-            readmission = Readmission(self.address, self._say)
-            with explain_interruption(lambda: readmission.outlook):
-                readmission.run(timeout_s)
-            return RemovalResult.GONE
-        if identity is not None and identity.joins and identity.tombstone is None:
-            result = self._continue_rejoin(identity, timeout_s)
-            if result is not None:
-                return result
-        if self.is_running:
-            raise CommandRefused(
-                f"{self.directory}: the node runs, and is not replacing another one. If you have interrupted an "
-                "earlier 'rejoin', that has finished, and you need not do anything. To rebuild this node from the "
-                "other replicas, run 'iotdb-cluster stop' first"
-            )
-        report = self.cluster()
-        identifier = self._identifier()
-        old = next((node for node in report.members if node.identifier == identifier), None)
-        if old is None:
-            old = _first_to_replace([node for node in report.members if node.meta_address == self.address], report)
-        if old is not None:
-            self._check_dispensable(old, report)
-        aside = self._put_aside(identifier)
-        self._say(
-            f"the old content of the data directory is in {aside}; "
-            "read 'The files of an earlier node' in docs/recovery.md before you delete it"
-        )
-        if old is None:
-            self._join(timeout_s, report).wait(timeout_s)
-            self._say("the cluster knows no earlier node of this directory, so there is none to remove")
-            return RemovalResult.GONE
-        return self._take_place_of(old, report, timeout_s)
-
-    def _continue_rejoin(self, identity: Identity, timeout_s: float) -> RemovalResult | None:
-        """Continue an interrupted `rejoin` by starting the directory's new node, if needed, and watching it.
-
-        Return None if there is nothing to continue, or if the new node refuses to start and must be replaced, too.
-        """
-        report = self.cluster()
-        has_met_cluster = identity.cluster_id is not None
-        if has_met_cluster and identity.identifier not in (node.identifier for node in report.members):
-            return None
-        old = _first_to_replace(_predecessors(identity.identifier, self.address, report), report)
-        was_running = self.is_running
-        own = self.own_report() if was_running else None
-        if old is None and has_met_cluster and not (own is not None and is_arriving(own)):
-            return None
-        self._say(
-            "this directory has a new node that has not finished joining, so the command continues with that node"
-        )
-        try:
-            if old is not None:
-                return self._take_place_of(old, report, timeout_s)
-            self._join(timeout_s, report).wait(timeout_s)
-        except NodeEnded as ended:
-            if was_running or ended.status != START_REFUSED:
-                raise
-            # The message of a damaged directory advises this very command.
-            self._say(f"{ended}; so that node is replaced, too")
-            return None
-        return RemovalResult.GONE
-
-    def _check_dispensable(self, old: Node, report: Report) -> None:
-        """Raise `CommandRefused` unless the other nodes have all data of `old`, and can replace it.
-
-        This also raises if `old` still responds, because this directory is then a clone of it.
-        """
-        survey = survey_from(report)
-        if old.identifier in survey.reports:
-            raise CommandRefused(
-                f"{self.directory} is a clone: node {old.identifier} runs at {address_text(old.meta_address)}. To add "
-                "this machine as a further node, see 'Clones' in docs/recovery.md"
-            )
-        if group := group_that_needs([old.identifier], survey.newest, survey.reports.values()):
-            raise CommandRefused(
-                f"nothing was changed: the group '{group}' has no majority without this node, so this directory may "
-                "have the only copy of some data. Start the nodes that are off, and this one if it can start. If that "
-                f"does not help, {self._rescue_advice}"
-            )
-
-    def _take_place_of(self, gone: Node, report: Report, timeout_s: float) -> RemovalResult:
-        """Add this node, and remove `gone` from the cluster that `report` describes."""
-        was_running = self.is_running
-        successor = self._join(timeout_s, report, gone)
-        others = [node.meta_address for node in report.members if node != gone]
-        removal = Removal(gone.meta_address, [*others, self.address], self._say, gone.identifier)
-        # A node that ran already may have been started without the order to replace this one.
-        return removal.follow(successor, timeout_s, must_ask=was_running)
-
-    def _identity(self) -> Identity | None:
+    def identity(self) -> Identity | None:
         """Load the directory's identity, or return None if the directory is new or the identity is damaged."""
         if not (self.directory / IDENTITY_FILE).exists():
             return None
@@ -473,11 +301,8 @@ class BackgroundNode:
         except Corruption:
             return None
 
-    def _identifier(self) -> NodeId | None:
-        identity = self._identity()
-        return None if identity is None else identity.identifier
-
-    def _put_aside(self, identifier: NodeId | None) -> Path:
+    def put_aside(self, identifier: NodeId | None) -> Path:
+        """Move the files of the directory's node into a subdirectory and return it, and create a new identity."""
         if not has_files_of_node(RealDisk(self.directory, read_only=True)):
             raise CommandRefused(
                 f"{self.directory}: holds nothing of a node; "
@@ -488,42 +313,6 @@ class BackgroundNode:
         self.outlook = "the old files are being set aside, and no new node runs yet. Run the same command to continue"
         with closing(RealDisk(self.directory)) as disk:
             return self.directory / set_node_aside(disk, identifier, successor)
-
-
-def _predecessors(new: NodeId, address: Address, report: Report) -> list[Node]:
-    """Return the members that a new node replaces.
-
-    Until the meta log names them, these are the other members at the new node's address.
-    """
-    if new in report.successors and new not in report.successors.values():
-        return []  # This node is the one that is being replaced.
-    return [
-        node
-        for node in report.members
-        if node.identifier != new and (report.successors.get(node.identifier) == new or node.meta_address == address)
-    ]
-
-
-def _first_to_replace(candidates: Sequence[Node], report: Report) -> Node | None:
-    """Choose which member a new node is told to replace, preferring one that is not leaving.
-
-    The new node ends up replacing all the candidates.
-    """
-    return min(candidates, key=lambda node: report.states.get(node.identifier) == "leaving", default=None)
-
-
-def _check_replaceable(old: Node, report: Report) -> None:
-    """Raise `CommandRefused` if `old` is dead and the cluster could not remove it.
-
-    A replacement would then only be one more node to wait for.
-    """
-    survey = survey_from(report)
-    if old in survey.silent and (group := group_without_majority(survey, old.identifier)):
-        raise CommandRefused(
-            f"nothing was changed: a new node cannot replace node {old.identifier} while the group '{group}' has no "
-            "majority. Start the nodes that are off. If too many are lost for good, see 'After the loss of a majority' "
-            "in docs/recovery.md"
-        )
 
 
 def spawn_node(
@@ -572,11 +361,12 @@ def main(arguments: Sequence[str] | None = None) -> int:
             with explain_interruption(lambda: STOP_OUTLOOK):
                 print(stop_node([options.conf]))
             return 0
-        node = BackgroundNode(options.conf, lambda what: print(what, flush=True))
+        say = partial(print, flush=True)
+        node = BackgroundNode(options.conf, say)
         with explain_interruption(lambda: node.outlook):
             if options.start:
                 return node.start()
-            node.add(options.timeout)
+            NodeOrders(node, say).add(options.timeout)
     except ClusterError as error:
         print(f"iotdb-cluster: {error}", file=sys.stderr)
         if isinstance(error, NodeEnded):

@@ -2,7 +2,7 @@
 
 import queue
 import time
-from collections.abc import Iterator
+from collections.abc import Generator
 from contextlib import closing, suppress
 
 from iotdb_cluster.client.admin.calls import META_SERVICE
@@ -29,7 +29,7 @@ The limit is needed because anybody may send `hello`. Members that find the queu
 """
 
 
-def calling_members(settings: Settings) -> Iterator[Address]:
+def calling_members(settings: Settings) -> Generator[Address, None, None]:
     """Listen on the meta port of a stopped node, and yield the meta address of each caller that knows the secret.
 
     A caller that names an invalid address is skipped. The listening ends when every running member has had time to

@@ -20,7 +20,7 @@ from iotdb_cluster.cli.local.new_configuration import (
 )
 from iotdb_cluster.cli.local.systemd_units import SERVICE_CONF
 from iotdb_cluster.client.admin.calls import ask_report
-from iotdb_cluster.client.admin.health.lost_nodes import group_without_majority, remedy_for_loss
+from iotdb_cluster.client.admin.health.advice import advice_for, missing_majority
 from iotdb_cluster.client.admin.health.survey import HealthSurvey
 from iotdb_cluster.client.admin.health.zone_verdict import ZonePlan
 from iotdb_cluster.client.admin.node_changes import survey_from
@@ -133,7 +133,7 @@ class _Growth:
     @property
     def _irreplaceable(self) -> list[Node]:
         """Return the unresponsive members that the cluster would refuse to replace."""
-        return [node for node in self._silent if self.survey and group_without_majority(self.survey, node.identifier)]
+        return [node for node in self._silent if self.survey and missing_majority(self.survey, node)]
 
     @property
     def _awaited(self) -> list[Node]:
@@ -294,7 +294,7 @@ class _Growth:
             return []
         return [
             f"warning: {address_text(node.meta_address)} does not respond, and a new node may have to wait for it. "
-            f"{remedy_for_loss(self.survey, node)}."
+            f"{advice_for(self.survey, node).text}."
             for node in self._awaited
         ]
 

@@ -7,14 +7,17 @@ from enum import IntEnum
 
 from iotdb_cluster.client.admin.calls import MetaClient, ask_report
 from iotdb_cluster.client.admin.health import cluster_checks, group_checks, learner_checks, move_checks, series_checks
-from iotdb_cluster.client.admin.health.lost_nodes import removal_command
+from iotdb_cluster.client.admin.health.advice import cancellation
+from iotdb_cluster.client.admin.health.steps import removal_command
 from iotdb_cluster.client.admin.health.survey import HealthSurvey, take_survey
 from iotdb_cluster.client.admin.health.zone_verdict import ZonePlan
-from iotdb_cluster.client.admin.removal_refusals import member_to_remove, too_few_nodes_text
+from iotdb_cluster.client.admin.removal_refusals import member_to_remove, silence_text, too_few_nodes_text
+from iotdb_cluster.client.admin.replacement_refusals import check_purpose
 from iotdb_cluster.client.admin.status import describe_moves
 from iotdb_cluster.client.connections.failover import Address
 from iotdb_cluster.errors import (
     CommandRefused,
+    NodeEnded,
     NoLeader,
     NotAuthenticated,
     OutcomeUnknown,
@@ -57,6 +60,9 @@ NODE_REFUSED_S = 10.0
 It exceeds `REFUSED_S`, because a node retries more slowly.
 """
 
+GONE_S = 30.0
+"""How long a node on another machine must be silent before the command that watches it takes it for dead."""
+
 PASSING = frozenset({StatusCode.STILL_EXECUTING_STATUS, NoLeader.code, OutcomeUnknown.code, Unreachable.code})
 """The status codes of transient errors, after which a request is repeated.
 
@@ -71,8 +77,6 @@ _REASONS_TO_WAIT = (
     move_checks.stuck,
     series_checks.change_waits,
 )
-
-_ABOUT_SILENT_NODES = "Start the nodes that are off; 'iotdb-cluster status' says what to do if they are lost for good"
 
 
 class RemovalResult(IntEnum):
@@ -137,6 +141,7 @@ class Removal(_Watch):
     """The message that tells the user what happens to the removal if `run` is interrupted now."""
     _refused_since_s: float | None = field(default=None, init=False)
     _reason: str = field(default="", init=False)
+    _successor: "JoinWatch | None" = field(default=None, init=False)
 
     def run(self, timeout_s: float, *, wait: bool) -> RemovalResult:
         """Request the removal until the cluster accepts or refuses it, and with `wait`, wait until the node is gone.
@@ -155,7 +160,7 @@ class Removal(_Watch):
             self._tell(f"not removed: {refusal}")
             return RemovalResult.REFUSED
         self.outlook = f"the removal continues, so do not switch the node off yet. {how_to_watch(command)}"
-        self._tell_forecast(_zone_plan(survey.newest).without([member.identifier]))
+        self._tell_forecast(ZonePlan.of_report(survey.newest).without([member.identifier]))
         if not wait:
             self._tell("the node leaves by itself from here on; 'iotdb-cluster status' shows how far it is")
             return RemovalResult.LEAVING
@@ -180,11 +185,10 @@ class Removal(_Watch):
         """
         assert self.identifier is not None, "a successor replaces one known node"
         ends_at_s = time.monotonic() + timeout_s
+        self._successor = successor
         is_on_ring = False
         while time.monotonic() < ends_at_s:
-            report = ask_report(successor.address, timeout_ms=REPORT_TIMEOUT_MS)
-            if report is None:
-                successor.check_runs()
+            report = successor.poll()
             if report is not None and report.node.identifier in report.slots:
                 if not is_on_ring:
                     self._tell(f"node {report.node.identifier} is on the ring")
@@ -193,15 +197,15 @@ class Removal(_Watch):
                     return self._finish_replacement(report, ends_at_s)
             if report is not None and not report.blind and report.obstacle:
                 if self._is_refused_for_long(report.obstacle):
-                    self._tell(f"not removed: {report.obstacle}; the new node keeps asking")
+                    cancel = cancellation(HealthSurvey([report]), report.node)
+                    how_to_cancel = "" if cancel is None else f". To cancel the replacement, {cancel.words}"
+                    self._tell(f"not removed: {report.obstacle}; the new node keeps asking{how_to_cancel}")
                     return RemovalResult.REFUSED
             else:
                 self._refused_since_s = None
                 if not is_on_ring:
                     self._tell(describe_join(report) or "")
-            self._tell_reasons(report)
-            self.on_wait()
-            time.sleep(POLL_S)
+            self._pause(report)
         if not is_on_ring:
             raise CommandRefused(f"not in after {timeout_s:.0f} s: {self._said}; the node keeps trying")
         self._tell("timed out; the new node keeps asking for the removal")
@@ -216,17 +220,27 @@ class Removal(_Watch):
         try:
             for member in named:
                 self._ask(member, report, ends_at_s)
+        except NodeEnded:
+            raise
         except CommandRefused as refusal:
             self._tell(f"not removed: {refusal}")
             return RemovalResult.REFUSED
-        predecessors = {old for old, new in report.successors.items() if new == report.node.identifier}
+        predecessors = {old.identifier for old in report.predecessors_of(report.node.identifier)}
         leaving = {old for old in predecessors if report.states.get(old) == "leaving"}
         awaited = frozenset(leaving | {member.identifier for member in named})
-        self._tell_forecast(_zone_plan(report).without(awaited))
+        self._tell_forecast(ZonePlan.of_report(report).without(awaited))
         if self._watch(awaited, report, ends_at_s) is None:
             return RemovalResult.LEAVING
         self._tell("removed")
         return RemovalResult.GONE
+
+    def _pause(self, report: Report | None) -> None:
+        """Say what the removal waits for, and sleep until the next poll. Raises `NodeEnded` if a successor has died."""
+        if self._successor is not None:
+            self._successor.check_runs()
+        self._tell_reasons(report)
+        self.on_wait()
+        time.sleep(POLL_S)
 
     def _is_refused_for_long(self, refusal: str) -> bool:
         if self._refused_since_s is None:
@@ -265,15 +279,14 @@ class Removal(_Watch):
                 raise CommandRefused(too_few_nodes_text(survey_from(report), member))
             now_s = time.monotonic()
             if self._refused_since_s is not None and now_s - self._refused_since_s >= REFUSED_S:
-                remedy = f". {_ABOUT_SILENT_NODES}" if survey_from(report).silent else ""
-                raise CommandRefused(f"{self._reason}{remedy}")
+                survey = survey_from(report)
+                other = next((node for node in survey.silent if node != member), None)
+                raise CommandRefused(self._reason + ("" if other is None else f". {silence_text(survey, other)}"))
             if now_s >= ends_at_s:
                 raise CommandRefused(
                     "timed out before the cluster accepted the removal; 'iotdb-cluster status' says why"
                 )
-            self._tell_reasons(report)
-            self.on_wait()
-            time.sleep(POLL_S)
+            self._pause(report)
 
     def _ask_each(self, member: Node, ends_at_s: float) -> int | None:
         """Send the removal request to each node in turn, and return the first response other than "ask again", or None.
@@ -316,9 +329,7 @@ class Removal(_Watch):
                     return report
                 leaving = [identifier for identifier in sorted(left) if report.states.get(identifier) == "leaving"]
                 self._tell(_progress(report, leaving[0]) + _waits_for(report, awaited) if leaving else "leaving")
-            self._tell_reasons(report)
-            self.on_wait()
-            time.sleep(POLL_S)
+            self._pause(report)
         self._tell("timed out; the removal continues in the background")
         return None
 
@@ -349,7 +360,7 @@ class ReplicaChange(_Watch):
             self._pause(ends_at_s, "the change continues in the background")
         self._tell(f"every data group has {counted(self.count, 'replica')}")
         if report is not None:
-            self._tell_forecast(_zone_plan(report))
+            self._tell_forecast(ZonePlan.of_report(report))
 
     def _is_entered(self) -> bool:
         """Send the new replica count to each node in turn, and tell whether one has accepted it.
@@ -423,10 +434,6 @@ def survey_from(report: Report) -> HealthSurvey:
     return take_survey(report, lambda survey: [member.meta_address for member in survey.silent], ask)
 
 
-def _zone_plan(report: Report) -> ZonePlan:
-    return ZonePlan.of_cluster(HealthSurvey([report]))
-
-
 def _waits_for(report: Report, leaving: frozenset[NodeId] = frozenset()) -> str:
     """Return a phrase that names the members, apart from `leaving`, that do not respond to the meta group's leader.
 
@@ -495,31 +502,54 @@ class JoinWatch(_Watch):
     """A watcher that waits until a new node, whose process is already running, has joined its cluster.
 
     `address` is the node's meta port. `check_runs` raises `NodeEnded` if the process has exited. `on_wait` works as in
-    `Removal`.
+    `Removal`. `replaces` is the member that the user has told the node to replace, if any.
     """
 
     address: Address
     check_runs: Callable[[], None]
     say: Callable[[str], None]
     on_wait: Callable[[], None] = lambda: None
+    replaces: NodeId | None = None
+
+    def poll(self) -> Report | None:
+        """Return the node's report, or None while it does not respond.
+
+        Raises `CommandRefused` if the node has exited or was removed, or if the meta log gives it another purpose.
+        """
+        report = ask_report(self.address, timeout_ms=REPORT_TIMEOUT_MS)
+        if report is None:
+            self.check_runs()
+        elif report.is_removed:
+            raise CommandRefused(report.obstacle or f"{report.node} was removed from its cluster")
+        else:
+            check_purpose(report, report.node, self.replaces, survey_from)
+        return report
 
     def wait(self, timeout_s: float) -> Report:
         """Wait until the node and all its replicas have joined, and return its report. Raises `CommandRefused`."""
         report = self._wait_until_joined(timeout_s)
         self._tell(f"node {report.node.identifier} is in: {_share(report)}")
         if report.node.identifier not in report.successors.values():  # Otherwise the removal follows, and says it.
-            self._tell_forecast(_zone_plan(report))
+            self._tell_forecast(ZonePlan.of_report(report))
         for advice in filter(None, (each.advice for each in report.databases.values())):
             self.say(advice)
         return report
 
+    def wait_until_informed(self, timeout_s: float) -> None:
+        """Wait until the node knows its cluster. Raises `CommandRefused`."""
+        ends_at_s = time.monotonic() + timeout_s
+        while (report := ask_report(self.address, timeout_ms=REPORT_TIMEOUT_MS)) is None or report.blind:
+            self.check_runs()
+            self._tell(start_progress(report).words)
+            if time.monotonic() >= ends_at_s:
+                raise CommandRefused(f"the node knows no cluster after {timeout_s:.0f} s; it keeps running")
+            time.sleep(POLL_S)
+
     def _wait_until_joined(self, timeout_s: float) -> Report:
         ends_at_s = time.monotonic() + timeout_s
         while time.monotonic() < ends_at_s:
-            report = ask_report(self.address, timeout_ms=REPORT_TIMEOUT_MS)
-            if report is None:
-                self.check_runs()
-            elif describe_join(report) is None:
+            report = self.poll()
+            if report is not None and describe_join(report) is None:
                 return report
             self._tell(describe_join(report) or "")
             self._tell_reasons(report)
@@ -560,7 +590,16 @@ class Readmission:
                 "stop it, and run 'iotdb-cluster rejoin' without an address on its machine"
             )
         self.outlook = f"the node continues to join. {how_to_watch()}"
-        return JoinWatch(self.address, lambda: None, self.say).wait(ends_at_s - time.monotonic())
+        return JoinWatch(self.address, self._check_runs, self.say).wait(ends_at_s - time.monotonic())
+
+    def _check_runs(self) -> None:
+        """Wait until the node responds again. Raises `NodeEnded` after `GONE_S`, which is enough for a restart."""
+        ends_at_s = time.monotonic() + GONE_S
+        while ask_report(self.address, timeout_ms=REPORT_TIMEOUT_MS) is None:
+            if time.monotonic() >= ends_at_s:
+                silence = f"{address_text(self.address)} has not responded for {GONE_S:.0f} s"
+                raise NodeEnded(f"{silence}. See its log, and start it again", 1)
+            time.sleep(POLL_S)
 
     def _restart_as_new(self, first_report: Report, timeout_s: float) -> None:
         ends_at_s = time.monotonic() + timeout_s
@@ -570,7 +609,9 @@ class Readmission:
         while report is None or report.node == removed:
             if time.monotonic() >= ends_at_s:
                 raise CommandRefused(f"{removed} has not started again within {timeout_s:.0f} s: see its log")
-            if report is not None:
+            if report is None:
+                self._check_runs()
+            else:
                 self._ask_to_rejoin()
             time.sleep(POLL_S)
             report = ask_report(self.address, timeout_ms=REPORT_TIMEOUT_MS)

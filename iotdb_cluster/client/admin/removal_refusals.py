@@ -4,7 +4,7 @@ A removal cannot be undone. The Thrift method takes the only node at an address 
 that the cluster does not know, so the commands identify the member themselves before they send anything.
 """
 
-from iotdb_cluster.client.admin.health.lost_nodes import remedy_for_loss
+from iotdb_cluster.client.admin.health.advice import advice_for
 from iotdb_cluster.client.admin.health.survey import HealthSurvey
 from iotdb_cluster.client.connections.failover import Address
 from iotdb_cluster.errors import CommandRefused
@@ -50,19 +50,23 @@ def _whereabouts(survey: HealthSurvey, identifier: NodeId) -> str:
     return ". 'iotdb-cluster status --verbose' lists the identifiers"
 
 
+def silence_text(survey: HealthSurvey, member: Node) -> str:
+    """Say that a member does not respond, and what `status` advises about it."""
+    return f"{survey.addresses_of([member.identifier])} does not respond. {advice_for(survey, member).text}"
+
+
 def too_few_nodes_text(survey: HealthSurvey, member: Node) -> str:
     """Explain that fewer nodes than replicas would be left, with a remedy that the cluster accepts in its state.
 
-    While a member that is not leaving is silent, the remedy is that of `remedy_for_loss`, usually to replace the
+    While a member that is not leaving is silent, the remedy is that of `advice_for`, usually to replace the
     member. The cluster may refuse a lower number of replicas, because some group may then need the silent member for
     its majority.
     """
     reason = "the cluster has no more nodes than it keeps replicas"
-    staying_silent = [node for node in survey.silent if survey.state_of(node.identifier) != "leaving"]
+    staying_silent = [node for node in survey.silent if node in survey.staying]
     if staying_silent:
         dead = member if member in staying_silent else staying_silent[0]
-        name = survey.addresses_of([dead.identifier])
-        return f"{reason}, and {name} does not respond. {remedy_for_loss(survey, dead)}"
+        return f"{reason}, and {silence_text(survey, dead)}"
     fewer = (survey.newest.replica_num or 1) - 1
     lowering = f", or keep only {counted(fewer, 'replica')} with 'iotdb-cluster replicas {fewer}'" if fewer else ""
     return f"{reason}. First run 'iotdb-cluster add -d' on a new machine{lowering}"

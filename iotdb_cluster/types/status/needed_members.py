@@ -21,9 +21,9 @@ def group_that_needs(lost: Collection[NodeId], newest: Report, reports: Iterable
     for header in (None, *sorted(newest.slots)):
         is_ending = header is not None and not newest.slots[header] and _leaves(header, lost, newest)
         views = {report.node.identifier: view for report in others if (view := _replica_in(report, header))}
-        voters = _voters(header, newest, views.values())
-        if not is_ending and not voters.isdisjoint(lost) and 2 * len(voters & views.keys()) <= len(voters):
-            return group_name(header)
+        for voters in _voter_sets(header, newest, views.values()):
+            if not is_ending and not voters.isdisjoint(lost) and 2 * len(voters & views.keys()) <= len(voters):
+                return group_name(header)
     return None
 
 
@@ -38,10 +38,14 @@ def _replica_in(report: Report, header: NodeId | None) -> GroupReport | None:
     return next((view for view in complete if view.header == header), None)
 
 
-def _voters(header: NodeId | None, newest: Report, views: Collection[GroupReport]) -> set[NodeId]:
-    """Return the voters of a group, according to the member with the most advanced log, or else to the meta log."""
+def _voter_sets(header: NodeId | None, newest: Report, views: Collection[GroupReport]) -> list[set[NodeId]]:
+    """Return the voters of a group, according to the member with the most advanced log, or else to the meta log.
+
+    During a joint change, the outgoing voters are a second set.
+    """
     if views:
-        return set(max(views, key=lambda view: (view.commit_index, view.last_index)).members)
+        view = max(views, key=lambda view: (view.commit_index, view.last_index))
+        return [set(view.members), set(view.outgoing)]
     if header is None:
-        return {node for node, state in newest.states.items() if state == "voter"}
-    return set(newest.group_members.get(header, ()))
+        return [{node for node, state in newest.states.items() if state == "voter"}]
+    return [set(newest.group_members.get(header, ()))]

@@ -55,6 +55,8 @@ class GroupReport:
 
     It only votes until the copy has ended.
     """
+    outgoing: tuple[NodeId, ...] = ()
+    """The previous voters during a joint change, ascending. The group needs a majority of them, too."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -331,6 +333,14 @@ class ReplacementReport:
 
 
 @dataclass(frozen=True, slots=True)
+class SuccessionReport:
+    """An unfinished replacement in which a new node takes over from its predecessors, as the meta log records it."""
+
+    successor: NodeId
+    predecessors: tuple[NodeId, ...]
+
+
+@dataclass(frozen=True, slots=True)
 class ForeignCaller:
     """A node of another cluster that knows the secret, and expects a member of its own cluster at the reporting node's
     address.
@@ -576,7 +586,9 @@ class Report:
     zones: dict[NodeId, str] = field(default_factory=dict)
     """The setting `zone` of each member that has one, according to the meta log."""
     successors: dict[NodeId, NodeId] = field(default_factory=dict)
-    """The members that are being replaced, each with its new node."""
+    """The members that are being replaced, each with the newest node that has joined in its place."""
+    successions: tuple[SuccessionReport, ...] = ()
+    """The replacements with a takeover. Several may name the same predecessor. Empty before 0.12."""
     unconfirmed_replacements: tuple[ReplacementReport, ...] = ()
     removed_members: tuple[Node, ...] = ()
     """The removed nodes that this one has known as members. Empty before 0.7."""
@@ -649,6 +661,12 @@ class Report:
     def is_renewal_due(self) -> bool:
         """True if the node says that a certificate should be renewed. Nodes before 0.6 never do."""
         return any(each.name == RENEWAL_DAYS and each.value <= 0 for each in self.samples)
+
+    def predecessors_of(self, node: NodeId) -> list[Node]:
+        """Return the members in whose place a node has joined, according to the meta log."""
+        replaced = {old for old, new in self.successors.items() if new == node}
+        replaced.update(*(record.predecessors for record in self.successions if record.successor == node))
+        return [member for member in self.members if member.identifier in replaced]
 
     def snapshot_of(self, header: NodeId | None) -> SnapshotReport | None:
         return None if header is None else self.snapshots.get(header)

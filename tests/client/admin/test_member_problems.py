@@ -141,6 +141,13 @@ def test_a_member_whose_address_a_new_one_has_taken_is_not_to_be_started():
     assert "Start 127.0.0.1:9002. " in found[0].message
 
 
+def test_a_group_in_a_joint_change_needs_a_majority_of_its_outgoing_voters_too():
+    joint = {"members": (1, 2, 77), "outgoing": (1, 2, 3)}
+    successor = report(3, group(None, 1, 77), group(2, None, 77, **joint), node=STRANGER, **SUCCEEDED)
+    stalled, *_ = problems(healthy(1, group(2, None, 1, **joint), **SUCCEEDED), successor)
+    assert_only([stalled], "group_not_committing", "group data 2", "Start 127.0.0.1:9002. ")
+
+
 def test_a_dead_successor_that_is_on_the_ring_without_a_vote_is_to_be_replaced():
     changes = {"states": {3: "leaving", 77: "learner"}, "slots": {1: 1, 2: 1, 3: 1, 77: 0}, **SUCCEEDED}
     found = problems(healthy(1, **changes), healthy(2, **changes))
@@ -154,6 +161,18 @@ def test_the_obstacle_of_a_successor_is_shown_for_both_nodes():
     found = problems(healthy(1, **changes), healthy(2, **changes), successor)
     assert ["node_silent", "node_joining_or_leaving"] == [each.kind for each in found]
     assert all("held up: run ACCEPT REPLACEMENT." in each.message for each in found)
+
+
+def test_a_voter_whose_request_for_a_removal_is_refused_is_shown():
+    found = problems(healthy(1), healthy(2), healthy(3, obstacle="too few nodes"))
+    assert_only(found, "node_joining_or_leaving", THIRD, "asks for the removal of another member", "too few nodes")
+
+
+def test_a_successor_of_too_many_nodes_is_to_be_removed():
+    changes = {"members": (*NODES, STRANGER), "states": {77: "learner"}, "successors": {2: 77, 3: 77}}
+    successor = report(3, group(None, 1, 77), node=STRANGER, **changes)
+    *_, joining = problems(healthy(1, **changes), healthy(2, **changes), successor)
+    assert joining.message.endswith("must be cancelled. Run 'iotdb-cluster remove 127.0.0.1:9003 --identifier 77'.")
 
 
 def test_a_removal_that_lacks_disk_space_does_not_ask_for_patience():

@@ -144,7 +144,7 @@ def test_a_refusal_in_words_counts_when_it_stands(play):
     refusal = RemoteError("of the 3 members of the meta group too many do not answer", type=6)
     outcome, said = play([refusal] * 1_000)
     assert RemovalResult.REFUSED == outcome
-    assert said[-1].startswith(f"not removed: {refusal.message}. Start the nodes that are off")
+    assert said[-1].startswith(f"not removed: {refusal.message}. a:1 (node 2) does not respond. ")
     # A group that finds a leader meanwhile refuses nothing.
     outcome, _ = play([refusal, refusal, -1], [report([1, 2, 3]), report([1, 2])])
     assert RemovalResult.GONE == outcome

@@ -113,6 +113,12 @@ def test_an_unsafe_cluster_gets_one_warning_with_the_nodes_to_move_or_add(ring, 
     assert status.zone_verdict.partition("not survive")[2] in forecast[0]
 
 
+def test_a_silent_successor_without_a_place_on_the_ring_does_not_count_instead_of_its_predecessor():
+    running = reports_of("abcd", dead=[4], successors={3: 4}, states={4: "learner"}, slots={1: 1, 2: 1, 3: 1})
+    assert ["a", "b", "c"] == ZonePlan.of_cluster(HealthSurvey(running)).zones
+    assert ["a", "b", "d"] == ZonePlan.of_report(running[0]).zones
+
+
 def test_the_warning_names_only_the_zones_and_databases_at_risk():
     databases = {"root.safe": DatabaseReport(1, {1: 9}), "root.plant": DatabaseReport(2, {1: 9, 4: 9})}
     message = messages(status_of("abcab", databases=databases))["zone_holds_majority"]

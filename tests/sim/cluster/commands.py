@@ -1,16 +1,23 @@
-"""Runs the real code of `status`, `remove`, `replace` and `replicas` against a simulated cluster."""
+"""Runs the real code of `status`, and of the commands that change nodes or replicas, against a simulated cluster."""
 
 import re
 import threading
 from contextlib import nullcontext
+from dataclasses import replace
+from pathlib import Path
 
+from iotdb_cluster.cli.local.node_orders import START_REFUSED, NodeOrders
 from iotdb_cluster.client.admin import node_changes
 from iotdb_cluster.client.admin.health.checks import find_problems
 from iotdb_cluster.client.admin.health.survey import HealthSurvey
 from iotdb_cluster.client.admin.node_changes import JoinWatch, Removal, RemovalResult, ReplicaChange
 from iotdb_cluster.cluster.controllers.startup.options import StartOptions
-from iotdb_cluster.errors import CommandRefused
+from iotdb_cluster.errors import CommandRefused, NodeEnded
+from iotdb_cluster.protocol.network.local_node import members_text
 from iotdb_cluster.protocol.rpc.nodes import node_struct
+from iotdb_cluster.storage.logstore.earlier_node import has_files_of_node, set_node_aside
+from iotdb_cluster.storage.logstore.identity import Identity, IdentityStore, LocalAddress
+from iotdb_cluster.storage.slots.zones import IDENTIFIERS
 from iotdb_cluster.types.identity import Node
 from iotdb_cluster.types.status.report import Report
 from tests.sim.cluster.growth import META_PORT
@@ -29,11 +36,14 @@ class SimulatedCommands:
     def __init__(self, scene, monkeypatch):
         self._scene = scene
         self._report_lock = threading.Lock()
+        self._seen_members = set()
         self.output = []
         self.requests = []
         """Each call that would change the cluster."""
+        self.on_launch = lambda: None
+        """Called before a command starts a node."""
         monkeypatch.setattr(node_changes, "time", self)
-        monkeypatch.setattr(node_changes, "ask_report", self._report_at)
+        monkeypatch.setattr(node_changes, "ask_report", self.report_at)
         monkeypatch.setattr(node_changes, "MetaClient", lambda address, **_: nullcontext(_MetaCalls(self, address)))
 
     def monotonic(self):
@@ -42,11 +52,16 @@ class SimulatedCommands:
     def sleep(self, seconds):
         self._scene.run_ms(int(1_000 * seconds))
 
-    def _report_at(self, address, **_):
+    def report_at(self, address, **_):
         machine = self._scene.at(address[0])
         # A survey asks from several threads.
         with self._report_lock:
-            return Report.from_json(machine.node.report().to_json()) if machine and machine.is_alive else None
+            if machine is None or not machine.is_alive:
+                return None
+            # A node's process remembers the members that it has seen.
+            self._seen_members.update(machine.node.cluster.state.nodes)
+            machine.node.introductions.seen_members = lambda: sorted(self._seen_members, key=str)
+            return Report.from_json(machine.node.report().to_json())
 
     def call(self, address, method, *arguments):
         self.requests.append((method, *arguments))
@@ -56,45 +71,53 @@ class SimulatedCommands:
         return result
 
     @property
-    def _running(self):
+    def running(self):
         return [(machine.host, META_PORT) for machine in self._scene.nodes if machine.is_alive]
+
+    def survey(self):
+        return HealthSurvey([self.report_at(address) for address in self.running])
 
     def status(self, kind):
         """The messages of the problems of one kind."""
-        survey = HealthSurvey([self._report_at(address) for address in self._running])
-        return [problem.message for problem in find_problems(survey) if problem.kind == kind]
+        return [problem.message for problem in find_problems(self.survey()) if problem.kind == kind]
 
-    def run(self, command, timeout_s=TIMEOUT_S):
-        """Run a command line, and return its exit status. `add` and `replace` run on a new machine."""
+    def run(self, command, timeout_s=TIMEOUT_S, *, on=None):
+        """Run a command line, and return its exit status. `add` and `replace` run on a new machine by default."""
         self.output = []
         try:
-            return self._run(command.split(), timeout_s)
+            return self._run(command.split(), timeout_s, on)
         except CommandRefused as refusal:
             self.output.append(str(refusal))
             return 1
 
-    def _run(self, words, timeout_s):
+    def _run(self, words, timeout_s, machine):
         say = self.output.append
         match words:
             case ["remove", address, *options]:
                 host = address.partition(":")[0]
                 identifier = int(options[1]) if options[:1] == ["--identifier"] else None
                 self._allow_removal(host)
-                removal = Removal((host, META_PORT), self._running, say, identifier)
+                removal = Removal((host, META_PORT), self.running, say, identifier)
                 return removal.run(timeout_s, wait="--no-wait" not in options)
             case ["replicas", count]:
-                ReplicaChange(int(count), self._running, say).run(timeout_s)
+                ReplicaChange(int(count), self.running, say).run(timeout_s)
             case ["add", "-d"]:
-                JoinWatch((self._scene.add().host, META_PORT), lambda: None, say).wait(timeout_s)
+                self._orders_for(machine).add(timeout_s)
             case ["replace", identifier]:
-                old = self._scene.growing.roster().node(int(identifier))
-                self._allow_removal(old.ip)
-                successor = JoinWatch((self.start_successor(old).host, META_PORT), lambda: None, say)
-                removal = Removal(old.meta_address, [*self._running, successor.address], say, old.identifier)
-                return removal.follow(successor, timeout_s)
+                if old := self._scene.newest_state().node(int(identifier)):
+                    self._allow_removal(old.ip)
+                return self._orders_for(machine).replace(int(identifier), timeout_s)
+            case ["rejoin"]:
+                return self._orders_for(machine).rejoin(timeout_s)
+            case ["stop"]:
+                machine.crash(power_loss=False)
             case _:
                 raise AssertionError(f"no such command: {words}")
         return RemovalResult.GONE
+
+    def _orders_for(self, machine):
+        machine = machine or self._scene.growing.new_machine()
+        return NodeOrders(SimulatedMachine(machine, self), self.output.append)
 
     def start_successor(self, old):
         """Start a new machine as `replace` does."""
@@ -105,6 +128,64 @@ class SimulatedCommands:
     def _allow_removal(self, host):
         if machine := self._scene.at(host):
             machine.may_be_removed = machine.may_be_refused = True
+
+
+class SimulatedMachine:
+    """Stands in for a `BackgroundNode`."""
+
+    directory = Path("data")
+
+    def __init__(self, machine, commands):
+        self._machine = machine
+        self._commands = commands
+        self.settings = machine.settings
+        self.address = (machine.host, META_PORT)
+
+    @property
+    def is_running(self):
+        return self._machine.is_alive
+
+    def identity(self):
+        return identity_on(self._machine)
+
+    def own_report(self):
+        return self._commands.report_at(self.address)
+
+    def member_reports(self, *, listens):
+        reports = map(self._commands.report_at, self._commands.running)
+        yield from (report for report in reports if not report.blind)
+
+    def join(self, timeout_s, cluster=None, replaces=None):
+        machine = self._machine
+        if not machine.is_alive:
+            if cluster is not None:
+                machine.settings = replace(machine.settings, seed_nodes=members_text(cluster.members))
+            machine.joins, machine.is_removed, machine.refusal = True, False, None
+            machine.options = StartOptions(replaces=replaces, removes_replaced=replaces is not None)
+            self._commands.on_launch()
+            machine.start()
+        incarnation = machine.incarnation
+
+        def check_runs():
+            if not machine.is_alive or machine.incarnation != incarnation:
+                raise NodeEnded(machine.refusal or "it left no message", START_REFUSED if machine.refusal else 1)
+
+        check_runs()
+        return JoinWatch(self.address, check_runs, self._commands.output.append, replaces=replaces)
+
+    def put_aside(self, identifier):
+        machine, settings = self._machine, self.settings
+        if not has_files_of_node(machine.disk):
+            raise CommandRefused("the directory holds nothing of a node")
+        address = LocalAddress(*self.address, settings.local_data_port, settings.local_client_port)
+        successor = Identity(machine.draws.choice(IDENTIFIERS), address, joins=True)
+        machine.has_other_disk = True
+        return self.directory / set_node_aside(machine.disk, identifier, successor)
+
+
+def identity_on(machine):
+    """The identity on the disk that is in a machine, or None if the disk is empty."""
+    return machine.node.identity if machine.is_alive else IdentityStore(machine.disk).load()
 
 
 class _MetaCalls:

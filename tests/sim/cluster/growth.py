@@ -147,15 +147,20 @@ class Growing:
 
     def add(self, *, later_ms: int = 0) -> SimNode:
         """Start one machine more, which asks to be added."""
+        node = self.new_machine()
+        node.joins = True
+        self.world.scheduler.after(later_ms * 1_000, node.start)
+        return node
+
+    def new_machine(self) -> SimNode:
+        """Set up one machine more, with an empty disk, and leave it off."""
         world = self.world
         number = len(world.nodes) + 1
         host = f"10.0.0.{number}"
         node = SimNode(number, replace(world.nodes[0].settings, local_ip=host), world.hardware)
-        node.joins = True
         node.moves = self.moves
         world.hosts = (*world.hosts, host)
         world.nodes.append(node)
-        world.scheduler.after(later_ms * 1_000, node.start)
         return node
 
     def stranded(self) -> list[SimNode]:

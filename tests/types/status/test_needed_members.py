@@ -34,3 +34,11 @@ def test_a_member_counts_only_with_an_undamaged_replica():
 def test_its_own_group_needs_no_majority_if_it_has_no_slots():
     newest = replace(report(2), slots={1: 0})
     assert group_that_needs([1], newest, [report(2), report(3, headers=[None])]) is None
+
+
+def test_during_a_joint_change_the_others_must_be_a_majority_of_the_outgoing_voters_too():
+    def joint(node):
+        view = GroupReport(None, "follower", None, 1, 5, 5, 5, members=(2, 3, 4), outgoing=VOTERS)
+        return replace(report(node), groups=(view,), slots={})
+
+    assert "meta" == group_that_needs([1], joint(2), [joint(2), joint(4)])

@@ -26,7 +26,8 @@ def not_bootstrapped(survey: HealthSurvey) -> Iterator[Finding]:
 def no_quorum(survey: HealthSurvey) -> Iterator[Finding]:
     if survey.awaits_bootstrap or not survey.lacks_quorum:
         return
-    voters = survey.groups[None].voters
+    meta = survey.groups[None]
+    voters = survey.voters_without_majority(meta) or meta.voters
     responding = len(survey.reports.keys() & voters)
     if any(report.name_troubles for report in survey.reports.values()):
         remedy = "Start the nodes that are off. If all run, they may not find each other: see 'name_lookup_failing'"

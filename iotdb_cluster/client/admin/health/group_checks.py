@@ -2,8 +2,8 @@
 
 from collections.abc import Iterator
 
+from iotdb_cluster.client.admin.health.advice import advice_for_group
 from iotdb_cluster.client.admin.health.copy_texts import incomplete_text, lacks_room, missing_room_text, progress_text
-from iotdb_cluster.client.admin.health.lost_nodes import remedy_for_lost_majority
 from iotdb_cluster.client.admin.health.node_checks import regressed_groups
 from iotdb_cluster.client.admin.health.problem import Finding, about_group, about_node, duration_text
 from iotdb_cluster.client.admin.health.survey import GroupSurvey, HealthSurvey
@@ -27,7 +27,8 @@ def not_committing(survey: HealthSurvey) -> Iterator[Finding]:
 
 def _why(survey: HealthSurvey, group: GroupSurvey) -> str:
     if survey.has_lost_majority(group):
-        return f"It has no leader, and no majority of its members responds. {remedy_for_lost_majority(survey, group)}"
+        situation = "It has no leader, and no majority of its members responds"
+        return advice_for_group(survey, survey.voters_without_majority(group), situation).text
     state = f"Its leader waits to commit entry {group.commit + 1}" if group.is_led else "It has no leader"
     return (
         f"{state}, and nothing was committed for {duration_text(survey.stalled_s[group.header])} or longer. "

@@ -3,15 +3,15 @@
 from collections.abc import Iterator
 
 from iotdb_cluster.client.admin.health.address_checks import refusal_by_peers
+from iotdb_cluster.client.admin.health.advice import advice_for
 from iotdb_cluster.client.admin.health.link_checks import has_dropping_link
-from iotdb_cluster.client.admin.health.lost_nodes import outlook_of_removal, remedy_for_loss
 from iotdb_cluster.client.admin.health.problem import Finding, about_cluster, about_node, duration_text
 from iotdb_cluster.client.admin.health.survey import HealthSurvey
 from iotdb_cluster.types.dates.datetimes import utc_text
 from iotdb_cluster.types.identity import Node, NodeId, address_text
 from iotdb_cluster.types.messages.wording import counted
 from iotdb_cluster.types.processes.exits import ILLEGAL_INSTRUCTION, explain_exit
-from iotdb_cluster.types.status.report import Report, group_name
+from iotdb_cluster.types.status.report import group_name
 
 RENEW_DAYS = 30
 
@@ -29,7 +29,7 @@ survivor's own cluster must not be taken for the valid one.
 def silent(survey: HealthSurvey) -> Iterator[Finding]:
     for node in survey.silent:
         # These have a kind of their own, because starting them again does not help.
-        if _stranger_at(survey, node) or _other_cluster_at(survey, node) or _is_unfit(survey, node.identifier):
+        if survey.stranger_at(node) or _other_cluster_at(survey, node) or _is_unfit(survey, node.identifier):
             continue
         if has_dropping_link(survey, node.identifier):
             continue  # It runs, but its report is larger than one packet.
@@ -42,16 +42,14 @@ def silent(survey: HealthSurvey) -> Iterator[Finding]:
 def _remedy_for_silence(survey: HealthSurvey, node: Node) -> str:
     if refusal := survey.refusals.get(node.meta_address):
         return f"The request has failed: {refusal}"
-    if survey.state_of(node.identifier) == "leaving":
-        return outlook_of_removal(survey, node)
-    if refusal := refusal_by_peers(survey, node):
+    if not survey.is_leaving(node) and (refusal := refusal_by_peers(survey, node)):
         return f"It {refusal}"
-    return remedy_for_loss(survey, node)
+    return advice_for(survey, node).text
 
 
 def of_other_cluster(survey: HealthSurvey) -> Iterator[Finding]:
     for node in survey.silent:
-        stranger = _stranger_at(survey, node)
+        stranger = survey.stranger_at(node)
         if stranger is not None and stranger.cluster_id is not None:
             yield about_node(
                 node,
@@ -99,25 +97,10 @@ def called_by_other_cluster(survey: HealthSurvey) -> Iterator[Finding]:
 
 def emptied(survey: HealthSurvey) -> Iterator[Finding]:
     for node in survey.silent:
-        stranger = _stranger_at(survey, node)
-        if stranger is None or stranger.cluster_id is not None:
-            continue
-        if stranger.obstacle:
-            yield about_node(node, f"runs without the directory of node {node.identifier}: {stranger.obstacle}.")
-        else:
-            yield about_node(
-                node,
-                f"runs with an empty data directory, instead of that of node {node.identifier}. Stop it. Put the "
-                f"directory back, or run 'iotdb-cluster replace {node.identifier}' on its machine.",
-            )
-
-
-def _stranger_at(survey: HealthSurvey, member: Node) -> Report | None:
-    """Return the report of a node that runs at this member's address but has never been in this cluster, or None."""
-    answer = survey.answer_at(member)
-    if answer is None or answer.node.identifier in survey.reports or answer.cluster_id == survey.newest.cluster_id:
-        return None
-    return answer
+        stranger = survey.stranger_at(node)
+        if stranger is not None and stranger.cluster_id is None:
+            advice = advice_for(survey, node)
+            yield about_node(node, f"runs without the directory of node {node.identifier}. {advice.text}.")
 
 
 def regressed(survey: HealthSurvey) -> Iterator[Finding]:
@@ -166,7 +149,7 @@ def regressed_groups(survey: HealthSurvey, node: NodeId) -> list[str]:
 
 def format_conflict(survey: HealthSurvey) -> Iterator[Finding]:
     # A second cluster may have a newer format. An upgrade would be the wrong remedy for that.
-    strangers = {address_text(node.meta_address) for node in survey.silent if _stranger_at(survey, node) is not None}
+    strangers = {address_text(node.meta_address) for node in survey.silent if survey.stranger_at(node) is not None}
     for address, reason in sorted(survey.format_conflicts.items()):
         if address not in strangers:
             yield Finding(f"node {address}", f"{address} is refused: {reason}")
@@ -210,47 +193,17 @@ def replacement_unconfirmed(survey: HealthSurvey) -> Iterator[Finding]:
 
 
 def joining_or_leaving(survey: HealthSurvey) -> Iterator[Finding]:
+    """Report the running members that take part in a change of nodes. `silent` reports the other ones."""
     for node, report in survey.reports.items():
-        if (state := survey.state_of(node)) != "voter":
-            change = "removed" if state == "leaving" else "added"
-            advice = f"Keep it running until that is done.{_before_joining(survey, report)}{_awaited(survey, node)}"
-            yield about_node(report.node, f"is being {change}, and has no vote. {advice}")
-
-
-def _before_joining(survey: HealthSurvey, report: Report) -> str:
-    node = report.node.identifier
-    if survey.state_of(node) == "leaving":
-        return ""
-    if report.obstacle and not report.blind:
-        return f" It is held up: {report.obstacle}."
-    if replaced := _replaced_by(survey, node):
-        return f" It is taking the place of {survey.addresses_of(replaced)}."
-    if change := survey.newest.change:
-        return f" It waits for an earlier change: {change}."
-    return " It catches up with the meta group."
-
-
-def _replaced_by(survey: HealthSurvey, node: NodeId) -> list[NodeId]:
-    return sorted(old for old, new in survey.newest.successors.items() if new == node)
-
-
-def _awaited(survey: HealthSurvey, changing: NodeId) -> str:
-    """Return a sentence that names the unresponsive members for which a membership change may wait, or an empty string.
-
-    A change waits for every node that is to join a group, so a silent member can hold it up.
-
-    The exceptions are the members that leave, and those that the `changing` node replaces.
-    """
-    silent = [
-        node
-        for node in survey.silent
-        if survey.state_of(node.identifier) != "leaving" and node.identifier not in _replaced_by(survey, changing)
-    ]
-    if not silent:
-        return ""
-    names = survey.addresses_of(node.identifier for node in silent)
-    verb = "does" if len({node.meta_address for node in silent}) == 1 else "do"
-    return f" The change may wait for {names}, which {verb} not respond: see 'node_silent'."
+        if survey.is_leaving(report.node):
+            change = "is being removed"
+        elif survey.state_of(node) != "voter":
+            change = "is being added, and has no vote"
+        elif report.obstacle and not report.blind:
+            change = "asks for the removal of another member"
+        else:
+            continue
+        yield about_node(report.node, f"{change}. {advice_for(survey, report.node).text}.")
 
 
 # -- processes beside a node

@@ -42,6 +42,12 @@ class GroupSurvey:
         return views[-1].learners if views else ()
 
     @property
+    def voter_sets(self) -> list[tuple[NodeId, ...]]:
+        """Return the sets of nodes of which the group needs a majority. There are two during a joint change."""
+        views = sorted(self.views.values(), key=lambda view: (view.commit_index, view.last_index))
+        return [self.voters, views[-1].outgoing] if views and views[-1].outgoing else [self.voters]
+
+    @property
     def is_led(self) -> bool:
         """Tell whether the group has a leader: a member says that it leads, or the named leader cannot be asked.
 
@@ -112,9 +118,32 @@ class HealthSurvey:
         """Return the report of whichever node runs at this member's address, even if it is a different node."""
         return next((each for each in self.answers if each.node.meta_address == member.meta_address), None)
 
+    def stranger_at(self, member: Node) -> Report | None:
+        """Return the report of a node that runs at this member's address but is not in this cluster, or None."""
+        answer = self.answer_at(member)
+        if answer is None or answer.node.identifier in self.reports or answer.cluster_id == self.newest.cluster_id:
+            return None
+        return answer
+
     def state_of(self, node: NodeId) -> str:
         """Return a member's state in the meta group: `joining`, `learner`, `voter` or `leaving`."""
         return self.newest.states.get(node, "voter")
+
+    def is_leaving(self, member: Node) -> bool:
+        return self.state_of(member.identifier) == "leaving"
+
+    def is_arriving(self, member: Node) -> bool:
+        """Tell whether a member has been added, but has no place on the ring (the order of nodes) yet.
+
+        A successor gets its place shortly before its vote, so a learner may have one.
+        """
+        is_new = self.state_of(member.identifier) in ("joining", "learner")
+        return is_new and member.identifier not in self.newest.slots
+
+    @property
+    def staying(self) -> list[Node]:
+        """Return the members that have a place on the ring, and are not leaving."""
+        return [member for member in self.members if not self.is_leaving(member) and not self.is_arriving(member)]
 
     def silent_ms(self, node: NodeId) -> int | None:
         """Return the time since a member last responded to the leader of the meta group, or None if it is unknown."""
@@ -191,8 +220,12 @@ class HealthSurvey:
 
     def has_lost_majority(self, group: GroupSurvey) -> bool:
         """Tell whether the group has no leader, and too few of its voters respond to elect one."""
-        silent = {member.identifier for member in self.silent}.intersection(group.voters)
-        return not group.is_led and bool(silent) and 2 * len(silent) >= len(group.voters)
+        return not group.is_led and bool(self.voters_without_majority(group))
+
+    def voters_without_majority(self, group: GroupSurvey) -> tuple[NodeId, ...]:
+        """Return a set of the group's voters of which too few respond, or an empty tuple."""
+        silent = {member.identifier for member in self.silent}
+        return next((voters for voters in group.voter_sets if 2 * len(silent & set(voters)) >= len(voters)), ())
 
     def is_stalled(self, group: GroupSurvey) -> bool:
         return group.header in self.stalled_s or self.has_lost_majority(group)

@@ -21,6 +21,7 @@ from iotdb_cluster.storage.slots.zones import (
 )
 from iotdb_cluster.types.identity import Node, NodeId, address_text
 from iotdb_cluster.types.messages.wording import counted, plural
+from iotdb_cluster.types.status.report import Report
 from iotdb_cluster.types.zones import zone_of
 
 OTHER_REPLICAS = (3, 5)
@@ -56,10 +57,24 @@ class ZonePlan:
 
     @classmethod
     def of_cluster(cls, survey: HealthSurvey) -> "ZonePlan":
+        """Return the ring after the pending changes, except those whose new node is silent and not on the ring yet.
+
+        Such a change may never happen, so the members that its node would replace still count.
+        """
+        return cls._without_arrivals(survey, {node.identifier for node in survey.silent if survey.is_arriving(node)})
+
+    @classmethod
+    def of_report(cls, report: Report) -> "ZonePlan":
+        """Return the ring after all pending changes that one node knows of."""
+        return cls._without_arrivals(HealthSurvey([report]), set())
+
+    @classmethod
+    def _without_arrivals(cls, survey: HealthSurvey, abandoned: set[NodeId]) -> "ZonePlan":
+        replaced = {old for old, new in survey.newest.successors.items() if new not in abandoned}
         staying = [
             Place(node, zone)
             for node, zone in zones_in(survey).items()
-            if survey.state_of(node) != "leaving" and node not in survey.newest.successors
+            if survey.state_of(node) != "leaving" and node not in replaced | abandoned
         ]
         addresses = {node.identifier: address_text(node.meta_address) for node in survey.members}
         return cls(staying, addresses, survey.newest.replica_num or 1)

@@ -54,6 +54,7 @@ from iotdb_cluster.types.status.report import (
     ReplacementReport,
     Report,
     Sample,
+    SuccessionReport,
 )
 from iotdb_cluster.version import VERSION
 from iotdb_cluster.zone_rules import rules_version
@@ -197,6 +198,10 @@ def _with_meta_log(report: Report, state: MetaState, agreed_time_ns: int) -> Rep
         members=state.nodes,
         zones=dict(state.zones.names),
         successors=dict(state.zones.successors),
+        successions=tuple(
+            SuccessionReport(NodeId(record.successor), tuple(map(NodeId, record.predecessors)))
+            for record in state.successions.records
+        ),
         unconfirmed_replacements=tuple(
             ReplacementReport(one.address, NodeId(one.replaced), one.time_ms) for one in state.replacements
         ),
@@ -399,6 +404,7 @@ def _group_report(
         last_index=raft.last_id.index,
         members=voters,
         learners=tuple(sorted(membership.learners)) if membership else (),
+        outgoing=tuple(sorted(membership.outgoing)) if membership else (),
         regressed=tuple(sorted(regressed | _stopped_since(member.regressed_at_ms, reachability))),
         diverged=tuple(sorted(diverged | _stopped_since(member.diverged_at_ms, reachability))),
         may_lag_by_move=move_targets.may_lag(member.group),

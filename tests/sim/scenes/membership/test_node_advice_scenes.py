@@ -170,7 +170,7 @@ def test_without_a_majority_the_node_that_is_named_lets_a_removal_begin_and_fini
     dead, off, *_ = scene.ring
     scene.lose(dead, off)
     assert "does not help while the group 'meta' has no majority" in scene.silence_of(dead)
-    assert "Start the nodes that are off" in scene.refusal_of(f"remove {address_of(dead)}")
+    assert f"{address_of(off)} does not respond" in scene.refusal_of(f"remove {address_of(dead)}")
     off.start()
     scene.run_ms(NOTICE_MS)
     assert 3 == scene.commands.run(f"remove {address_of(dead)} --no-wait")
