@@ -7,6 +7,7 @@ than the server, and on a small machine the load would measure itself.
 import http.client
 import itertools
 import socket
+import ssl
 import struct
 import time
 from collections.abc import Iterator, Sequence
@@ -32,11 +33,13 @@ _TIME = 0x0102030405060708
 _CELL = np.dtype([("type", "u1"), ("value", ">f8")])
 
 
-class _Thrift:
+class Thrift:
     """A session of the default account, through the current interface or that of 2020."""
 
-    def __init__(self, port: int, *, is_current: bool) -> None:
+    def __init__(self, port: int, *, is_current: bool, tls: ssl.SSLContext | None = None) -> None:
         self._socket = socket.create_connection((LOOPBACK, port))
+        if tls is not None:
+            self._socket = tls.wrap_socket(self._socket, server_hostname=LOOPBACK)
         self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self._responses = self._socket.makefile("rb")
         self._success = b""
@@ -75,7 +78,7 @@ class _Thrift:
 
 
 def delete_databases(port: int, databases: Sequence[str]) -> None:
-    client = _Thrift(port, is_current=True)
+    client = Thrift(port, is_current=True)
     paths = [f"root.{database}" for database in databases]
     client.write("deleteStorageGroups", client.encode("deleteStorageGroups", client.session, paths))
 
@@ -126,7 +129,7 @@ def records(
 
     With `of_fields`, the rows have the devices and measurements of `fleet_rows` instead.
     """
-    thrift, random = _Thrift(port, is_current=True), np.random.default_rng(2)
+    thrift, random = Thrift(port, is_current=True), np.random.default_rng(2)
     empty = structs_v3.TSInsertRecordsReq(
         sessionId=thrift.session, prefixPaths=[], measurementsList=[], valuesList=[], timestamps=[], isAligned=False
     )
@@ -157,7 +160,7 @@ def records(
 
 def text_rows(port: int, database: str) -> Iterator[None]:
     """`insertRowInBatch` of 2020, whose values are strings. Devices and values repeat."""
-    thrift, random = _Thrift(port, is_current=False), np.random.default_rng(2)
+    thrift, random = Thrift(port, is_current=False), np.random.default_rng(2)
     messages: dict[int, bytes] = {}
     for time_ms, devices in _requests(changing=False):
         if devices[0] not in messages:
@@ -177,7 +180,7 @@ def tablets(
     port: int, database: str, *, is_current: bool, devices: int = 1, begin_ms: int = BEGIN_MS
 ) -> Iterator[None]:
     """`insertTablet`, or `insertBatch` of 2020, with 1,000 rows of one of some devices."""
-    thrift, random = _Thrift(port, is_current=is_current), np.random.default_rng(begin_ms)
+    thrift, random = Thrift(port, is_current=is_current), np.random.default_rng(begin_ms)
     fields = {"sessionId": thrift.session, "measurements": NAMES, "types": [DataType.DOUBLE] * FIELDS, "size": ROWS}
     for first in itertools.count(begin_ms, ROWS):
         device = f"root.{database}.d{random.integers(devices)}"
@@ -192,7 +195,7 @@ def tablets(
 
 def single_rows(port: int, database: str) -> Iterator[None]:
     """`insert` of 2020 with one value."""
-    thrift = _Thrift(port, is_current=False)
+    thrift = Thrift(port, is_current=False)
     request = STRUCTS["TSInsertReq"].make(
         sessionId=thrift.session, deviceId=f"root.{database}.d", measurements=["s0"], values=["3.14"], timestamp=_TIME
     )

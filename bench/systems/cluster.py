@@ -57,10 +57,10 @@ class Cluster(System):
         self._background: dict[Path, float] = {}
         """The CPU time of the threads that do not count, as it was last seen."""
 
-    def start(self, *, with_gateways: bool = False, **settings: object) -> None:
+    def start(self, *, with_gateways: bool = False, with_tls: bool = False, **settings: object) -> None:
         settings.setdefault("query_timeout_ms", TIMEOUT_MS)
         self.local = LocalCluster.open(
-            self.directory, node_count=self._nodes, settings=settings, with_gateways=with_gateways
+            self.directory, node_count=self._nodes, settings=settings, with_gateways=with_gateways, with_tls=with_tls
         )
         self._running.callback(self.local.stop)
         self._start_nodes()
@@ -86,18 +86,25 @@ class Cluster(System):
         self._running.close()
         self._background = {}
 
-    def restart(self, *, empty: bool = False, with_gateways: bool = False, **settings: object) -> None:
+    def restart(
+        self, *, empty: bool = False, with_gateways: bool = False, with_tls: bool = False, **settings: object
+    ) -> None:
         """Start new processes, which have cold caches and a new peak of memory."""
         self.stop()
         if empty:
             shutil.rmtree(self.directory)
-        self.start(with_gateways=with_gateways, **settings)
+        self.start(with_gateways=with_gateways, with_tls=with_tls, **settings)
 
     def port(self, protocol: Protocol, database: str) -> int:
         """That of the database's leader, which clients learn from its responses. Collectors know only one gateway."""
         if protocol is Protocol.LINES:
             return self.local.nodes[0].http_port
         return self.leader_of(database).client_port
+
+    @property
+    def ca_file(self) -> str:
+        """The authority of the nodes' certificates. The cluster must run with TLS."""
+        return str(self.local.settings["tls_ca"])
 
     def connect(self, database: str) -> psycopg.Connection:
         """Connect to the PostgreSQL port of the first node. The cluster must run with gateways."""

@@ -137,13 +137,13 @@ class QuestDb(_Server):
 
 
 class Etcd(_Server):
-    """Three members. Clients write to their leader."""
+    """Three members. `port` is that of their leader, and `follower_port` that of another one."""
 
     name = "etcd"
     protocols = frozenset({Protocol.ETCD})
 
     def start(self) -> None:
-        ports = _free_ports(6)
+        ports, self._pids = _free_ports(6), []
         urls = [f"http://{LOOPBACK}:{port}" for port in ports]
         for number, (client, peer) in enumerate(zip(urls[:3], urls[3:], strict=True)):
             settings = {
@@ -155,11 +155,15 @@ class Etcd(_Server):
                 "ETCD_LISTEN_PEER_URLS": peer,
                 "ETCD_INITIAL_ADVERTISE_PEER_URLS": peer,
             }
-            self._spawn(["etcd"], "etcd-server", settings)
+            self._pids.append(self._spawn(["etcd"], "etcd-server", settings))
         (self._port,) = wait_for(
             lambda: [port for port in ports[:3] if b"\netcd_server_is_leader 1" in _http(port, "/metrics")],
             "etcd has a leader",
         )
+        self.follower_port = next(port for port in ports[:3] if port != self._port)
+
+    def cpu_s(self) -> float:
+        return sum(map(process_cpu_s, self._pids))
 
 
 def _require(program: str, package: str) -> None:

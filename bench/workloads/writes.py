@@ -15,7 +15,7 @@ from bench import writers
 from bench.load import Burst, Load
 from bench.run import Run
 from bench.systems.cluster import Cluster
-from bench.systems.servers import IoTDb
+from bench.systems.servers import Etcd, IoTDb
 from bench.systems.system import Protocol, System
 
 ROUNDS = 3
@@ -103,7 +103,8 @@ def _rates(
         for system, (protocol, write) in itertools.product(run.systems, by_protocol.items()):
             if protocol in system.protocols:
                 ports = [system.port(protocol, database) for database in databases]
-                ports = [ports[0]] * clients if through_one_node else ports
+                if through_one_node:
+                    ports = [system.follower_port if isinstance(system, Etcd) else ports[0]] * clients
                 load = Load([partial(write, port, database) for port, database in zip(ports, databases, strict=True)])
                 loads[system] = running.enter_context(load)
         # The first round creates the series, and lets a Java server compile its code.
