@@ -253,6 +253,15 @@ async def pause(deadline: Deadline, change: Pending[Any] | None = None) -> None:
             raise
 
 
+class _Look(Within[Any]):
+    """Like `Within`, but awaiting it only waits. It returns no value and raises no error, which saves time."""
+
+    __slots__ = ()
+
+    def __await__(self) -> Generator[Suspension, None, None]:
+        yield self
+
+
 async def while_advancing(
     pending: Pending[T],
     advanced_at_ms: Callable[[], int | None],
@@ -267,8 +276,8 @@ async def while_advancing(
     """
     seen_ms = advanced_at_ms()
     while not pending.done:
-        look = Deadline.after(clock, LOOK_MS)
-        await pause(look if deadline is None else min(look, deadline), pending)
+        look_at_ms = clock.now_ms() + LOOK_MS
+        await _Look(pending, Deadline(look_at_ms if deadline is None else min(look_at_ms, deadline.at_ms)), None)
         if pending.done:
             break
         now_ms, newest_ms = clock.now_ms(), advanced_at_ms()

@@ -9,7 +9,7 @@ from tests.sim.bugs.cluster.bugs import BUGS as CLUSTER_BUGS
 from tests.sim.bugs.cluster.bugs import SNAPSHOT_BUG
 from tests.sim.bugs.cluster.handover_bugs import BUGS as HANDOVER_BUGS
 from tests.sim.bugs.cluster.joining_bugs import BUGS as JOINING_BUGS
-from tests.sim.bugs.cluster.move_bugs import BLOCK_BUG, DISCARD_BUG, RESTART_BUG
+from tests.sim.bugs.cluster.move_bugs import BLOCK_BUG, DISCARD_BUG, PREPARED_ROW_BUG, RESTART_BUG
 from tests.sim.bugs.cluster.move_bugs import BUGS as MOVE_BUGS
 from tests.sim.bugs.cluster.old_copy_bugs import BUGS as OLD_COPY_BUGS
 from tests.sim.bugs.cluster.old_copy_bugs import ROLLBACK_BUGS
@@ -117,6 +117,7 @@ def all_hunts() -> Iterator[partial[Hunt]]:
     for bug, fault_of_seed in READ_BUGS:
         yield partial(hunt, bug, fault_of_seed)
     yield partial(hunt, BLOCK_BUG, fault_of_blocks)
+    yield partial(hunt, PREPARED_ROW_BUG, partial(fault_of_blocks, as_single_rows=True))
     yield partial(hunt, SNAPSHOT_BUG, fault_of_snapshot_deletions)
     yield partial(hunt, RESTART_BUG, fault_of_restarts)
     yield partial(hunt, DISCARD_BUG, fault_of_discards)

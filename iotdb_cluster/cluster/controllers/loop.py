@@ -93,7 +93,7 @@ class ControlLoop:
         self.stop = StopController(context, self._members)
 
     def after_turn(self, now_ms: int) -> None:
-        """Run the controllers that are due. The runtime calls this at the end of every turn of its event loop."""
+        """Run the controllers that are due. The runtime calls this in the upkeep of its event loop."""
         if now_ms >= self._check_at_ms and not self.stop.has_begun:
             self._check_at_ms = now_ms + (MOVING_CHECK_MS if self._cluster.state.moves.records else CHECK_MS)
             self._check_groups(now_ms)

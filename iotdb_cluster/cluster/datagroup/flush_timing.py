@@ -11,9 +11,6 @@ from iotdb_cluster.types.identity import EntryId
 QUICK_FLUSH_BYTES = 4 * MIB
 """A stopping node flushes a group only if it has at most this much in memory."""
 
-CHECKS_PER_LIMIT = 1_000
-"""The number of checks for a due flush while single writes fill the memory, or the log, from empty to its limit."""
-
 PHASES = 3
 """The replicas of a group flush at this many different times."""
 
@@ -52,36 +49,13 @@ class FlushTiming:
         self.flushed_at_ms = member.context.clock.now_ms()
         """When the last flush ended."""
         self._filling_since_ms: int | None = None
-        self._last_turn = (0, 0)
-        """The last entry and the number of all points that were applied at the end of the last turn."""
-        self._check_at_index = 0
-        self._check_at_bytes = 0
-        """The log index and the size of memory from which even a single write causes a check for a due flush."""
-
-    def may_skip_turn(self) -> bool:
-        """Tell whether the check for due flushes and compactions may be skipped after this turn of the runtime.
-
-        It may if the turn has applied one write, no flush is requested, and the group has hardly grown since the last
-        check.
-
-        Checking for jobs after each single row would take a twentieth of its time. Any other turn checks, so a job that
-        is due waits for the next heartbeat at most.
-        """
-        store, index = self._member.store, self._member.applied.index
-        last_index, last_points = self._last_turn
-        self._last_turn = (index, store.applied_points)
-        is_one_write = index == last_index + 1 and store.applied_points > last_points
-        is_small = index < self._check_at_index and store.memory_bytes < self._check_at_bytes
-        return is_one_write and is_small and not self.is_requested
 
     def check(self, *, has_time: bool) -> FlushReason | None:
         """Return the reason for a flush now, or None.
 
         Without `has_time`, a flush that only the store asks for, as to free disk space, waits unless memory is full.
         """
-        member, store = self._member, self._member.store
-        self._check_at_index = member.applied.index + member.context.settings.log_memory_entries // CHECKS_PER_LIMIT
-        self._check_at_bytes = store.memory_bytes + store.jobs.memtable_limit_bytes // CHECKS_PER_LIMIT
+        store = self._member.store
         worth_bytes = self._space.worthwhile_bytes(self.flushed_at_ms)
         has_room = worth_bytes is not None
         if self._phase is Phase.IN_STEP and has_room and self._has_filled_own_share():

@@ -117,7 +117,7 @@ class Flusher:
         """Begin the next job, if one is due."""
         if self._member.store.health.failed_jobs.by_input:
             self._after_failure()
-        if self.is_busy or self._flushes.may_skip_turn():
+        if self.is_busy:
             return
         if self._member.store.awaited is not None:
             return  # A flush would claim entries that an incomplete store has not applied.

@@ -1,7 +1,7 @@
 """Logins, statements and writes: the part that all client interfaces share."""
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Awaitable, Mapping, Sequence
 from typing import cast
 
 import numpy as np
@@ -11,6 +11,7 @@ from iotdb_cluster.errors import NotReady, RequestError
 from iotdb_cluster.server.query.node_parts import NodeParts
 from iotdb_cluster.server.requests.ingest.layout import RowBlocks, with_exact_texts
 from iotdb_cluster.server.requests.ingest.parts import region_numbers
+from iotdb_cluster.server.requests.ingest.prepared_writes import PreparedRow, PreparedWrites
 from iotdb_cluster.server.requests.ingest.time_units import with_likely_times
 from iotdb_cluster.server.requests.logins import Logins, WrongLogin
 from iotdb_cluster.server.requests.permissions import Permissions, permitted_rows
@@ -51,6 +52,7 @@ class Clients:
             idle_ms=settings.session_idle_ms,
         )
         self.statements = Statements(node, writes, self.sessions)
+        self.prepared_writes = PreparedWrites(node.cluster)
         self._logins = Logins(node.context, node.cluster, node.group_client)
         self._knows_accounts = False
         """True once this node has caught up with the meta group. Until then, the node may not know a new password."""
@@ -120,6 +122,10 @@ class Clients:
         permitted = permitted_rows(with_likely_times(rows, self.node.precision), Permissions(self.node, session))
         return await self.writes.of(session).insert_rows(permitted, self.node.context.write_deadline())
 
+    def insert_prepared(self, row: PreparedRow, session: Session) -> Awaitable[RequestError | None]:
+        """Write a row that fits a prepared write of the session's user. The result is the row's error, if any."""
+        return self.writes.of(session).insert_prepared(row, self.node.context.write_deadline())
+
     def other_leaders(self, rows: RowBlocks) -> list[Address | None]:
         """Return, for each row or tablet of a request, the address of the node that would write it faster, or None.
 
@@ -130,7 +136,7 @@ class Clients:
             # A row or a tablet has one device. Arrays would take longer than the rest of its routing.
             device = rows.blocks[0].block.devices[0]
             database = state.database_of(device)
-            return [None if database is None else self._other_leader(table.region_of(database, device).group)]
+            return [None if database is None else self.other_leader(table.region_of(database, device).group)]
         leaders_by_database: dict[str, list[Address | None]] = {}
         found = np.full(rows.count, None)
         for each in rows.blocks:
@@ -140,7 +146,7 @@ class Clients:
                     continue
                 if database not in leaders_by_database:
                     regions = table.regions_of(database)
-                    leaders_by_database[database] = [self._other_leader(region.group) for region in regions]
+                    leaders_by_database[database] = [self.other_leader(region.group) for region in regions]
                 leaders = leaders_by_database[database]
                 if any(leaders):
                     numbers = np.frombuffer(region_numbers(table, database, devices[low:high]), np.uint8)
@@ -148,7 +154,7 @@ class Clients:
                     found[positions] = np.fromiter(leaders, object)[numbers.repeat(counts)]
         return cast(list[Address | None], found.tolist())
 
-    def _other_leader(self, group: GroupId) -> Address | None:
+    def other_leader(self, group: GroupId) -> Address | None:
         """Return the client address of a data group's last known leader, or None if that is this node or unknown."""
         leader, context = self.node.group_client.last_leader(group), self.node.context
         if leader is None or leader == context.me.identifier:

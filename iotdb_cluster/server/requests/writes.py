@@ -73,6 +73,7 @@ class Writes:
         self._router = Router(context, cluster, group_client, self.databases.create)
         frame_max_bytes = context.settings.frame_max_mb * MIB
         self._joiner = RequestJoiner(context.clock, cluster, self._router.insert, frame_max_bytes)
+        self.insert_prepared = self._router.insert_prepared
         self._to_regions = partial(to_regions, cluster, group_client)
 
     @cached_property

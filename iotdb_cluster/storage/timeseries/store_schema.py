@@ -1,17 +1,20 @@
 """Looks up the databases and series of a store."""
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Hashable, Iterator, Mapping, Sequence
 
 from iotdb_cluster.storage.columns.widening import WidenedSeries
+from iotdb_cluster.storage.timeseries.memory.memtable import RowShape
 from iotdb_cluster.storage.timeseries.schema.crowds import Crowd, crowds
 from iotdb_cluster.storage.timeseries.schema.device_runs import DeviceRuns, matching_runs
 from iotdb_cluster.storage.timeseries.schema.listing import Listed, Listing, listed
+from iotdb_cluster.storage.timeseries.schema.shapes import row_shape
 from iotdb_cluster.storage.timeseries.schema.tree import DeviceKinds
 from iotdb_cluster.storage.timeseries.state import StoreState
 from iotdb_cluster.types.generations import Generation
 from iotdb_cluster.types.helpers.bounded_cache import BoundedCache
 from iotdb_cluster.types.patterns import Pattern
 from iotdb_cluster.types.plans import BlockListPlan, BlockPlan, InsertPlan
+from iotdb_cluster.types.precision import LEAST_TIME
 from iotdb_cluster.types.schema import Measurement, TimeseriesSchema
 
 _MATCHED_MAX = 64
@@ -47,6 +50,24 @@ class StoreSchema:
     def has_generations(self) -> bool:
         """True if a database with a generation number (from format 5 on) is here, or was here since the start."""
         return self._state.has_generations
+
+    def target_of_row(self, path: str, time: int) -> tuple[str, Hashable] | None:
+        """Return the store's own string for a device's path, and the version of the device's database and series.
+
+        Two devices with equal versions accept the same measurements and types. The result is None if a row needs more
+        than that comparison: the device does not exist, the timestamp may have expired, or a series is being widened.
+        """
+        schema = self._state.schema
+        device = schema.devices.get(path)
+        if device is None or path in schema.watched or (database := self._state.databases.get(device.database)) is None:
+            return None
+        if time == LEAST_TIME or time <= database.device_expiry.until(path, database.expired):
+            return None
+        return device.path, (database.path, database.generation, device.template.version)
+
+    def row_shape(self, device: str, measurements: tuple[str | None, ...]) -> RowShape:
+        """Return the columns of a row whose series exist. Call it only in the thread that applies plans."""
+        return row_shape(self._state.schema, self._state.schema.devices[device], measurements)
 
     def series(
         self, pattern: str, *, in_creation_order: bool = False, by_alias: bool = False

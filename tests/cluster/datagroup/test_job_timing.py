@@ -44,11 +44,6 @@ class Replica:
         self.store.memory_bytes = memory_bytes
         return self.timing.check(has_time=has_time)
 
-    def write(self, entries=1):
-        self.applied = EntryId(1, self.applied.index + entries)
-        self.store.applied_points += entries
-        return self.timing.may_skip_turn()
-
 
 @pytest.mark.parametrize(("me", "thirds"), [(1, 3), (2, 2), (3, 1)])
 def test_replicas_first_flush_at_different_shares_and_then_when_they_are_full(me, thirds):
@@ -106,17 +101,6 @@ def test_the_wish_of_the_store_waits_for_time_but_full_memory_does_not():
     assert replica.reason_with(10, has_time=False) is None
     assert FlushReason.STORE is replica.reason_with(10)
     assert FlushReason.STORE is replica.reason_with(LIMIT + 1, has_time=False)
-
-
-def test_single_writes_skip_the_check_until_the_log_has_grown_or_a_flush_is_requested():
-    replica = Replica()
-    replica.reason_with(0)
-    assert [True] * 9 + [False] == [replica.write() for _ in range(10)]
-    replica.reason_with(0)
-    assert not replica.write(entries=2)
-    assert not replica.timing.may_skip_turn(), "a heartbeat"
-    replica.timing.is_requested = True
-    assert not replica.write()
 
 
 def compaction_timing(now_ms=lambda: 0):

@@ -52,6 +52,21 @@ class GroupPart(NamedTuple):
         return in_slots(self.slots, of_generations(generations, plan))
 
 
+def routed_plan(state: MetaState, database: str, device: str, plan: bytes) -> tuple[GroupId, bytes]:
+    """Return the data group of a device, and a plan for that device with the slot and generation that it must name."""
+    assert state.table is not None, "a state with a database has a table"
+    group, slots = state.table.region_of(database, device)
+    generation = state.generations.living.get(database)
+    return group, in_slots(slots, of_generations((generation,), plan) if generation else plan)
+
+
+def routed_block(state: MetaState, database: str, given: PlacedBlock) -> tuple[GroupId, bytes]:
+    """Return the data group of a block with a single device, and the plan that writes the block there."""
+    assert state.table is not None, "a state with a database has a table"
+    (part,) = parts_of(given, {database: range(1)}, state.table, may_span=False)
+    return part.group, part.plan(state)
+
+
 def common_database(state: MetaState, blocks: Sequence[Block]) -> str | None:
     """Return the database that contains all devices of these blocks, or None if no single database does."""
     database = state.database_of(blocks[0].devices[0])

@@ -3,6 +3,9 @@
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from dataclasses import dataclass
 from functools import partial
+from typing import cast
+
+import numpy as np
 
 from iotdb_cluster.clock import Deadline
 from iotdb_cluster.cluster.datagroup.planning import check_first
@@ -20,9 +23,9 @@ from iotdb_cluster.errors import (
     StorageGroupUnknown,
 )
 from iotdb_cluster.pending import gather
-from iotdb_cluster.protocol.payloads.generations import of_generations
-from iotdb_cluster.protocol.payloads.moves import in_slots
-from iotdb_cluster.protocol.payloads.plans import encode_plan
+from iotdb_cluster.protocol.payloads.generations import named_generations
+from iotdb_cluster.protocol.payloads.moves import named_slots
+from iotdb_cluster.protocol.payloads.plans import decode_plan, encode_plan
 from iotdb_cluster.server.requests.ingest.layout import PlacedBlock, Refused, RowBlocks, share_devices
 from iotdb_cluster.server.requests.ingest.parts import (
     GroupPart,
@@ -30,14 +33,16 @@ from iotdb_cluster.server.requests.ingest.parts import (
     by_group,
     one_for_each_group,
     parts_of,
+    routed_plan,
     single_part,
 )
+from iotdb_cluster.server.requests.ingest.prepared_writes import PreparedRow
 from iotdb_cluster.server.requests.ingest.ttl_refusals import with_ttl
 from iotdb_cluster.types import paths
 from iotdb_cluster.types.block import are_inside, database_runs
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import GroupId
-from iotdb_cluster.types.plans import BlockPlan
+from iotdb_cluster.types.plans import BlockPlan, InsertPlan
 
 _UNKNOWN_ROUNDS_MAX = 3
 """The most times that rows are routed again after a data group has refused them without any effect.
@@ -100,6 +105,34 @@ class Router:
             refusal = with_ttl(error, state.database_of(device) or "", state)
             raise refusal or error from error
 
+    async def insert_prepared(self, row: PreparedRow, deadline: Deadline) -> Outcome:
+        """Send a row by the route that was prepared for it, and return the error that refuses it, if any.
+
+        If the route turns out to be wrong, the row had no effect. It is then routed as usual, within the same deadline.
+        """
+        try:
+            (outcome,) = await self._group_client.leader(row.group, (row.plan,), deadline, may_share=True)
+        except RequestError as failure:
+            outcome = failure
+        return outcome and await self._after_refusal(row, outcome, deadline)
+
+    async def _after_refusal(self, row: PreparedRow, error: RequestError, deadline: Deadline) -> Outcome:
+        data = named_slots(row.plan)[1]
+        plan = cast(InsertPlan | BlockPlan, decode_plan(data, named_generations(data)[1]))
+        device = plan.block.devices[0] if isinstance(plan, BlockPlan) else str(plan.device)
+        if not isinstance(error, SlotMoving | StorageGroupUnknown):
+            # This row must not be sent again: its other values may be written, or its outcome may be unknown.
+            state = self._cluster.ready_state()
+            error = error.refusals[-1][0] if isinstance(error, RowsNotWritten) else error
+            return with_ttl(error, state.database_of(device) or "", state)
+        if isinstance(plan, BlockPlan):
+            return (await self.insert(RowBlocks(1, [PlacedBlock(plan.block, np.arange(1))], []), deadline)).get(0)
+        try:
+            await self.insert_plan(device, encode_plan(plan), deadline)
+        except RequestError as refusal:
+            return refusal
+        return None
+
     async def to_device(self, device: str, plan: bytes, deadline: Deadline, *, may_create: bool) -> None:
         """Send a plan to the data group of its device.
 
@@ -110,10 +143,7 @@ class Router:
             database = self._cluster.state.database_of(device)
             if database is None:
                 database = await self.database_of(device, deadline, made_for=plan if may_create else None)
-            group, slots = self._cluster.ready_table().region_of(database, device)
-            generation = self._cluster.state.generations.living.get(database)
-            meant = of_generations((generation,), plan) if generation else plan
-            await self._group_client.one(group, in_slots(slots, meant), deadline)
+            await self._group_client.one(*routed_plan(self._cluster.ready_state(), database, device, plan), deadline)
 
         await self._group_client.retry_while_moving(attempt, deadline)
 

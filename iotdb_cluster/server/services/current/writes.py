@@ -6,6 +6,7 @@ from typing import Any
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.protocol.rpc.dispatch import PartsRefused
 from iotdb_cluster.protocol.wire import structs_v3 as structs
+from iotdb_cluster.protocol.wire.codec import EncodedResult
 from iotdb_cluster.server.query.scan.catalog import CatalogReader
 from iotdb_cluster.server.requests.clients import Clients
 from iotdb_cluster.server.requests.ingest.layout import RowBlocks, check_lengths
@@ -17,6 +18,7 @@ from iotdb_cluster.server.services.current.encoded_tablets import plain_size, pl
 from iotdb_cluster.server.services.current.record_batches import RecordBatch
 from iotdb_cluster.server.services.current.status import Statuses
 from iotdb_cluster.server.services.current.tablets import blocks_of_tablets, check_privilege
+from iotdb_cluster.server.services.prepared_calls import PreparedCalls, PreparedRequest
 from iotdb_cluster.storage.columns.tablets import Tablet
 from iotdb_cluster.system.admission import SMALL_REQUEST_BYTES
 from iotdb_cluster.types.dialect import ClientProtocol
@@ -45,13 +47,26 @@ class CurrentWriteService:
     def __init__(self, clients: Clients, dialect: ClientProtocol) -> None:
         self._clients = clients
         self._statuses = Statuses(dialect)
+        self.prepared = PreparedCalls(clients, structs.INTERFACE, "IClientRPCService", by_id=False)
+        self._record_written = self.prepared.encoded_result("insertRecord", self._statuses.success)
 
     # -- rows --------------------------------------------------------------------------------------------------------
 
-    async def insert_record(self, request: structs.TSInsertRecordReq, session: Session) -> structs.TSStatus:
+    async def insert_record(
+        self, request: structs.TSInsertRecordReq | PreparedRequest, session: Session
+    ) -> structs.TSStatus | EncodedResult:
         """Write one row of typed values."""
+        if isinstance(request, PreparedRequest):
+            if error := await self._clients.insert_prepared(request.row, session):
+                raise PartsRefused([error], self._statuses.of_parts([error]))
+            leader = self._clients.other_leader(request.row.group) if session.follows_redirects else None
+            return self._record_written if leader is None else self._statuses.redirected(leader)
+        checked = self._clients.node.cluster.state
         record = request.prefixPath, request.timestamp, request.measurements, request.values
-        return await self._insert(block_of_record(*record, is_aligned=bool(request.isAligned)), session)
+        rows = block_of_record(*record, is_aligned=bool(request.isAligned))
+        status = await self._insert(rows, session)
+        self.prepared.prepare_block("insertRecord", request, session, checked, rows)
+        return status
 
     async def insert_records(
         self, request: RecordBatch | structs.TSInsertRecordsReq, session: Session

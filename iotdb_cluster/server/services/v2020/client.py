@@ -20,13 +20,14 @@ from iotdb_cluster.protocol.payloads.plans import decode_plan, encode_plan
 from iotdb_cluster.protocol.rpc.dispatch import PartsRefused
 from iotdb_cluster.protocol.wire import structs
 from iotdb_cluster.protocol.wire.codec import EncodedResult
+from iotdb_cluster.protocol.wire.idl import MIRRORED
 from iotdb_cluster.server.query.answer import Answer
 from iotdb_cluster.server.query.context import CONSISTENCY_STRONG
 from iotdb_cluster.server.query.rows import Rows
 from iotdb_cluster.server.query.show.metadata import MetadataQueries
 from iotdb_cluster.server.requests.audit import audited_statement
 from iotdb_cluster.server.requests.clients import Clients
-from iotdb_cluster.server.requests.ingest.layout import PlacedBlock, RowBlocks, blocks_of_plans
+from iotdb_cluster.server.requests.ingest.layout import PlacedBlock, Refused, RowBlocks, blocks_of_plans
 from iotdb_cluster.server.requests.jobs import record_report
 from iotdb_cluster.server.requests.permissions import (
     CREATE_TIMESERIES,
@@ -40,8 +41,8 @@ from iotdb_cluster.server.requests.writes import row_plan
 from iotdb_cluster.server.services.client_calls import ClientCalls, stored
 from iotdb_cluster.server.services.convert import ordinal, refused_rows, status, status_of
 from iotdb_cluster.server.services.jobs import job_status_of
+from iotdb_cluster.server.services.prepared_calls import PreparedCalls, PreparedRequest
 from iotdb_cluster.server.services.v2020.row_batches import RowBatch, answer_to_rows, rows_of_request
-from iotdb_cluster.server.services.v2020.single_rows import status_result
 from iotdb_cluster.server.services.v2020.values import first_reply, next_reply, tablet_plan
 from iotdb_cluster.sql import statements as sql
 from iotdb_cluster.storage.columns.tablets import Tablet
@@ -75,7 +76,10 @@ class ClientService(ClientCalls[structs.TSStatus]):
     def __init__(self, clients: Clients, own: OwnNode) -> None:
         super().__init__(clients, status(), status(message="Execute successfully"), status)
         self._writes, self._deadline, self._own = clients.writes, clients.node.context.write_deadline, own
-        self._row_written = status_result(self._done)
+        self.prepared = PreparedCalls(clients, MIRRORED, "ClientExtension", by_id=True)
+        self._row_written = self.prepared.encoded_result("insert", self._done)
+        all_written = structs.InsertBlocksAnswer(status=self._done, refused=[])
+        self._blocks_written = self.prepared.encoded_result("insertBlocks", all_written)
 
     # -- sessions ----------------------------------------------------------------------------------------------------
 
@@ -228,12 +232,19 @@ class ClientService(ClientCalls[structs.TSStatus]):
 
     # -- data --------------------------------------------------------------------------------------------------------
 
-    async def insert(self, request: structs.TSInsertReq, session: Session) -> EncodedResult:
+    async def insert(self, request: structs.TSInsertReq | PreparedRequest, session: Session) -> EncodedResult:
         """Write one row whose values are given as text."""
+        if isinstance(request, PreparedRequest):
+            if error := await self._clients.insert_prepared(request.row, session):
+                raise error
+            return self._row_written
+        checked = self._node.cluster.state
         device = self._writable(session, request)
         plan = row_plan(device, request.timestamp, request.measurements, request.values)
         if session.rules.rounds_integers or not any(map(is_large_integer, request.values)):
-            await self._writes.of(session).execute(PlanKind.INSERT, device, encode_plan(plan), self._deadline())
+            encoded = encode_plan(plan)
+            await self._writes.of(session).execute(PlanKind.INSERT, device, encoded, self._deadline())
+            self.prepared.prepare_insert(request, session, checked, device, encoded)
         elif refused := await self._clients.insert_rows(blocks_of_plans([plan]), session):
             raise refused[0]  # The row went as a block, because only a block can forbid the rounding of integers.
         return self._row_written
@@ -278,9 +289,16 @@ class ClientService(ClientCalls[structs.TSStatus]):
             raise PartsRefused(refused.values(), answer_to_rows(rows.count, refused))
         return answer_to_rows(rows.count, refused)
 
-    async def insert_blocks(self, request: structs.InsertBlocksRequest, session: Session) -> structs.InsertBlocksAnswer:
+    async def insert_blocks(
+        self, request: structs.InsertBlocksRequest | PreparedRequest, session: Session
+    ) -> structs.InsertBlocksAnswer | EncodedResult:
         """Write rows of many devices, encoded as blocks by our own client (an extension call)."""
-        if request.tagKeysVersion not in (None, self._node.cluster.ready_state().tag_keys.version):
+        if isinstance(request, PreparedRequest):
+            if error := await self._clients.insert_prepared(request.row, session):
+                raise _blocks_refused({0: error})
+            return self._blocks_written
+        checked = self._node.cluster.ready_state()
+        if request.tagKeysVersion not in (None, checked.tag_keys.version):
             unwritten = status_of(RequestError("the tag keys have changed, so no row was written"))
             return structs.InsertBlocksAnswer(status=unwritten, refused=[], hasOtherTagKeys=True)
         blocks: list[PlacedBlock] = []
@@ -294,14 +312,10 @@ class ClientService(ClientCalls[structs.TSStatus]):
             begin, count = count, count + plan.block.rows
             blocks.append(PlacedBlock(plan.block, np.arange(begin, count), data))
         rows = RowBlocks(count, blocks, [])
-        refused = await self._clients.insert_rows(rows, session)
-        if refused:
-            first = status_of(refused[min(refused)])
-            raise PartsRefused(
-                refused.values(),
-                structs.InsertBlocksAnswer(status=first, refused=refused_rows(0, refused, names_kinds=True)),
-            )
-        return structs.InsertBlocksAnswer(status=self._done, refused=[])
+        if refused := await self._clients.insert_rows(rows, session):
+            raise _blocks_refused(refused)
+        self.prepared.prepare_block("insertBlocks", request, session, checked, rows)
+        return self._blocks_written
 
     def report_refusal(
         self, session_id: int, causes: Sequence[str], forwarded: Mapping[str, str], code: int | None, session: Session
@@ -477,6 +491,11 @@ class ClientService(ClientCalls[structs.TSStatus]):
         device = paths.stored_path(request.deviceId)
         Permissions(self._node, session).check_row(device, map(paths.stored_node, request.measurements))
         return device
+
+
+def _blocks_refused(refused: Refused) -> PartsRefused:
+    first, rows = status_of(refused[min(refused)]), refused_rows(0, refused, names_kinds=True)
+    return PartsRefused(refused.values(), structs.InsertBlocksAnswer(status=first, refused=rows))
 
 
 def _path_keys(found: Sequence[PathKeys]) -> list[structs.PathKeys]:

@@ -13,14 +13,14 @@ import numpy as np
 from iotdb_cluster.errors import MalformedInput, RequestError
 from iotdb_cluster.protocol.wire import structs
 from iotdb_cluster.protocol.wire.binary_readers import NotCanonical
+from iotdb_cluster.protocol.wire.binary_writers import writer_of
 from iotdb_cluster.protocol.wire.codec import Codec, EncodedResult
-from iotdb_cluster.protocol.wire.idl import MIRRORED_FILES, Kind, load_interface
+from iotdb_cluster.protocol.wire.idl import MIRRORED_FILES, STRUCTS, Kind, load_interface
 from iotdb_cluster.protocol.wire.limits import Limits
 from iotdb_cluster.protocol.wire.walk import Budget
 from iotdb_cluster.server.requests.ingest.layout import RowBlocks, blocks_of_rows, check_lengths, layout_of_texts
 from iotdb_cluster.server.services.convert import status, status_of
 from iotdb_cluster.server.services.row_names import LIST_HEAD, RowNamesReader
-from iotdb_cluster.server.services.v2020.single_rows import encoded_status, read_row
 from iotdb_cluster.storage.columns.values import TIME
 
 _END = b"\0\0"
@@ -82,10 +82,9 @@ def _read_rows(reader: RowNamesReader, data: bytes, at: int, budget: Budget) -> 
 
 
 def node_codec(limits: Limits) -> Codec:
-    """Build a node's Thrift codec from the IDL files, with fast readers for `insertRowInBatch` and `insert`."""
+    """Build a node's Thrift codec from the IDL files, with a fast reader for `insertRowInBatch`."""
     codec = Codec(limits, load_interface(MIRRORED_FILES[0]))
     codec.try_reader_first("insertRowInBatch", partial(_read_rows, RowNamesReader(limits)))
-    codec.try_reader_first("insert", partial(read_row, limits.string_bytes))
     return codec
 
 
@@ -104,7 +103,13 @@ def rows_of_request(request: structs.TSInsertInBatchReq) -> RowBlocks:
     return blocks_of_rows(devices, times, names, values)
 
 
-_WRITTEN = encoded_status(status())
+def _encoded(row_status: structs.TSStatus) -> bytes:
+    parts: list[bytes] = []
+    writer_of(STRUCTS["TSStatus"])(row_status, parts.append)
+    return b"".join(parts)
+
+
+_WRITTEN = _encoded(status())
 _ANSWER = struct.pack(">BhBhq", Kind.STRUCT, 0, Kind.I64, 1, 0)
 
 

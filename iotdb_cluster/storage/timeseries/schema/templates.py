@@ -8,20 +8,15 @@ from collections.abc import Iterable, Mapping, Sequence
 from functools import cached_property, lru_cache
 from typing import NamedTuple
 
-from iotdb_cluster.storage.timeseries.memory.memtable import RowShape
 from iotdb_cluster.storage.timeseries.schema.sizes import measurement_bytes, template_bytes
-from iotdb_cluster.types.helpers.bounded_cache import BoundedCache
 from iotdb_cluster.types.schema import ALIAS, ALIGNED, DataType, Measurement, Properties
 from iotdb_cluster.types.widening import WIDENED_FROM
 
-_MAX_SHAPES = 64
 _MOST_PLAIN = 64
 """The most measurements for which a template shares its `types` with other templates.
 
 Larger templates do not share them, because a device that grows series by series creates many templates.
 """
-
-Measurements = tuple[str | None, ...]
 
 
 class Template:
@@ -44,7 +39,8 @@ class Template:
         """The sum of the hashes of its measurements, which does not depend on their order."""
         self.content_bytes = content_bytes
         self.size_bytes = template_bytes(len(measurements)) + content_bytes
-        self.row_shapes: BoundedCache[Measurements, RowShape] = BoundedCache(_MAX_SHAPES)
+        self.version = object()
+        """A token that stands for these measurements in caches, without keeping them in memory."""
         self.types = measurements
         """The measurements, for checks of names and types only.
 

@@ -19,6 +19,7 @@ from iotdb_cluster.storage.slots.moves import GroupSlots, Move, MoveBook, MoveRe
 from iotdb_cluster.storage.timeseries.parquet.manifest import Manifest
 from iotdb_cluster.storage.timeseries.store import GroupStore
 from iotdb_cluster.storage.timeseries.store_moves import StoreMoves
+from iotdb_cluster.types.helpers.versioned_cache import VersionedCache
 from iotdb_cluster.types.identity import EntryId, GroupId
 from iotdb_cluster.types.plans import BlockListPlan, BlockPlan, Plan, PlanKind
 from tests.sim.bugs.group.bugs import Bug
@@ -152,3 +153,12 @@ def _blocks_pass_the_fence() -> Bug:
 
 BLOCK_BUG = _blocks_pass_the_fence()
 """To be found by clients that write blocks only: a fence lasts for moments."""
+
+PREPARED_ROW_BUG = Bug(
+    "prepared_rows_outlast_the_fence",
+    VersionedCache,
+    "get",
+    lambda self, version, key: self._content.values.get(key),
+    5,
+)
+"""A missed expiry: the old group takes single rows behind the fence, and the copy for the new group lacks them."""

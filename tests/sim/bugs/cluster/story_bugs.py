@@ -10,6 +10,7 @@ from iotdb_cluster.storage.timeseries.history import joining
 from iotdb_cluster.storage.timeseries.jobs.compaction import CompactionJob
 from iotdb_cluster.storage.timeseries.memory.deletions import DeletionList, spans_left
 from iotdb_cluster.storage.timeseries.parquet.file_layout import Share
+from iotdb_cluster.storage.timeseries.store_schema import StoreSchema
 from iotdb_cluster.storage.timeseries.summaries import coverage
 from iotdb_cluster.storage.timeseries.summaries.format import SourceFile, SummaryIndex
 from iotdb_cluster.types.formats import Feature, supports
@@ -28,6 +29,20 @@ def bug(owner, attribute, *, budget, also=None):
         return make
 
     return enter
+
+
+# ---- prepared writes ----
+
+
+@bug(StoreSchema, "target_of_row", budget=300)
+def prepared_row_outlasts_the_type_of_its_series(original):
+    """A missed expiry: a single row is stored with the type that its series had before."""
+
+    def target_of_row(self, path, time):
+        target = original(self, path, time)
+        return target and (target[0], target[1][:-1])
+
+    return target_of_row
 
 
 # ---- merges ----
