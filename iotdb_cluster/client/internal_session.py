@@ -59,6 +59,15 @@ class InternalSession(Session):
         self._forwarded = forwarded
         self._account.configuration = configuration
 
+    def set_timeout(self, timeout_ms: int) -> None:
+        """Replace the timeout of all later calls that go to the session's usual node."""
+        self._logins.failover_for().timeout_ms = timeout_ms
+
+    @property
+    def open_login(self) -> Login | None:
+        """The connection to the session's usual node, or None if the next call must log in first."""
+        return self._logins.failover_for().connection
+
     def set_tls(self, tls: Tls | None) -> None:
         """Replace the TLS settings of all later logins."""
         self._account.tls = tls

@@ -21,14 +21,16 @@ RunBatch = Callable[[Sequence[R]], Awaitable[Sequence[T]]]
 class _Batch(Generic[R, T]):
     """Requests that run together. The batch accepts more requests while it waits for the previous batch to finish."""
 
-    def __init__(self, run: RunBatch[R, T], before: "asyncio.Task[Sequence[T]] | None") -> None:
+    def __init__(self, run: RunBatch[R, T], before: "asyncio.Future[Sequence[T]] | None") -> None:
+        """Without a previous batch, there is nothing to wait for. The only request then runs in its own task."""
         self.requests: list[R] = []
-        self.has_begun = False
-        self.results = asyncio.create_task(self._run(run, before))
+        self.has_begun = before is None
+        self.results: asyncio.Future[Sequence[T]] = (
+            asyncio.Future() if before is None else asyncio.create_task(self._run(run, before))
+        )
 
-    async def _run(self, run: RunBatch[R, T], before: "asyncio.Task[Sequence[T]] | None") -> Sequence[T]:
-        if before is not None:
-            await asyncio.wait([before], timeout=HOLD_MAX_S)
+    async def _run(self, run: RunBatch[R, T], before: "asyncio.Future[Sequence[T]]") -> Sequence[T]:
+        await asyncio.wait([before], timeout=HOLD_MAX_S)
         self.has_begun = True
         return await run(self.requests)
 
@@ -48,14 +50,16 @@ class Joiner(Generic[R, T]):
 
         An error of `run` is raised for all requests of the batch.
         """
-        batch = self._newest.get(key)
+        batch = before = self._newest.get(key)
         if batch is None or batch.has_begun or len(batch.requests) >= BATCH_MAX_COUNT:
-            batch = self._newest[key] = _Batch(run, None if batch is None else batch.results)
+            batch = self._newest[key] = _Batch(run, None if before is None else before.results)
         position = len(batch.requests)
         batch.requests.append(request)
         try:
             # The other requests still need the batch if this one is cancelled.
-            return (await asyncio.shield(batch.results))[position]
+            return (await (run(batch.requests) if before is None else asyncio.shield(batch.results)))[position]
         finally:
+            if before is None:
+                batch.results.set_result(())
             if self._newest.get(key) is batch:
                 del self._newest[key]

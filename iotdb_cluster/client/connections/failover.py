@@ -104,7 +104,7 @@ class Failover(Generic[C]):
             raise ValueError("no address of a node was given")
         self._addresses = tuple(addresses)
         self._connect = connect
-        self._timeout_ms = timeout_ms
+        self.timeout_ms = timeout_ms
         self._limits_only_silence = limits_only_silence
         self._progressed_at_s = -inf
         """When the last attempt made progress. Known only with `limits_only_silence`."""
@@ -149,7 +149,7 @@ class Failover(Generic[C]):
         nodes get twice the time.
         """
         begun_s = self._now_s()
-        timeout_s = (self._timeout_ms if timeout_ms is None else timeout_ms) / 1000
+        timeout_s = (self.timeout_ms if timeout_ms is None else timeout_ms) / 1000
         ends_at_s = begun_s + timeout_s
         may_prolong = self._limits_only_silence
         failures = silent_rounds = 0

@@ -110,7 +110,10 @@ class ThriftClient(Channel):
         return begun.seqid
 
     def receive(self, method: str, seqid: int, timeout_ms: int, waited_ms: int = 0) -> Any:
-        message = self.receive_frame(timeout_ms, waited_ms)
+        return self.result_in(self.receive_frame(timeout_ms, waited_ms), method, seqid)
+
+    def result_in(self, message: bytes, method: str, seqid: int) -> Any:
+        """Decode the response to a call, and return its result or raise its error."""
         try:
             return self._codec.decode_reply(message, self._service, method, seqid)
         except MalformedInput as error:

@@ -9,7 +9,8 @@ from urllib.parse import parse_qs, quote, urlsplit
 import pytest
 from playwright.sync_api import sync_playwright
 
-from iotdb_cluster.apps.gateway.app import application
+from iotdb_cluster.apps.gateway.app import routes_of
+from iotdb_cluster.apps.gateway.influx.calls import Collectors
 from iotdb_cluster.apps.gateway.requests import Gateway
 from iotdb_cluster.apps.gateway.settings import GatewaySettings
 from iotdb_cluster.tls import Certificates, Tls
@@ -89,7 +90,8 @@ def test_zero_bytes_do_not_disguise_the_default_password(http):
 
 @pytest.mark.parametrize("headers", BROWSERS.values(), ids=BROWSERS)
 def test_no_route_tells_a_page_anything_under_its_own_name(node, http, headers):
-    routes = application(Gateway(GatewaySettings(nodes=(node.client_address,)))).routes
+    gateway = Gateway(GatewaySettings(nodes=(node.client_address,)))
+    routes = routes_of(gateway, Collectors(gateway)).routes
     paths = [route.path for route in routes if "GET" in getattr(route, "methods", ())]
     answers = {path: http.get(path, headers={**headers, **FOREIGN, **ROOT}) for path in paths}
     constant = {"/ping", "/settings", "/api/login", "/rest/table/{call:path}"}

@@ -13,6 +13,7 @@ import pytest
 from iotdb_cluster.errors import OutcomeUnknown, RemoteError, Unreachable
 from iotdb_cluster.protocol.rpc import caller, channel
 from iotdb_cluster.protocol.rpc.caller import Liveness, ThriftClient, shared_codec
+from iotdb_cluster.protocol.rpc.patience import PROGRESS_NOTE
 from iotdb_cluster.protocol.rpc.portable_stream import PortableStream
 from iotdb_cluster.protocol.rpc.stream import Stream
 from iotdb_cluster.protocol.wire.codec import ApplicationError
@@ -69,6 +70,36 @@ def call(address: tuple[str, int], timeout_ms: int = 5_000) -> int:
         return result
     finally:
         client.close()
+
+
+def polled(address: tuple[str, int]) -> int:
+    """Make a call, and receive its response without ever waiting inside the client."""
+    with ThriftClient(address, SERVICE) as client:
+        begun = client.begin_call(ECHO, (1,))
+        while (message := client.poll_frame()) is None:
+            assert select.select([client.descriptor], [], [], 5)[0]
+        return int(client.result_in(message, ECHO, begun.seqid))
+
+
+def test_a_polled_answer_may_come_in_any_pieces_and_after_progress_notes() -> None:
+    def drips(sock: socket.socket) -> None:
+        sock.recv(65_536)
+        sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        for byte in 2 * PROGRESS_NOTE + reply(5, 1):
+            sock.sendall(bytes([byte]))
+
+    with peer(drips) as address:
+        assert 5 == polled(address)
+
+
+@pytest.mark.parametrize("sent", [b"", b"HTTP/1.1 400", reply(5, 1)[:-1], reply(5, 1) + b"x"])
+def test_a_polled_answer_that_is_broken_has_an_unknown_outcome(sent: bytes) -> None:
+    def ends(sock: socket.socket) -> None:
+        sock.recv(65_536)
+        sock.sendall(sent)
+
+    with peer(ends) as address, pytest.raises(OutcomeUnknown):
+        polled(address)
 
 
 def test_an_answer_may_come_in_any_pieces() -> None:
