@@ -166,6 +166,8 @@ class Feature(Enum):
     SURE_MINIMA = FORMAT_12, "data files that say that no NaN has hidden a minimum in their statistics"
     ORDERED_REPLACEMENTS = FORMAT_12, "records that say whether a person has ordered a replacement"
 
+    LISTINGS_AS_COLUMNS = FORMAT_12, "listings of devices that another node sends as columns"
+
     def __init__(self, first_format: int, description: str) -> None:
         self.first_format = first_format
         self.description = description

@@ -4,10 +4,13 @@ import struct
 
 import pytest
 
+from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import NoLeader
 from iotdb_cluster.protocol.payloads.filters import encode_filter
 from iotdb_cluster.server.query.aggregate import source_choice
+from iotdb_cluster.server.query.fragments import service
 from iotdb_cluster.server.services.peers.fragments import RemoteFragments
+from iotdb_cluster.types.devices import DeviceKind
 from iotdb_cluster.types.filters import Compare, CompareOp, FilterKind, Scalar, ValueClass
 from iotdb_cluster.types.formats import Feature
 from iotdb_cluster.types.schema import DataType
@@ -152,6 +155,22 @@ def test_every_node_lists_the_same_schema(trio, devices, monkeypatch, can_list):
     series, _, _, children, count, _ = [[row[1] for row in rows] for _, _, rows in first]
     assert {f"{device}.t" for device in devices} <= set(series)
     assert ([devices[0]], [2]) == (children, count)
+
+
+@pytest.mark.parametrize("lacking", [(), ("LISTINGS_AS_COLUMNS",), ("LISTINGS_AS_COLUMNS", "REMOTE_LISTINGS")])
+def test_every_node_lists_the_same_devices(trio, devices, monkeypatch, lacking):
+    for feature in lacking:
+        monkeypatch.setattr(Feature[feature], "first_format", 99)
+    encode, sent = service.encode_device_runs, []
+    monkeypatch.setattr(service, "encode_device_runs", lambda found: sent.append(found) or encode(found))
+    kind = DeviceKind((("t", DataType.TEXT), ("v", DataType.DOUBLE)))
+    for node in trio:
+        with Session([node.client_address]) as session:
+            found = session.devices("root.*.d.*")
+        listed = zip(found.paths, found.kind_of, strict=True)
+        own = [(path, found.kinds[number]) for path, number in listed if path in devices]
+        assert [(device, kind) for device in sorted(devices)] == own
+    assert bool(sent) == (not lacking)
 
 
 @pytest.mark.parametrize("rest", ["", "WHERE time < 20", "LIMIT 7 OFFSET 3"])

@@ -11,8 +11,10 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 
 from iotdb_cluster.server.query.remote.listing_bytes import (
+    decode_device_runs,
     decode_listing,
     decode_rows,
+    encode_device_runs,
     encode_listing,
     encode_rows,
 )
@@ -68,8 +70,8 @@ def columns(tree, pattern, *, below=False):
 
 
 def check_columns(tree, pattern, *, below=False):
-    """The columns have the series of the walk, in both of its orders."""
-    found = columns(tree, pattern, below=below)
+    """The columns have the series of the walk, in both of its orders, also when they come from another node."""
+    found = decode_device_runs(encode_device_runs(columns(tree, pattern, below=below)))
     for by_path, own in ((False, found), (True, found.by_path())):
         expected = [row.path for row in rows(tree, Listing(pattern, below, Kind.SERIES, by_path=by_path))]
         entries = zip(own.devices, own.run_of, strict=True)

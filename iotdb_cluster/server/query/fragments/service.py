@@ -29,10 +29,10 @@ from iotdb_cluster.server.query.predicates import PointFilters, tested_positions
 from iotdb_cluster.server.query.remote import calls
 from iotdb_cluster.server.query.remote.aggregate_bytes import MAX_CELLS, encode_aggregates
 from iotdb_cluster.server.query.remote.last_point_bytes import encode_last_points
-from iotdb_cluster.server.query.remote.listing_bytes import decode_listing, encode_rows
+from iotdb_cluster.server.query.remote.listing_bytes import decode_listing, encode_device_runs, encode_rows
 from iotdb_cluster.server.query.result_bytes import packed_rows
 from iotdb_cluster.server.query.scan.devices import read_page
-from iotdb_cluster.server.query.scan.listings import held_rows
+from iotdb_cluster.server.query.scan.listings import held_device_runs, held_rows
 from iotdb_cluster.server.query.scan.row_scan import skip_unmatched
 from iotdb_cluster.server.query.scan.scan_checks import check_scan
 from iotdb_cluster.server.query.scan.slot_checks import check_held, check_known, check_readable, slots_here
@@ -43,6 +43,7 @@ from iotdb_cluster.storage.timeseries.read.extent import Extent
 from iotdb_cluster.storage.timeseries.read.last_points import LastPoints, LastPointSearch
 from iotdb_cluster.storage.timeseries.read.page_reader import PageLimits, PageStrings, fitting_page
 from iotdb_cluster.storage.timeseries.read.series_reader import SeriesReader
+from iotdb_cluster.storage.timeseries.schema.listing import Listing
 from iotdb_cluster.storage.timeseries.store import GroupStore
 from iotdb_cluster.types import paths
 from iotdb_cluster.types.filters import Filter
@@ -80,7 +81,7 @@ class Fragments:
             ]
         else:
             listing = decode_listing(request.listing)
-            found = [encode_rows(await held_rows(member, each, listing, slots, context)) for each in patterns]
+            found = [await _encoded_listing(member, database, listing, slots, context) for database in patterns]
         check_known(member, slots, request.slot_count)
         check_held(member, request.slots)
         return calls.SeriesAnswer(found, version)
@@ -310,3 +311,11 @@ def _open_series(store: GroupStore, path: str, data_type: DataType, condition: F
         check_not_widened(path, data_type, reader.data_type)
         raise RequestError(f"{path} was created again with another type than {data_type.name}: repeat the query")
     return reader
+
+
+async def _encoded_listing(
+    member: DataGroupMember, database: str, listing: Listing, slots: set[Slot], context: QueryContext
+) -> bytes:
+    if listing.as_columns:
+        return encode_device_runs(await held_device_runs(member, database, listing, slots, context))
+    return encode_rows(await held_rows(member, database, listing, slots, context))

@@ -14,7 +14,7 @@ from iotdb_cluster.errors import SlotMoving
 from iotdb_cluster.pending import gather
 from iotdb_cluster.protocol.payloads.schemas import decode_schemas
 from iotdb_cluster.server.query.context import QueryContext
-from iotdb_cluster.server.query.remote.listing_bytes import decode_rows, encode_listing
+from iotdb_cluster.server.query.remote.listing_bytes import decode_device_runs, decode_rows, encode_listing
 from iotdb_cluster.server.query.scan.routes import Lookup, RouteFinder, Routes, names_device, parse_pattern
 from iotdb_cluster.server.query.scan.slot_checks import check_known, check_readable, databases_met
 from iotdb_cluster.storage.columns.numbering import numbered
@@ -130,7 +130,11 @@ class ListingReader:
         member = self._finder.members.find(group)
         if member is not None:
             return await self._in_member(routes, member, regions, listing, held_device_runs)
-        return list(map(_runs_of_rows, await self._rows_in_group(routes, group, regions, listing)))
+        if not supports(routes.state.format, Feature.LISTINGS_AS_COLUMNS):
+            return list(map(_runs_of_rows, await self._rows_in_group(routes, group, regions, listing)))
+        asked = encode_listing(replace(listing, as_columns=True))
+        answer = await self._finder.ask_for_series(routes, group, list(regions), _slots_of(regions), asked)
+        return list(map(decode_device_runs, answer.found))
 
     async def _rows_in_group(
         self, routes: Routes, group: GroupId, regions: _Regions, listing: Listing
@@ -155,7 +159,7 @@ def _slots_of(regions: _Regions) -> set[Slot]:
 
 
 def _runs_of_rows(rows: Iterable[Listed]) -> DeviceRuns:
-    """Convert the rows of a listing with `in_runs`, which another node has sent."""
+    """Convert the rows of a listing with `in_runs`, which other nodes send before format 12."""
     every = list(rows)
     runs = {id(row.run): row.run for row in every}
     _, run_of = numbered([id(row.run) for row in every])

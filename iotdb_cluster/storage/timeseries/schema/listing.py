@@ -77,6 +77,8 @@ class Listing:
 
     This is never requested from other cluster nodes, and it has no effect with `by_path`.
     """
+    as_columns: bool = False
+    """If True, another cluster node responds with all matching series as `DeviceRuns`, instead of with rows."""
 
 
 class Listed(NamedTuple):
