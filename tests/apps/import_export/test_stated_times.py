@@ -103,6 +103,7 @@ def test_elapsed_times_that_go_back_get_a_note(read):
 
 
 def test_a_duration_does_not_replace_the_time_in_the_first_column(read):
+    assert [START_MS, START_MS + SECOND] == read("X,period (ms)\n0,8\n1,7\n", start_time=START).times
     assert [START_MS, START_MS + 500] == read("X,period (ms)\n0,7\n0.5,8\n", start_time=START).times
 
 
@@ -152,6 +153,9 @@ def rows(month=1):
         ("Time (AUS Eastern Standard Time)", "23:00-1", "00:00"),
         ("Time (Coordinated Universal Time)", "10:00", "10:00"),
         ("TimeUTC", "10:00", "10:00"),
+        ("Time: UTC–5.", "15:00", "15:00"),
+        ("Time (+9999)", "09:00", "08:00"),
+        ("Time (UTC offset -5)", "15:00", "15:00"),
         ("Time (Z)", "10:00", "10:00"),
         ("Time (UTC+5.5)", "04:30", "04:30"),
         ("Time [-03:00]", "13:00", "13:00"),
@@ -181,6 +185,17 @@ def test_a_log_of_windows_follows_the_change_of_the_clocks(read, name, zone):
 def test_the_heading_of_windows_is_no_unit(read, header):
     text = header.format("(PDH-CSV 4.0) (Eastern Standard Time)(300)") + f"\n{rows()}"
     assert ms("2024-01-14 15:00") == list(read(text, zone=BERLIN).points["load"])[:1]
+
+
+def test_standard_time_holds_all_year_on_a_machine_that_keeps_it(read):
+    store = read(f"Time (Mountain Standard Time),level\n{rows(7)}", zone="America/Phoenix")
+    assert (ms("2024-07-14 17:00"), "") == (store.times[:1], store.notes)
+
+
+@pytest.mark.parametrize("zone", ["UTC", BERLIN])
+def test_a_column_of_offsets_does_not_state_utc(read, zone):
+    notes = read(f"time,UTC offset\n{rows()}", zone=zone).notes
+    assert (True, False) == ("says 'UTC offset'" in notes, "probably" in notes)
 
 
 def test_a_name_above_the_table_must_agree(read):
@@ -252,8 +267,9 @@ def test_a_column_of_absolute_times_confirms_or_doubts_the_zone(read, heading, c
     assert "" == read(text.replace("-14 10:00,", "-14 11:00,", 1), zone=BERLIN).notes
 
 
-def test_an_unrelated_time_says_nothing_about_the_zone(read):
-    assert "" == read("time,due_time\n2024-01-14 10:00,2024-01-14T12:07Z\n", zone=BERLIN).notes
+@pytest.mark.parametrize("other", ["2024-01-14T12:07Z", "2024-01-14 10:00"])
+def test_an_unrelated_or_local_time_says_nothing_about_the_zone(read, other):
+    assert "" == read(f"time,due_time\n2024-01-14 10:00,{other}\n", zone=BERLIN).notes
 
 
 # -- a column of milliseconds
@@ -315,6 +331,7 @@ def test_milliseconds_that_are_not_needed_stay_a_series(read, text):
         (fractions("Delay (ms)", 20, 30), {}),
         (fractions("ms", 20, 30), {"time_columns": ["time"]}),
         (fractions("ms", 20, 20), {}),
+        (fractions("ms", 0, 50) + f"{START}:01,0,2.5\n{START}:01,50,3.5\n", {"time_columns": ["time"]}),
         (fractions("ms", *range(60), 1_500), {}),
         (f"time,ms\n{START},20\n{START},30\n", {}),
     ],
@@ -336,3 +353,24 @@ def test_other_columns_never_join_the_time(read, text, options):
 def test_a_named_column_that_is_no_fraction_is_refused(read, text, form, message):
     with pytest.raises(ValueRefused, match=message):
         read(text, time_columns=["1", "2"], time_format=form)
+
+
+def test_a_missing_fraction_is_a_bad_row(read):
+    with pytest.raises(ValueRefused, match="line 3: it has no time"):
+        read(fractions("ms", 0, "", 100), time_columns=["time", "ms"])
+    with pytest.raises(ValueRefused, match="line 62, .* is not a time"):
+        read(fractions("ms", *range(60), "?"), time_columns=["time", "ms"])
+
+
+def test_no_row_is_set_aside_to_let_a_column_join_the_time(read, tmp_path):
+    with pytest.raises(ValueRefused, match="would be overwritten"):
+        read(fractions("ms", *range(60), 1_500), bad_rows=tmp_path / "bad.csv")
+
+
+def test_milliseconds_that_tell_no_rows_apart_stay_a_series(read):
+    assert {"ms": [20], "v": [1.5]} == read(fractions("ms", 20, 20), keep_last=True).values
+
+
+@pytest.mark.parametrize("row", [f"{START}:00.250,250,1", f"{START}:00,86000,1"])
+def test_a_column_that_cannot_complete_the_time_gets_no_note(read, row):
+    assert "" == read(f"time,ms,v\n{row}\n").notes

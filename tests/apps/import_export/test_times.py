@@ -393,6 +393,8 @@ def test_an_incomplete_time_is_never_completed_by_a_guess(read, time, options, m
         ("%H%M%S%3f", ["13000000"], ["01:30"]),
         ("%H%M%S.%f", ["13000.5", "130000.25"], ["01:30:00.5", "13:00:00.25"]),
         ("%H%M", ["130", "1300"], ["01:30", "13:00"]),
+        ("%H%M%S000", ["013000000"], ["01:30"]),
+        ("%I%M%S %p", ["11500 PM"], ["13:15"]),
     ],
 )
 def test_a_compact_clock_with_a_fraction_may_lack_its_leading_zeros(read, between, form, clocks, expected):

@@ -223,3 +223,8 @@ def test_blanks_may_follow_the_sign(read, cells, expected):
 def test_decimal_commas_between_blanks_separate_no_cells(read):
     text = "time temp size\n1710410400   20,5   0,25\n1710410460   21,5   0,5\n"
     assert {"temp": [20.5, 21.5], "size": [0.25, 0.5]} == read(text).values
+    assert {"temp": [5, 6]} == read("date,temp\n14 Mar 2024,5\n15 Mar 2024,6\n").values
+
+
+def test_a_message_with_a_dash_is_no_number(read):
+    assert {"temp": [5, 6]} == read("date,temp\n2024-03-14,5\n- 3 retries\n2024-03-15,6\n").values

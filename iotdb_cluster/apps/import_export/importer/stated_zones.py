@@ -35,23 +35,22 @@ _MOMENTS_COUNT = 13
 SECONDS = range(-2_000_000_000, 7_000_000_000)
 """The times for which offsets are looked up."""
 
-_AMOUNT = r"(?P<sign>[-+−]?) ?(?P<hours>\d\d?)(?::?(?P<minutes>\d\d)(?::00)?|\.(?P<fraction>\d+))?(?![\d.:])"
+_AMOUNT = r"(?P<sign>[-+−–]?) ?(?P<hours>\d\d?)(?::?(?P<minutes>\d\d)(?::00)?|\.(?P<fraction>\d+))?(?![.:]?\d)"
 _LABELLED_OFFSET = re.compile(
     rf"(?:(?:utc|gmt|time[ _-]?zone)[ _-]?offset|time[ _-]?offset(?=\W*\d\d?:\d\d))(?: \(\w+\))?[ :=,;\t\"]*{_AMOUNT}",
     re.IGNORECASE,
 )
-_UTC = re.compile(
-    rf"(?<![A-Za-z])(?:UTC|GMT|utc|UT(?=\))|(?i:universal time))(?![A-Za-z])(?: ?(?=[-+−]){_AMOUNT}(?P<places>\) \w)?)?"
-)
+_AFTER_UTC = rf"(?![A-Za-z]|[ _-]?(?i:offset))(?: ?(?=[-+−–]){_AMOUNT}(?P<places>\) \w)?)?"
+_UTC = re.compile(rf"(?<![A-Za-z])(?:UTC|GMT|utc|UT(?=\))|(?i:universal time)){_AFTER_UTC}")
 _ONLY_OFFSET = re.compile(r"(?:UTC|GMT)(?: ?[-+−] ?\d\d?(?::?\d\d)?)?|[-+]\d\d:?\d\d", re.IGNORECASE)
-_UTC_IN_HEADING = re.compile(rf"(?<![a-z])(?:UTC|GMT|Zulu)(?![a-z])(?: ?(?=[-+−]){_AMOUNT})?", re.IGNORECASE)
+_UTC_IN_HEADING = re.compile(rf"(?<![a-z])(?:UTC|GMT|Zulu){_AFTER_UTC}", re.IGNORECASE)
 _BEFORE_UTC = re.compile(r"(?<=[a-z])(?=UTC|Utc|GMT)")
 """Matches the place of the missing blank in `TimeUTC`."""
-_OFFSET_IN_BRACKETS = re.compile(rf"[(\[](?:Z|UT|(?=[-+−]\d\d?:?\d\d[)\]]){_AMOUNT})[)\]]")
+_OFFSET_IN_BRACKETS = re.compile(rf"[(\[](?:Z|UT|(?=[-+−](?:0\d:?|1[0-4]:?|\d:)[0-5]\d[)\]]){_AMOUNT})[)\]]")
 _WINDOWS_BIAS = re.compile(r"\(PDH-[CT]SV [\d.]+\) \(.*\)\((-?[0-7]?\d?\d)\)")
 """Matches the heading of Windows' Performance Monitor, which ends with the minutes that its times lag behind UTC."""
 _PLACE = re.compile(r"[A-Z][A-Za-z]+/[A-Za-z_/]+(?:-[A-Za-z]+)*(?:(?<=GMT)[-+]\d+)?")
-_ABBREVIATION = re.compile(r"(?<![A-Za-z])[A-Z]{3,4}(?![A-Za-z])")
+_ABBREVIATION = re.compile(r"(?<![A-Za-z])[A-Z]{3,4}(?![A-Za-z]|[ _-]?(?i:offset))")
 ABOUT_TIME = re.compile(r"time|zeit|zone|date|clock|\btz\b", re.IGNORECASE)
 _STANDARD_TIME = re.compile(r"(?i:local standard time)|(?<![A-Za-z])LST(?![A-Za-z])")
 _ZONE_OF_TIMESTAMP = re.compile(rf"\d:\d\d(?:\.\d+)? ?(?:[AP]M )?\(?(?:{SPELT_OUT}|[A-Z]{{3,4}}(?: ?[-+][\d:]+)?)")
@@ -90,9 +89,11 @@ def zone_in(heading: str) -> str:
     heading = _BEFORE_UTC.sub(" ", heading)
     if named := _places_in(heading) or [spelt.zone for spelt in spelt_zones(heading)]:
         return named[0]
-    if found := _UTC_IN_HEADING.search(heading) or _OFFSET_IN_BRACKETS.search(heading):
+    if found := _LABELLED_OFFSET.search(heading) or _OFFSET_IN_BRACKETS.search(heading):
+        return _zone_with(_offset_of(found)) if found["hours"] else "UTC"
+    if found := _UTC_IN_HEADING.search(heading):
         # Windows names a zone by its offset in winter, as in `(UTC+01:00) Amsterdam, Berlin`.
-        city = zone_of_city(heading[found.end() :]) if heading.startswith(") ", found.end()) else ""
+        city = zone_of_city(heading[found.start() :].partition(") ")[2])
         if city and _standard_offsets([datetime.now(zone_of(city))]) == {_offset_of(found)}:
             return city
         return _zone_with(_offset_of(found)) if found["hours"] else "UTC"
@@ -110,14 +111,26 @@ def _zone_of_heading(layout: Layout, heading: str, default: str, first: datetime
         offset = -timedelta(minutes=int(bias[1]))
         agreeing = (name for name in (zone, default) if name and first and zone_of(name).utcoffset(first) == offset)
         return next(agreeing, _zone_with(offset))
-    if spelt and spelt.zone == zone and first:
-        moments = [first.replace(tzinfo=zone_of(zone))]
-        for offset in _literal_offsets(spelt, moments) if len(abbreviations_of(moments)) > 1 else ():
-            layout.notes.append(
-                f"'{spelt.text}' is read as {zone}, whose clocks change. If those of the logger never do, pass "
-                f"--time-zone={_zone_with(offset)}"
-            )
+    if spelt and spelt.zone == zone and spelt.is_summer is not None and first:
+        return _zone_of_season(layout, spelt, default, first)
     return zone or _abbreviated_zone(heading, default, layout.file)
+
+
+def _zone_of_season(layout: Layout, spelt: SpeltZone, default: str, first: datetime) -> str:
+    """Choose the zone for a name such as `Mountain Standard Time`, which may or may not hold all year.
+
+    It does if the default zone has that offset all year, as in Arizona. Otherwise a note names the choice.
+    """
+    in_default, in_named = ([first.replace(tzinfo=zone_of(zone))] for zone in (default, spelt.zone))
+    (offset,) = _literal_offsets(spelt, in_named)
+    if {each.utcoffset() for each in _seasons(in_default)} == {offset}:
+        return default
+    if len(abbreviations_of(in_named)) > 1:
+        layout.notes.append(
+            f"'{spelt.text}' is read as {spelt.zone}, whose clocks change. If those of the logger never do, pass "
+            f"--time-zone={_zone_with(offset)}"
+        )
+    return spelt.zone
 
 
 def _abbreviated_zone(heading: str, default: str, file: str) -> str:
@@ -249,7 +262,7 @@ def _places_in(text: str) -> list[str]:
 def _offset_of(found: re.Match[str]) -> timedelta:
     hours = float(f"{found['hours'] or 0}.{found['fraction'] or 0}")
     amount = timedelta(hours=hours, minutes=int(found["minutes"] or 0))
-    return -amount if found["sign"] in ("-", "−") else amount
+    return -amount if found["sign"] in ("-", "−", "–") else amount
 
 
 def _seasons(moments: Sequence[datetime]) -> list[datetime]:

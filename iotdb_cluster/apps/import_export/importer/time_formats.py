@@ -60,9 +60,16 @@ def find_times(layout: Layout, table: Table, sample: Sequence[pa.Array], zone: s
             layout.notes.append(f"'{shown(heading)}' is read as the time since the start; see --time-column")
     else:
         _find_format(layout, table, places, sample, description)
-    if not sample:
+    if sample:
+        _use_first_times(layout, all_places, sample, description, zone)
+    else:
         find_zone(layout, description, zone, None)
-        return
+
+
+def _use_first_times(
+    layout: Layout, places: Sequence[int], sample: Sequence[pa.Array], description: str, zone: str
+) -> None:
+    """Fill in what depends on the first times of a file: its zone, and a column that may have their milliseconds."""
     # In UTC, the reader gives each local time as the clock shows it.
     clock = time_reader(layout, UTC, Precision.MS)
     times_ms, bad = clock.read_columns(time_cells(layout, [column[:LOOKED_AT] for column in sample]))
@@ -70,7 +77,7 @@ def find_times(layout: Layout, table: Table, sample: Sequence[pa.Array], zone: s
     first = datetime_at(int(times_ms[0]) / 1_000, UTC).replace(tzinfo=None) if has_first else None
     find_zone(layout, description, zone, first)
     if layout.is_zone_assumed and clock.is_local:
-        find_zone_hints(layout, all_places, sample, first)
+        find_zone_hints(layout, places, sample, first)
     if not layout.fraction_unit and not (times_ms[~bad] % 1_000).any():
         find_possible_fraction(layout, places, sample)
 

@@ -31,9 +31,11 @@ from iotdb_cluster.apps.import_export.importer.zone_names import city_of
 from iotdb_cluster.client.tables.time_units import unit_of
 from iotdb_cluster.types.dates.time_zones import zone_of
 from iotdb_cluster.types.precision import Precision
+from iotdb_cluster.zone_rules import is_utc
 
 _HINT = re.compile(
-    r"time[ _-]?zone|(?<![a-z])(?:tz(?![a-z])|dst ?[:=])|zeitzone|fuseau|zona horaria|时区|daylight[ _]saving"
+    r"time[ _-]?zone|(?:utc|gmt)[ _-]?offset|(?<![a-z])(?:tz(?![a-z])|dst ?[:=])"
+    r"|zeitzone|fuseau|zona horaria|时区|daylight[ _]saving"
     r"|(?:standard|daylight|summer|winter|solar|gps|ship)[ _]time|(?:sommer|winter|normal|welt)zeit"
     r"|\b(?:times|timestamps|clock)\b.{0,30}\b(?:in|are|to) (?-i:[A-Z])",
     re.IGNORECASE,
@@ -115,6 +117,8 @@ def _confirms(hint: str, moments: Sequence[datetime], zone: str) -> bool:
     """True if a hint names the zone of these local times."""
     if is_understood(hint):
         return agrees(hint, moments, zone)
+    if is_utc(zone):
+        return False  # A hint that states UTC is understood. `UTC offset` states no zone.
     words = {word.upper() for word in words_in(hint)}
     return not words.isdisjoint(abbreviations_of(moments)) or city_of(zone).lower() in hint.lower()
 

@@ -12,10 +12,11 @@ from collections.abc import Hashable
 from dataclasses import dataclass
 from datetime import date, datetime, time, timedelta
 
-_COMPACT_CLOCK = re.compile(r"(?P<whole>(?P<day>(?:%[Yymdj])*)%H%M(?P<seconds>%S)?)(?:%(?P<places>[1-6])f)?")
+_COMPACT_CLOCK = re.compile(r"(?P<whole>(?P<day>(?:%[Yymdj])*)%[HI]%M(?P<seconds>%S)?)(?:%(?P<places>[1-6])f)?")
 _DIGITS = re.compile("[0-9]+")
 LEAP_YEAR = 2000
 """Every day and month exists in this year."""
+_ANY_MOMENT = datetime(LEAP_YEAR, 1, 1)  # noqa: DTZ001
 _HALF_YEAR_MONTHS = 6
 
 
@@ -51,12 +52,13 @@ class CompactClock:
     def of(cls, pattern: str) -> "CompactClock | None":
         """Find the compact clock of a pattern. Returns None if there is none, or if another number runs into it."""
         found = _COMPACT_CLOCK.search(pattern)
-        if found is None or not pattern.isprintable():
+        if found is None:
             return None
-        before = datetime.min.replace(year=LEAP_YEAR).strftime(strptime_pattern(pattern[: found.start()]))  # noqa: DTZ901
+        # `strftime` refuses some characters, and only the digits matter here.
+        before = _ANY_MOMENT.strftime(re.sub("[^ -~]", " ", strptime_pattern(pattern[: found.start()])))
         if before[-1:].isdigit():
             return None
-        is_open = found["day"] or re.match("%[fYymdj]", pattern[found.end() :])
+        is_open = found["day"] or re.match(r"%[fYymdj]|\d", pattern[found.end() :])
         width = 0 if is_open else (6 if found["seconds"] else 4) + int(found["places"] or 0)
         return cls(len(_DIGITS.findall(before)), found["whole"], width)
 

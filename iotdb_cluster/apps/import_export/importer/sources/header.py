@@ -155,7 +155,11 @@ def _likeliest_header(head: Sequence[str], layout: Layout) -> Header:
 
 def _has_rows_with_blanks(head: Sequence[str]) -> bool:
     """True if only blanks separate the values of the rows, whatever separates the names above them."""
-    rows = [_DECIMAL_COMMA.sub("0", line) for line in head if DATA.match(line.lstrip())]
+    rows = [line for line in head if DATA.match(line.lstrip())]
+    # In `14 Mar 2024,5`, the comma is a separator. The line of headings then has one, too.
+    others = "".join(set(head).difference(rows)).strip()
+    if others and "," not in others:
+        rows = [_DECIMAL_COMMA.sub("0", row) for row in rows]
     # A date and a time alone are two cells, too.
     return bool(rows) and all(len(row.split()) > 2 and not set(row) & set(SEPARATORS) for row in rows)
 

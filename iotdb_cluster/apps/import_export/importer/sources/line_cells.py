@@ -18,7 +18,7 @@ DATE = re.compile(
 It is loose on purpose: a row with a wrong date is a row of data, too.
 """
 NUMBER = re.compile(r"(?:[-+] *)?[.,]?\d[\d.,]*(?:[eE][-+]?\d+)?")
-DATA = re.compile(r"^(?:[-+] *)?[.,]?\d|[ T]\d\d?:\d\d")
+DATA = re.compile(r"^[-+]?[.,]?\d|^[-+] +[.,]?\d\S*$|[ T]\d\d?:\d\d")
 COMMENT = re.compile(r"//|#(?!N/?[AV]$|\S*[!?]$|#{3,}$)")
 """Matches the start of a comment, but not the error values of spreadsheets, which begin with `#`, too."""
 TIMESTAMP = re.compile(

@@ -11,6 +11,7 @@ from iotdb_cluster.apps.import_export.importer.sources.other_lines import OtherL
 from iotdb_cluster.apps.import_export.importer.sources.table import BadRow, Table
 
 _HELD_MAX = 400
+_HELD_LINE_MAX_CHARACTERS = 20_000
 
 
 class UnreadLine(NamedTuple):
@@ -51,7 +52,7 @@ class UnreadLines:
             self._release(is_above_header=True)
         elif self._held or (self._other_lines and self._other_lines.may_be_setting(line.cells)):
             self._held.append(line)
-            if len(self._held) > _HELD_MAX:
+            if len(self._held) > _HELD_MAX or sum(map(len, line.cells)) > _HELD_LINE_MAX_CHARACTERS:
                 self._release(is_above_header=False)
             return
         self._judge(line, is_above_header=False)
