@@ -22,7 +22,7 @@ from typing import TYPE_CHECKING, Any
 from iotdb_cluster.moved_modules import serve_old_paths
 
 if TYPE_CHECKING:
-    from iotdb_cluster.client.dbapi import BINARY, DATETIME, NUMBER, ROWID, STRING, Connection, Cursor, connect
+    from iotdb_cluster.client.dbapi import Connection, Cursor, connect
     from iotdb_cluster.client.dbapi_errors import (
         DatabaseError,
         DataError,
@@ -34,6 +34,20 @@ if TYPE_CHECKING:
         OperationalError,
         ProgrammingError,
         Warning,
+    )
+    from iotdb_cluster.client.dbapi_types import (
+        BINARY,
+        DATETIME,
+        NUMBER,
+        ROWID,
+        STRING,
+        Binary,
+        Date,
+        DateFromTicks,
+        Time,
+        TimeFromTicks,
+        Timestamp,
+        TimestampFromTicks,
     )
     from iotdb_cluster.client.session import Session
     from iotdb_cluster.errors import DataWarning
@@ -50,11 +64,14 @@ __all__ = [
     "NUMBER",
     "ROWID",
     "STRING",
+    "Binary",
     "Connection",
     "Cursor",
     "DataError",
     "DataWarning",
     "DatabaseError",
+    "Date",
+    "DateFromTicks",
     "Error",
     "IntegrityError",
     "InterfaceError",
@@ -63,6 +80,10 @@ __all__ = [
     "OperationalError",
     "ProgrammingError",
     "Session",
+    "Time",
+    "TimeFromTicks",
+    "Timestamp",
+    "TimestampFromTicks",
     "Warning",
     "apilevel",
     "connect",

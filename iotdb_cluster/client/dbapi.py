@@ -22,36 +22,66 @@ from iotdb_cluster.client.dbapi_errors import (
     translated,
 )
 from iotdb_cluster.client.dbapi_parameters import bind_parameters
+from iotdb_cluster.client.dbapi_types import (
+    BINARY,
+    DATETIME,
+    NUMBER,
+    ROWID,
+    STRING,
+    Binary,
+    Date,
+    DateFromTicks,
+    Time,
+    TimeFromTicks,
+    Timestamp,
+    TimestampFromTicks,
+    TypeCode,
+    TypeObject,
+)
 from iotdb_cluster.client.result import TIME, Result
 from iotdb_cluster.client.session import Session, first_words
 from iotdb_cluster.errors import RowsRefused
 from iotdb_cluster.sql.rules import RULES
 from iotdb_cluster.sql.tokens import pieces
 from iotdb_cluster.tls import File
-from iotdb_cluster.types.schema import DataType
+from iotdb_cluster.types.schema import DataType, LogicalType
+
+__all__ = [
+    "BINARY",
+    "DATETIME",
+    "NUMBER",
+    "ROWID",
+    "STRING",
+    "Binary",
+    "Connection",
+    "Cursor",
+    "DataError",
+    "DatabaseError",
+    "Date",
+    "DateFromTicks",
+    "Error",
+    "IntegrityError",
+    "InterfaceError",
+    "InternalError",
+    "NotSupportedError",
+    "OperationalError",
+    "ProgrammingError",
+    "Time",
+    "TimeFromTicks",
+    "Timestamp",
+    "TimestampFromTicks",
+    "TypeObject",
+    "Warning",
+    "connect",
+]
 
 BATCH_STATEMENTS = 1_000
 
 
-class TypeObject(frozenset[str]):
-    """A type object of PEP 249, such as `NUMBER`. It compares equal to each type code that it stands for."""
-
-    def __eq__(self, other: object) -> bool:
-        return other in self if isinstance(other, str) else super().__eq__(other)
-
-    __hash__ = frozenset.__hash__
-
-
-STRING = TypeObject({"TEXT"})
-BINARY = TypeObject(())
-NUMBER = TypeObject({"BOOLEAN", "INT32", "INT64", "FLOAT", "DOUBLE"})
-DATETIME = TypeObject({"TIMESTAMP"})
-ROWID = TypeObject(())
-
 Description = tuple[str, str, None, None, None, None, bool]
 """One item of `Cursor.description`: a column's label, its type code, four unused fields, and whether it can be None.
 
-The type code is the name of a data type, which is INT64 for the time.
+The type code is a `TypeCode`: the name of a data type, which is INT64 for the time.
 """
 
 
@@ -131,9 +161,12 @@ class Cursor:
             self.rowcount = self._rows_of(operation)
             return self
         self._result = result
-        columns = [(label, kind.name, True) for label, kind in zip(result.columns, result.types, strict=True)]
+        columns = [
+            (label, TypeCode(kind.name, name), True)
+            for label, kind, name in zip(result.columns, result.types, result.type_names, strict=True)
+        ]
         if result.has_time:
-            columns.insert(0, (TIME, DataType.INT64.name, False))
+            columns.insert(0, (TIME, TypeCode(DataType.INT64.name, LogicalType.TIMESTAMP.name), False))
         self.description = [(label, code, None, None, None, None, null_ok) for label, code, null_ok in columns]
         return self
 

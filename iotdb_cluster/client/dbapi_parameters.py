@@ -7,18 +7,13 @@ from typing import Any
 import numpy as np
 
 from iotdb_cluster.client.encoding.literals import with_parameters
+from iotdb_cluster.client.encoding.plain_values import plain_time
 from iotdb_cluster.client.session import Session, first_words
 from iotdb_cluster.client.tables.missing_values import is_missing
 from iotdb_cluster.client.tables.write_checks import check_single_rows, warnings_about
 from iotdb_cluster.errors import ValueRefused
 from iotdb_cluster.sql.rules import RULES
 from iotdb_cluster.types.dates.time_zones import normalised, zone_of
-
-
-class _FineDatetime(datetime):
-    """A datetime that also has nanoseconds, as the timestamps of pandas do."""
-
-    nanosecond = 0
 
 
 def bind_parameters(session: Session, operation: str, sets: Iterable[Sequence[object]]) -> tuple[list[str], list[str]]:
@@ -58,13 +53,10 @@ def bind_parameters(session: Session, operation: str, sets: Iterable[Sequence[ob
 
 def _as_time(value: object) -> object:
     """Return a parameter as a number or a datetime for the checks, or None if only the node can read it as a time."""
-    if isinstance(value, np.datetime64):
-        whole = value.astype("datetime64[us]")
-        if not isinstance(moment := whole.item(), datetime):
-            return None  # Python has no such year.
-        fine = _FineDatetime.combine(moment.date(), moment.time())
-        fine.nanosecond = int((value - whole) // np.timedelta64(1, "ns"))
-        return fine
+    try:
+        value = plain_time(value)
+    except ValueRefused:
+        return None  # Python has no such year.
     return value if isinstance(value, int | np.integer | datetime) and not isinstance(value, bool) else None
 
 

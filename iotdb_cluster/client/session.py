@@ -4,7 +4,7 @@ import os
 import re
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
-from datetime import datetime, tzinfo
+from datetime import date, datetime, tzinfo
 from functools import partial, wraps
 from typing import TYPE_CHECKING, Any, Self, TypeVar, cast, overload
 
@@ -22,12 +22,13 @@ from iotdb_cluster.client.connections.one_thread import UNCHECKED, OneThreadAtAT
 from iotdb_cluster.client.connections.statuses import check, check_tablet
 from iotdb_cluster.client.data_warnings import WarningIssuer, as_warning_lines
 from iotdb_cluster.client.encoding.local_time import local_time_zone
-from iotdb_cluster.client.encoding.values import text_of, time_of, type_of
+from iotdb_cluster.client.encoding.plain_values import plain_time
+from iotdb_cluster.client.encoding.values import time_of, type_of
 from iotdb_cluster.client.result import QueryHandle, Result
-from iotdb_cluster.client.tables.arrow import Table, is_table
 from iotdb_cluster.client.tables.blocks import TableRows, read_table, read_tablet
-from iotdb_cluster.client.tables.missing_values import is_missing
+from iotdb_cluster.client.tables.frames import Table, is_table
 from iotdb_cluster.client.tables.mixed_rows import DeviceColumns, MixedRows, calls_of, rows_of_columns
+from iotdb_cluster.client.tables.single_rows import as_mixed_rows, read_row
 from iotdb_cluster.client.tables.typed_columns import TypedColumns, read_typed_columns
 from iotdb_cluster.client.tables.write_checks import (
     CheckedRows,
@@ -68,9 +69,11 @@ _NO_MATCH = "matches no time series"
 
 _FIRST_WORDS = re.compile(2 * r"(?:\s++|--[^\n]*+|/\*.*?\*/)*+(\w*)", re.DOTALL)
 
-Time = int | datetime
-"""A number since 1970 UTC in the unit of the cluster, usually milliseconds, or a datetime. Without a zone it is in the
-session's."""
+Time = int | datetime | date | np.datetime64
+"""A number since 1970 UTC in the unit of the cluster, usually milliseconds, or a datetime, or a date for its midnight.
+
+A time without a zone is in the session's zone.
+"""
 
 Row = tuple[str, Time, Sequence[str], Sequence[object]]
 """Device, time, measurements, and a value or None for each of them."""
@@ -274,11 +277,18 @@ class Session:
 
     @_takes_turn
     def insert_row(self, device: str, time: Time, measurements: Sequence[str], values: Sequence[object]) -> None:
-        """Write values (bool, int, float, str) at one time. None, `pandas.NA` and masked values are gaps."""
-        names, texts = _row(measurements, values)
+        """Write values at one time: booleans, numbers, strings, dates and datetimes.
+
+        None, `pandas.NA` and masked values are gaps.
+        """
+        names, _, texts, has_dates = read_row(measurements, values)
+        if has_dates:
+            if refused := self._insert_rows([(device, time, measurements, values)]):
+                raise refused[0]
+            return
         zone, precision = self._zone, self.precision
         at = time_of(time, zone, precision)
-        if may_be_misplaced(time, at, zone, precision):
+        if may_be_misplaced(plain_time(time), at, zone, precision):
             self._check(lambda: check_single_rows([device], [time], lambda _: (), zone, precision), is_atomic=True)
         else:
             self._warn()
@@ -291,16 +301,25 @@ class Session:
         if not rows:
             self._warn()
             return
-        cells = [_row(names, values) for _, _, names, values in rows]
+        check_all_written(self._insert_rows(rows), len(rows))
+
+    def _insert_rows(self, rows: Sequence[Row]) -> Refused:
+        zone, precision = self._zone, self.precision
+        cells = [read_row(names, values) for _, _, names, values in rows]
         devices, given = [device for device, *_ in rows], [time for _, time, *_ in rows]
         checked = check_single_rows(
-            devices, given, lambda row: zip(*cells[row], strict=True), self._zone, self.precision
+            devices, given, lambda row: zip(cells[row].names, cells[row].texts, strict=True), zone, precision
         )
+        typed = as_mixed_rows(cells, checked, zone, precision) if any(row.has_dates for row in cells) else None
         refused = self._check(lambda: checked)
-        times = checked.times.values.tolist()
         sent = [row for row in range(len(rows)) if row not in refused]
-        errors = self._rows.insert_rows([TextRow(devices[row], times[row], *cells[row]) for row in sent])
-        check_all_written(refused | {sent[place]: error for place, error in errors.items()}, len(rows))
+        if typed is None:
+            times = checked.times.values.tolist()
+            texts = [TextRow(devices[row], times[row], cells[row].names, cells[row].texts) for row in sent]
+            errors = self._rows.insert_rows(texts)
+        else:
+            errors = self._insert_mixed(typed.take(np.array(sent)), None)
+        return refused | {sent[place]: error for place, error in errors.items()}
 
     @overload
     def insert_tablet(
@@ -340,7 +359,8 @@ class Session:
         NaN in a DataFrame. A pandas Series is one measurement with the name of that Series. Parts, conversions and
         errors are those of `insert_table`.
 
-        Unknown series are created with these types if the cluster allows it. Raises `ValueRefused` for other input.
+        Unknown series are created with these types if the cluster allows it. Dates and timestamps in a table create
+        DATE and TIMESTAMP series. Raises `ValueRefused` for other input (docs/clients.md, "Accepted values").
         """
         if data_types is None and times is None and columns is None:
             return self._insert_table(read_tablet(device, measurements, time, self._zone, self.precision), rows_max)
@@ -455,7 +475,7 @@ class Session:
         """Delete the points up to `time`, included, of all series that the paths or patterns match."""
         given = [paths] if isinstance(paths, str) else list(paths)
         last = time_of(time, self._zone, self.precision)
-        self._warn(None if isinstance(time, datetime) else warning_about_deletion(last, self.precision))
+        self._warn(None if isinstance(plain_time(time), datetime) else warning_about_deletion(last, self.precision))
         self._call("deleteData", _request(structs.TSDeleteDataReq, paths=given, timestamp=last))
 
     def _check(
@@ -785,15 +805,3 @@ def _dialect_of(name: str | None, todays_sql: bool = False) -> SqlDialect | None
 def _request(struct: Callable[..., Any], **fields: object) -> Callable[[int], tuple[Any]]:
     """Return a function that builds the arguments of a call from a session id: one struct with these fields."""
     return lambda session_id: (struct(sessionId=session_id, **fields),)
-
-
-def _row(measurements: Sequence[str], values: Sequence[object]) -> tuple[list[str], list[str]]:
-    """Return the measurements of a row that have a value, and those values as strings. Raises `ValueRefused`."""
-    if isinstance(measurements, str):
-        raise ValueRefused(f"measurements: a list of names is needed, not the text {measurements!r}")
-    if len(measurements) != len(values):
-        raise ValueRefused(f"{len(measurements)} measurements and {len(values)} values")
-    pairs = [(name, text_of(value)) for name, value in zip(measurements, values, strict=True) if not is_missing(value)]
-    if not pairs:
-        raise ValueRefused("a row without a single value")
-    return [name for name, _ in pairs], [text for _, text in pairs]

@@ -2,6 +2,7 @@
 
 import subprocess
 import sys
+import time
 from collections.abc import Iterator
 from datetime import UTC, date, datetime, timedelta, timezone
 from decimal import Decimal
@@ -216,3 +217,29 @@ def test_parameters_have_the_escapes_of_the_current_dialect(node):
         insert = "/* why? */ INSERT INTO root.escapes.d(time, t) VALUES (?, ?), (?, ?), (?, ?) -- it's three"
         assert 3 == cursor.execute(insert, [value for row in rows for value in row]).rowcount
         assert rows[:2] == cursor.execute("SELECT t FROM root.escapes.d WHERE t != 'D:\\' AND t != ?", ["'"]).fetchall()
+
+
+def test_a_type_code_equals_the_type_objects_of_its_stored_and_of_its_declared_type(node):
+    objects = {name: getattr(iotdb_cluster, name) for name in ("STRING", "BINARY", "NUMBER", "DATETIME", "ROWID")}
+    with iotdb_cluster.connect([node.client_address], dialect="current") as connection, connection.cursor() as cursor:
+        cursor.execute("CREATE ALIGNED TIMESERIES root.codes.d(b BLOB, d DATE, ts TIMESTAMP, s STRING, f FLOAT)")
+        codes = [column[1] for column in cursor.execute("SELECT b, d, ts, s, f FROM root.codes.d").description]
+    assert ["INT64", "TEXT", "INT32", "INT64", "TEXT", "FLOAT"] == codes
+    times = "NUMBER DATETIME"
+    equal = [" ".join(name for name, kind in objects.items() if code == kind) for code in codes]
+    assert [times, "STRING BINARY", times, times, "STRING", "NUMBER"] == equal
+    assert all((code == kind) == (kind == code) != (code != kind) for code in codes for kind in objects.values())
+
+
+def test_the_values_of_the_constructors_can_be_written_and_found(node):
+    db, ticks = iotdb_cluster, 1_700_000_000
+    values = [db.Date(2024, 2, 29), db.Time(13, 45, 30), db.Timestamp(1970, 1, 1, 9, 0, 1), db.Binary(b"\xff\0")]
+    with db.connect([node.client_address], dialect="current", time_zone="Asia/Tokyo") as connection:
+        cursor = connection.cursor()
+        cursor.execute("CREATE ALIGNED TIMESERIES root.made.d(d DATE, t TEXT, ts TIMESTAMP, b BLOB)")
+        insert = "INSERT INTO root.made.d(time, d, t, ts, b) ALIGNED VALUES (?, ?, ?, ?, ?)"
+        cursor.execute(insert, [db.TimestampFromTicks(ticks), *values])
+        cursor.execute("SELECT d, t, ts, b FROM root.made.d WHERE t = ? AND ts = ? AND b = ?", values[1:])
+        assert [(ticks * 1000, 20240229, "13:45:30", 1000, b"\xff\0")] == cursor.fetchall()
+    local = time.localtime(ticks)
+    assert (db.Date(*local[:3]), db.Time(*local[3:6])) == (db.DateFromTicks(ticks), db.TimeFromTicks(ticks))

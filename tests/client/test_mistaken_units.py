@@ -5,7 +5,7 @@ from datetime import UTC
 import pandas as pd
 import pytest
 
-from iotdb_cluster.client.tables.arrow import times_of
+from iotdb_cluster.client.tables.time_columns import times_of
 from iotdb_cluster.errors import ValueRefused
 from iotdb_cluster.types.precision import Precision
 

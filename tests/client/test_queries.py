@@ -224,17 +224,25 @@ def test_times_and_devices_may_be_in_the_index(session: Session, frame: pd.DataF
 @pytest.mark.parametrize(
     ("frame", "match"),
     [
-        (pd.DataFrame([[1, 1, 2]], columns=["time", "a", "a"]), "Duplicate column names found: .*'a', 'a'"),
-        (pd.DataFrame({"time": [1], "a": pd.arrays.SparseArray([1.0])}), "column a.* not supported"),
-        (pd.DataFrame({"time": [1, 2], "a": [1, "x"]}), "Could not convert 'x' .* column a"),
-        (pd.DataFrame({"time": [1, 2], "a": ["x", 1]}), "Expected bytes, got a 'int' object; .* column a"),
+        (pd.DataFrame([[1, 1, 2]], columns=["time", "a", "a"]), "columns must differ.*: a, a"),
+        (pd.DataFrame({"time": [1], "a": pd.to_timedelta(["1s"])}), "a: no series holds .*total_seconds"),
+        (pd.DataFrame({"time": ["2024-01-01T10:00"], "a": [1]}), "time: .*pandas.to_datetime"),
+        (pd.DataFrame({"a": [1]}, pd.period_range("2024-01", periods=1, freq="M")), "Time: .*to_timestamp"),
+        ({"time": [1], "a": np.array([2**63], np.uint64)}, "a: an integer is too large for INT64"),
+        ({"time": [1, 2], "a": [0.5, 2**53 + 1]}, "a: an integer is too large for double"),
+        ({"time": [1, 2], "a": {0.5, 1.5}}, "a: a column is a list, an array or a Series, not set"),
+        ({"time": [1], "a": np.zeros((1, 2))}, "a: a column has one dimension"),
+        ({"time": np.array([2**62], "datetime64[10s]"), "a": [1]}, "time: some times .* do not fit"),
+        ({"time": [1], "a": np.array(["10000-01-01"], "datetime64[D]")}, "a: a DATE is in the years 1 to 9999"),
+        (pd.DataFrame({"time": [1, 2], "a": [1, "x"]}), "a: .* values of int and str: convert"),
+        (pd.DataFrame({"time": [1, 2], "a": ["x", 1]}), "a: .* values of int and str: convert"),
         (pd.DataFrame({"time": [1, 2], "a": [1, 2**70]}), "too large"),
         (pd.DataFrame({"a": [1]}, index=pd.MultiIndex.from_tuples([("a", 1)], names=["x", "y"])), "among x, y, a"),
-        ({"time": [1, 2], "a": [1]}, "expected length 2 but got length 1"),
+        ({"time": [1, 2], "a": [1]}, "a has 1 values for 2 times"),
         (pd.Series([1, 2]), "the Series has no name"),
     ],
 )
-def test_a_table_that_arrow_cannot_convert_is_refused_with_the_reason(session: Session, frame: Any, match: str) -> None:
+def test_a_table_that_cannot_be_converted_is_refused_with_the_reason(session: Session, frame: Any, match: str) -> None:
     with pytest.raises(ValueRefused, match=match):
         session.insert_tablet("root.q.bad", frame)
 

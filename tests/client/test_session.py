@@ -3,7 +3,7 @@
 import math
 import struct
 from collections.abc import Iterator
-from datetime import UTC, date, datetime
+from datetime import UTC, datetime
 from typing import Any
 
 import numpy as np
@@ -99,7 +99,7 @@ def test_a_value_of_another_kind_is_refused_by_name(value: object) -> None:
         text_of(value)
 
 
-@pytest.mark.parametrize("time", [1.5, "1", None, True, date(2020, 1, 1), 2**63, -(2**63) - 1])
+@pytest.mark.parametrize("time", [1.5, "1", None, True, np.timedelta64(5, "ms"), 2**63, -(2**63) - 1])
 def test_what_is_no_time_is_refused_by_name_before_anything_is_sent(one: Opened, time: Any) -> None:
     port, session = one
     for call in (

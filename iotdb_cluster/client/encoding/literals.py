@@ -3,17 +3,19 @@
 import math
 import re
 from collections.abc import Mapping, Sequence
-from datetime import UTC, date, datetime
+from datetime import UTC, date, datetime, time
 from decimal import Decimal
 from functools import lru_cache
 from itertools import pairwise
 
 import numpy as np
 
+from iotdb_cluster.client.encoding.plain_values import plain_value
 from iotdb_cluster.client.encoding.values import text_of
 from iotdb_cluster.errors import ValueRefused
 from iotdb_cluster.sql.rules import V2020, Rules
 from iotdb_cluster.sql.tokens import pieces
+from iotdb_cluster.types.schema import EXACT_IN_DOUBLE
 
 _OPEN_END = re.compile(r"(?<!\\)(?:\\\\)*\\\Z", re.DOTALL)
 
@@ -22,33 +24,35 @@ def literal_of(value: object, rules: Rules = V2020) -> str:
     """Return the SQL literal for a value. Raises `ValueRefused` if there is none.
 
     The 2020 dialect cannot escape quotes. So it refuses a string with both kinds of quotes, or with an unpaired
-    backslash at its end; tablets can contain it. Times without a zone are in the session's zone.
+    backslash at its end; tablets can contain it. Times without a zone are in the session's zone. A time of day is a
+    string, because no series has such a type.
     """
     if isinstance(value, np.datetime64) and not np.isnat(value):
         return str(np.datetime_as_string(value, unit="ns"))
-    if isinstance(value, np.generic):
-        value = value.item()
-    match value:
+    if value is None:
+        if rules.has_2020_syntax:
+            raise ValueRefused("SQL has no literal for None: leave its column out")
+        return "null"
+    match plain := value.isoformat() if isinstance(value, time) else plain_value(value):
         case datetime():
-            moment = value.astimezone(UTC) if value.tzinfo else value
+            moment = plain.astimezone(UTC) if plain.tzinfo else plain
             if getattr(moment, "nanosecond", 0):  # a timestamp of pandas
                 return moment.isoformat(timespec="nanoseconds")
             return moment.isoformat(timespec="microseconds" if moment.microsecond % 1000 else "milliseconds")
         case date():
-            return value.isoformat()
+            return plain.isoformat()
         case str():
-            return quoted(value) if rules.has_2020_syntax else "'" + value.replace("'", "''") + "'"
-        case Decimal():
-            return literal_of(float(value))
-        case float() if not math.isfinite(value):
-            raise ValueRefused(f"SQL has no literal for {value}: use insert_tablet")
-        case bool() | int() | float():
-            return text_of(value)
-        case None if not rules.has_2020_syntax:
-            return "null"
-        case None:
-            raise ValueRefused("SQL has no literal for None: leave its column out")
-    raise ValueRefused(f"{value!r} is a {type(value).__name__}: bool, int, float, str or datetime are needed")
+            return quoted(plain) if rules.has_2020_syntax else "'" + plain.replace("'", "''") + "'"
+        case bytes() if rules.has_2020_syntax:
+            raise ValueRefused("the 2020 dialect has no literal for bytes: connect with dialect='current'")
+        case bytes():
+            return f"X'{plain.hex()}'"
+        case float() if not math.isfinite(plain):
+            raise ValueRefused(f"SQL has no literal for {plain}: use insert_tablet")
+        case int() if isinstance(value, Decimal) and rules.has_2020_syntax and abs(plain) <= EXACT_IN_DOUBLE:
+            # In this dialect, 22 would create an INT64 series, which then refuses 22.5.
+            return text_of(float(plain))
+    return text_of(plain)
 
 
 def quoted(text: str) -> str:

@@ -3,7 +3,7 @@
 Values keep their types.
 """
 
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import tzinfo
 from typing import Any
@@ -12,24 +12,29 @@ import numpy as np
 import pyarrow as pa
 from numpy.typing import NDArray
 
-from iotdb_cluster.client.tables.arrow import (
-    Table,
-    arrow_table,
-    columns_of,
-    given_time_column,
-    has_index_of_times,
-    read_times,
-    type_name_of,
-)
+from iotdb_cluster.client.encoding.plain_values import plain_name
+from iotdb_cluster.client.tables.arrow import data_type_of, type_name_of
 from iotdb_cluster.client.tables.collisions import fingerprints
+from iotdb_cluster.client.tables.containers import (
+    Cells,
+    ColumnErrors,
+    cells_of,
+    check_length,
+    check_no_gaps,
+    decoded,
+)
+from iotdb_cluster.client.tables.frames import GivenColumn, Table, columns_of, has_index_of_times, split_columns
 from iotdb_cluster.client.tables.given_times import GivenTimes
-from iotdb_cluster.client.tables.local_times import NO_ROWS, DeviceNumbers
+from iotdb_cluster.client.tables.local_times import NO_ROWS
+from iotdb_cluster.client.tables.missing_values import nan_as_gaps
+from iotdb_cluster.client.tables.time_columns import read_times
+from iotdb_cluster.client.tables.value_columns import read_values
 from iotdb_cluster.client.tables.write_checks import CheckedRows, MeasuredValues, Rows
 from iotdb_cluster.errors import ValueRefused
 from iotdb_cluster.storage.columns.blocks import ENDS, ColumnKey, DeviceRows, Positions, block_of
 from iotdb_cluster.storage.columns.frames import Column, Mask
 from iotdb_cluster.storage.columns.mistaken_units import UNITS_NS, is_early
-from iotdb_cluster.storage.columns.values import NATIVE, object_array
+from iotdb_cluster.storage.columns.values import NATIVE
 from iotdb_cluster.types.block import Block
 from iotdb_cluster.types.messages.wording import plural
 from iotdb_cluster.types.paths import check_device, node_of, stored_node, stored_path
@@ -58,8 +63,9 @@ class TableRows:
     """A table that is ready to be written: its times are converted, and its devices are checked."""
 
     arrow: pa.Table
+    """The measurements."""
     kinds: Mapping[str, DataType]
-    """The type of each column of `arrow` that is a measurement."""
+    """The type of each measurement that has a value."""
     times: GivenTimes
     devices: list[str]
     """The distinct devices, sorted."""
@@ -84,7 +90,7 @@ class TableRows:
         count = len(self.arrow)
         is_wanted = np.ones(count, np.bool_)
         is_wanted[list(left_out)] = False
-        fitting = max(1, BLOCK_BYTES * max(1, count) // max(1, self.arrow.nbytes))
+        fitting = max(1, BLOCK_BYTES * max(1, count) // max(1, self.arrow.nbytes + self.times.values.nbytes))
         rows_max = min(fitting, rows_max or fitting)
         for first in range(0, count, rows_max):
             if block := self._block(slice(first, first + rows_max), is_wanted):
@@ -96,21 +102,27 @@ class TableRows:
         if len(part) < len(self.arrow):
             used, places = np.unique(places, return_inverse=True)
             paths = [paths[place] for place in used.tolist()]
-        order = np.argsort(places, kind="stable")
+        # Rows that are already sorted by device, such as those of a single device, need no copy.
+        is_sorted = (places[1:] >= places[:-1]).all()
+        order = np.arange(len(places)) if is_sorted else np.argsort(places, kind="stable")
+
+        def in_order(cells: NDArray[Any]) -> NDArray[Any]:
+            return cells if is_sorted else cells.take(order)
+
         columns: dict[ColumnKey, Column] = {}
         props: dict[ColumnKey, Properties] = {}
         for name, data_type in self.kinds.items():
             column = part.column(name)
             if column.null_count < len(part):
-                valid = ~column.is_null().to_numpy() if column.null_count else None
+                valid = in_order(~column.is_null().to_numpy()) if column.null_count else None
                 key = stored_node(name), data_type
-                columns[key] = Column(_values(column, data_type), valid).where(order)
+                columns[key] = Column(in_order(_values(column, data_type)), valid)
                 logical_type = LogicalType.__members__.get(type_name_of(part.schema.field(name)))
                 if logical_type is not None and logical_type.stored_as is data_type:
                     props[key] = properties_of(logical_type, aligned=False)
-        ends = np.searchsorted(places[order], np.arange(len(paths)), "right").astype(ENDS)
-        rows = DeviceRows(tuple(paths), ends, self.times.values[span][order], columns)
-        kept = rows.has_value() & is_wanted[span][order]
+        ends = np.searchsorted(in_order(places), np.arange(len(paths)), "right").astype(ENDS)
+        rows = DeviceRows(tuple(paths), ends, in_order(self.times.values[span]), columns)
+        kept = rows.has_value() & in_order(is_wanted[span])
         if not kept.any():
             return None
         rows = rows.where(kept)
@@ -124,21 +136,28 @@ def read_table(
 
     `device` is the column with the names of the devices below `prefix`, or with their paths if there is no prefix.
     """
-    arrow = arrow_table(table, time, device)
-    if device not in arrow.column_names:
-        raise ValueRefused(f"the table has no column {device!r}: it has {', '.join(arrow.column_names)}")
-    clock, kinds = columns_of(arrow, time, device)
-    paths, places = _devices(arrow.column(device), prefix) if len(arrow) else ([], NO_ROWS)
-    times = _read_time_column(table, arrow, clock, zone, precision, lambda: places)
-    return TableRows(arrow, kinds, times, paths, places, _lost_index(table, time, clock, times, precision))
+    columns = columns_of(table, time, device)
+    names = [column.name for column in columns]
+    if device not in names:
+        raise ValueRefused(f"the table has no column {device!r}: it has {', '.join(names)}")
+    clock, measured = split_columns(columns, time, device)
+    with ColumnErrors(device):
+        device_names, codes = _device_names(cells_of(columns[names.index(device)].container))
+    paths, places = _devices(device_names, codes, prefix) if len(codes) else ([], NO_ROWS)
+    with ColumnErrors(clock.name):
+        time_cells = cells_of(clock.container)
+    check_length(device, len(places), len(time_cells))
+    times = read_times(clock.name, time_cells, zone, precision, lambda: places)
+    arrow, kinds = _measurements(measured, times, zone, precision)
+    return TableRows(arrow, kinds, times, paths, places, _lost_index(table, time, clock.name, times, precision))
 
 
 def read_tablet(device: str, table: Table, time: str | None, zone: tzinfo, precision: Precision) -> TableRows:
     """Prepare a table of one device, as `read_table` does."""
-    arrow = arrow_table(table, time)
-    clock, kinds = columns_of(arrow, time)
-    times = _read_time_column(table, arrow, clock, zone, precision, lambda: None)
-    return of_one_device(device, arrow, kinds, times, _lost_index(table, time, clock, times, precision))
+    clock, measured = split_columns(columns_of(table, time), time)
+    times = read_times(clock.name, clock.container, zone, precision)
+    arrow, kinds = _measurements(measured, times, zone, precision)
+    return of_one_device(device, arrow, kinds, times, _lost_index(table, time, clock.name, times, precision))
 
 
 def of_one_device(
@@ -149,11 +168,19 @@ def of_one_device(
     return TableRows(arrow, kinds, times, [path], np.zeros(len(arrow), np.uint8), warning)
 
 
-def _read_time_column(
-    table: Table, arrow: pa.Table, clock: str, zone: tzinfo, precision: Precision, devices: DeviceNumbers
-) -> GivenTimes:
-    objects = given_time_column(table, clock) if pa.types.is_timestamp(arrow.field(clock).type) else None
-    return read_times(clock, arrow.column(clock) if objects is None else objects, zone, precision, devices)
+def _measurements(
+    columns: Sequence[GivenColumn], times: GivenTimes, zone: tzinfo, precision: Precision
+) -> tuple[pa.Table, dict[str, DataType]]:
+    """Convert the measurements of a table, and find the types of those that have a value."""
+    fields, arrays, kinds = [], [], {}
+    for name, container, metadata in columns:
+        field, array = read_values(name, container, metadata, zone, precision)
+        check_length(name, len(array), len(times.values))
+        if array.null_count < len(array):
+            kinds[name] = data_type_of(name, array.type)
+        fields.append(field)
+        arrays.append(array)
+    return pa.Table.from_arrays(arrays, schema=pa.schema(fields)), kinds
 
 
 def _lost_index(table: Any, time: str | None, clock: str, times: GivenTimes, precision: Precision) -> str | None:
@@ -173,18 +200,29 @@ def _lost_index(table: Any, time: str | None, clock: str, times: GivenTimes, pre
     )
 
 
-def _devices(column: pa.ChunkedArray, prefix: str | None) -> tuple[list[str], NDArray[Any]]:
-    """Return the distinct devices, sorted, and for each row the position of its device."""
-    encoded = column if pa.types.is_dictionary(column.type) else column.dictionary_encode()
+def _device_names(cells: Cells) -> tuple[list[str], NDArray[Any]]:
+    """Return the names in a column of devices, and for each row the position of its name."""
+    check_no_gaps(cells if isinstance(cells, list) else nan_as_gaps(cells))
+    if not len(cells):
+        return [], NO_ROWS
+    if isinstance(cells, list):
+        cells = pa.chunked_array([list(map(plain_name, cells))], pa.large_string())
+    encoded = cells if pa.types.is_dictionary(cells.type) else cells.dictionary_encode()
     encoded = encoded.unify_dictionaries().combine_chunks()
     encoded = encoded.chunk(0) if isinstance(encoded, pa.ChunkedArray) else encoded
-    names = [str(name) for name in encoded.dictionary.to_pylist()]
+    return list(map(plain_name, encoded.dictionary.to_pylist())), encoded.indices.to_numpy(zero_copy_only=False)
+
+
+def _devices(names: Sequence[str], codes: NDArray[Any], prefix: str | None) -> tuple[list[str], NDArray[Any]]:
+    """Return the distinct devices, sorted, and for each row the position of its device.
+
+    `codes` has the position in `names` for each row.
+    """
     if prefix is None:
         paths = [stored_path(name) for name in names]
     else:
         above = stored_path(prefix)
         paths = [f"{above}.{node_of(name)}" for name in names]
-    codes = encoded.indices.to_numpy(zero_copy_only=False)
     devices = sorted({paths[code] for code in np.flatnonzero(np.bincount(codes.astype(np.intp))).tolist()})
     for each in devices:
         check_device(each)
@@ -195,11 +233,10 @@ def _devices(column: pa.ChunkedArray, prefix: str | None) -> tuple[list[str], ND
 
 def _values(column: pa.ChunkedArray, data_type: DataType) -> NDArray[Any]:
     """Convert an Arrow column to a numpy array of a series' type. Gaps get an arbitrary value."""
+    column = decoded(column)
     if data_type is DataType.TEXT:
-        texts = [b"" if value is None else value for value in column.to_pylist()]
-        return object_array([text if isinstance(text, bytes) else text.encode() for text in texts])
-    if pa.types.is_dictionary(column.type):
-        column = column.cast(column.type.value_type)
+        texts: NDArray[Any] = column.cast(pa.large_binary()).fill_null(b"").to_numpy()
+        return texts
     if column.null_count:
         column = column.fill_null(False if data_type is DataType.BOOLEAN else 0)
     values: NDArray[Any] = column.to_numpy().astype(NATIVE[data_type], copy=False)

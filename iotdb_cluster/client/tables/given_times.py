@@ -6,6 +6,7 @@ from datetime import UTC, datetime, tzinfo
 
 import numpy as np
 
+from iotdb_cluster.client.encoding.plain_values import plain_time
 from iotdb_cluster.client.encoding.values import time_of
 from iotdb_cluster.client.tables.local_times import NO_ROWS, ClockChanges, DeviceNumbers, is_skipped, place_local_times
 from iotdb_cluster.storage.columns.values import Times
@@ -28,12 +29,13 @@ class GivenTimes:
 def read_single_times(
     given: Sequence[object], zone: tzinfo, precision: Precision, devices: DeviceNumbers = lambda: None
 ) -> GivenTimes:
-    """Convert integers and datetimes, which may be mixed, to timestamps. Raises `ValueRefused` for anything else.
+    """Convert a mixture of integers, dates and datetimes to timestamps. Raises `ValueRefused` for anything else.
 
     When the clocks go back in autumn, one hour of local time occurs twice. If all values are datetimes without a zone
     and none has `fold=1`, the order of the rows tells the two hours apart, as in a table. Single rows are often sent as
     they arrive, so a step back in time that may be just a late row does not begin the second hour.
     """
+    given = list(map(plain_time, given))
     values = np.array([time_of(time, zone, precision) for time in given], np.int64)
     moments = {row: time for row, time in enumerate(given) if isinstance(time, datetime)}
     if not moments:

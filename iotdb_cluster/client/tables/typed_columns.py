@@ -9,11 +9,12 @@ import numpy as np
 import pyarrow as pa
 
 from iotdb_cluster.client.encoding.values import packed_column, type_of, typed_column
-from iotdb_cluster.client.tables.arrow import TYPE_NAME, read_times
+from iotdb_cluster.client.tables.arrow import TYPE_NAME
 from iotdb_cluster.client.tables.blocks import TableRows, of_one_device
 from iotdb_cluster.client.tables.collisions import fingerprints
+from iotdb_cluster.client.tables.containers import ColumnErrors, check_length, with_gaps, without_gaps
 from iotdb_cluster.client.tables.given_times import GivenTimes
-from iotdb_cluster.client.tables.missing_values import with_gaps, without_gaps
+from iotdb_cluster.client.tables.time_columns import read_times
 from iotdb_cluster.client.tables.write_checks import CheckedRows, MeasuredValues, Rows
 from iotdb_cluster.errors import ValueRefused
 from iotdb_cluster.storage.columns.frames import Mask
@@ -85,9 +86,12 @@ def read_typed_columns(
         given = GivenTimes(numbers, numbers)
     else:
         given = read_times("times", times, zone, precision)
+    values, masks = [], []
     for name, column in zip(measurements, columns, strict=True):
-        if len(column) != len(given.values):
-            raise ValueRefused(f"{name} has {len(column)} values for {len(given.values)} times")
-    split = [without_gaps(column) for column in columns]
-    values, masks = [present for present, _ in split], [valid for _, valid in split]
+        with ColumnErrors(name):
+            present, valid = without_gaps(column)
+            length = len(present if valid is None else valid)
+        check_length(name, length, len(given.values))
+        values.append(present)
+        masks.append(valid)
     return TypedColumns(device, given, measurements, kinds, values, masks)

@@ -119,9 +119,10 @@ def value_of(constant: Constant, kind: SqlType, name: str) -> bool | int | float
             if isinstance(value, int) and (error := rounding_error(str(value), stored_as(kind), name)):
                 raise error
             return float(value)
-        case LogicalType.DATE, str():
+        case LogicalType.DATE, (str() | int()):
+            # A date without quotes, as DB-API sends it, has been parsed as the timestamp of its midnight.
             with suppress(ValueError):
-                return date_number(value)
+                return date_number(value if isinstance(value, str) else constant.text)
         case LogicalType.BLOB, (str() | bytes()):
             return value.encode("utf-8", "surrogateescape") if isinstance(value, str) else value
         case _ if kind in STRING_TYPES and value is not None:

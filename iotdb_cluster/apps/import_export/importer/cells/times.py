@@ -19,8 +19,9 @@ from iotdb_cluster.apps.import_export.importer.cells.time_patterns import Patter
 from iotdb_cluster.apps.import_export.importer.cells.times_of_day import DayCounter
 from iotdb_cluster.apps.import_export.importer.cells.values import cast_or_none, mask_of
 from iotdb_cluster.client.encoding.time_texts import cast_in_zone
-from iotdb_cluster.client.tables.arrow import is_local, times_of
+from iotdb_cluster.client.tables.arrow import is_local
 from iotdb_cluster.client.tables.local_times import RepeatedHours
+from iotdb_cluster.client.tables.time_columns import times_of
 from iotdb_cluster.storage.columns.frames import Mask
 from iotdb_cluster.storage.columns.values import Times
 from iotdb_cluster.types.dates.datetimes import from_datetime

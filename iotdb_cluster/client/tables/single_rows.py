@@ -1,0 +1,95 @@
+"""Prepares the values of rows that are given one by one, as `insert_row` and `insert_rows` take them.
+
+Such rows are usually sent as strings. But a string cannot tell a new series that it is a DATE or a TIMESTAMP, so a call
+with such a value is sent in typed blocks.
+"""
+
+from collections.abc import Sequence
+from datetime import date, datetime, tzinfo
+from typing import Any, NamedTuple
+
+import numpy as np
+
+from iotdb_cluster.client.encoding.plain_values import PLAIN_TYPES, PlainValue, plain_value
+from iotdb_cluster.client.encoding.values import text_of, time_of
+from iotdb_cluster.client.tables.missing_values import is_missing
+from iotdb_cluster.client.tables.mixed_rows import Field, MixedRows
+from iotdb_cluster.client.tables.write_checks import CheckedRows
+from iotdb_cluster.errors import ValueRefused
+from iotdb_cluster.storage.columns.shapes import Shapes
+from iotdb_cluster.types.dates.datetimes import date_number
+from iotdb_cluster.types.paths import stored_nodes
+from iotdb_cluster.types.precision import Precision
+from iotdb_cluster.types.schema import DataType, LogicalType, properties_of
+
+
+class RowValues(NamedTuple):
+    """The measurements of one row that have a value, and those values."""
+
+    names: list[str]
+    values: Sequence[PlainValue]
+    texts: list[str]
+    """The values as strings. Those of dates only serve to compare rows."""
+    has_dates: bool
+
+
+def read_row(measurements: Sequence[str], values: Sequence[Any]) -> RowValues:
+    """Convert the values of one row, and leave out its gaps. Raises `ValueRefused`."""
+    if isinstance(measurements, str):
+        raise ValueRefused(f"measurements: a list of names is needed, not the text {measurements!r}")
+    if len(measurements) != len(values):
+        raise ValueRefused(f"{len(measurements)} measurements and {len(values)} values")
+    if len(values) and PLAIN_TYPES.issuperset(map(type, values)):
+        return RowValues(list(measurements), values, list(map(text_of, values)), False)
+    pairs = [(name, value) for name, value in zip(measurements, values, strict=True) if not is_missing(value)]
+    if not pairs:
+        raise ValueRefused("a row without a single value")
+    plain = [plain_value(value) for _, value in pairs]
+    texts = [repr(value) if isinstance(value, date) else text_of(value) for value in plain]
+    return RowValues([name for name, _ in pairs], plain, texts, any(isinstance(value, date) for value in plain))
+
+
+def as_mixed_rows(rows: Sequence[RowValues], checked: CheckedRows, zone: tzinfo, precision: Precision) -> MixedRows:
+    """Convert rows, whose devices and times are in `checked`, to typed values. Raises `ValueRefused`."""
+    shapes: dict[tuple[Field, ...], int] = {}
+    shape_of: list[int] = []
+    numbers: list[int] = []
+    texts: list[bytes] = []
+    for row in rows:
+        names = stored_nodes(row.names)
+        if len(set(names)) < len(names):
+            raise ValueRefused(f"measurements must differ: {', '.join(row.names)}")
+        cells = [_typed_cell(*cell, texts, zone, precision) for cell in zip(names, row.values, strict=True)]
+        shape_of.append(shapes.setdefault(tuple(field for field, _ in cells), len(shapes)))
+        numbers += [number for _, number in cells]
+    assert checked.device_of is not None
+    devices = [checked.devices[place] for place in checked.device_of.tolist()]
+    widths = np.array([len(row.names) for row in rows])
+    starts = np.cumsum(widths) - widths
+    packed = np.array(numbers, np.int64)
+    return MixedRows(devices, checked.times.values, Shapes.of(list(shapes)), np.array(shape_of), starts, packed, texts)
+
+
+def _typed_cell(
+    name: str, value: PlainValue, texts: list[bytes], zone: tzinfo, precision: Precision
+) -> tuple[Field, int]:
+    """Return the field of a value, and its number in `MixedRows.numbers`. A string is added to `texts`."""
+    match value:
+        case bool():
+            return Field(name, DataType.BOOLEAN), value
+        case int() if -(2**63) <= value < 2**63:
+            return Field(name, DataType.INT64), value
+        case float():
+            return Field(name, DataType.DOUBLE), int(np.float64(value).view(np.int64))
+        case str():
+            texts.append(value.encode("utf-8", "surrogateescape"))
+            return Field(name, DataType.TEXT), len(texts) - 1
+        case datetime():
+            return _logical_field(name, LogicalType.TIMESTAMP), time_of(value, zone, precision)
+        case date():
+            return _logical_field(name, LogicalType.DATE), date_number(value.isoformat())
+    raise ValueRefused(f"{name}: {value!r:.80} does not fit into 64 bits: convert it with float() or str()")
+
+
+def _logical_field(name: str, kind: LogicalType) -> Field:
+    return Field(name, kind.stored_as, properties_of(kind, aligned=False))
