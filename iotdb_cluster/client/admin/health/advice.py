@@ -178,7 +178,8 @@ def _for_emptied(survey: HealthSurvey, member: Node, stranger: Report) -> Advice
     situation = f"The node there says: {stranger.obstacle}" if stranger.obstacle else "It has an empty data directory"
     start = steps.start([member], "stop it, put the directory back, and start it again")
     first_step = step_before_replacing(survey, [member, *survey.others_at(member)])
-    return Advice((situation,), start, first_step or steps.replace_in_place(member), cancellation(survey, member))
+    if_lost = first_step or steps.replace_in_place(member)
+    return Advice((*_purpose(survey, member), situation), start, if_lost, cancellation(survey, member))
 
 
 def _for_silent_leaver(survey: HealthSurvey, member: Node) -> Advice:
