@@ -163,6 +163,13 @@ def test_the_obstacle_of_a_successor_is_shown_for_both_nodes():
     assert all("held up: run ACCEPT REPLACEMENT." in each.message for each in found)
 
 
+@pytest.mark.parametrize(("running", "command"), [((1, 2), "rejoin"), ((1,), "replace 77")])
+def test_a_leaving_node_is_told_to_rejoin_only_if_no_group_needs_it(running, command):
+    changes = {"states": {3: "leaving", 77: "learner"}, "slots": {1: 1, 2: 1, 3: 1, 77: 0}, **SUCCEEDED}
+    found = problems(*(healthy(me, **changes) for me in (*running, 3)))
+    assert f"'iotdb-cluster {command}'" in silence_of(77, found)
+
+
 def test_a_voter_whose_request_for_a_removal_is_refused_is_shown():
     found = problems(healthy(1), healthy(2), healthy(3, obstacle="too few nodes"))
     assert_only(found, "node_joining_or_leaving", THIRD, "asks for the removal of another member", "too few nodes")

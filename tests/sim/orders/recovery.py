@@ -112,8 +112,10 @@ class Recovery:
 
     def _run_commands(self, step, commands, machine):
         statuses = [self._site.type(command, machine, timeout_s=12) for command in commands]
-        if statuses[-1] == 1 and step in self._steps(self._survey()):
-            self._fail(f"'{commands[-1]}' is advised, but fails: {self._site.commands.output[-1]}")
+        last_line = self._site.commands.output[-1]
+        # A command may run out of time, or meet a change that has begun meanwhile. Then the advice must change.
+        if statuses[-1] == 1 and ("nothing was changed" in last_line or step in self._steps(self._survey())):
+            self._fail(f"'{commands[-1]}' is advised, but fails: {last_line}")
 
     def _switch_off_others(self, survey):
         hosts = {member.ip for member in survey.members}

@@ -16,6 +16,7 @@ from iotdb_cluster.client.admin.health.survey import HealthSurvey
 from iotdb_cluster.client.admin.health.zone_verdict import is_worth_replacing, zones_in
 from iotdb_cluster.storage.slots.ring import identifiers_from
 from iotdb_cluster.types.identity import Node, NodeId, address_text
+from iotdb_cluster.types.status.needed_members import group_that_needs
 from iotdb_cluster.types.status.report import Report, group_name
 
 _OBSTACLES_TO_REMOVALS = {
@@ -144,12 +145,18 @@ def _for_silent(survey: HealthSurvey, member: Node) -> Advice:
             situation.append(f"That node is held up: {obstacle}")
             return Advice(tuple(situation), steps.wait("see 'node_joining_or_leaving'"))
         return Advice(tuple(situation), steps.wait("the old one can be removed once the new one is added"))
-    if occupant is not None and survey.is_leaving(occupant) and not survey.is_arriving(member):
+    if occupant is not None and not survey.is_arriving(member) and _may_rejoin(survey, occupant):
         return Advice(tuple(situation), steps.rejoin(occupant))
     if successor is not None or occupant is not None:
         return Advice(tuple(situation), _step_without(survey, member))
     start = steps.start([member], "start it again, or check the network")
     return Advice(tuple(situation), start, _step_without(survey, member), cancellation(survey, member))
+
+
+def _may_rejoin(survey: HealthSurvey, node: Node) -> bool:
+    """Tell whether a node is leaving, and can be stopped for a `rejoin` without costing a group its majority."""
+    is_needed = group_that_needs([node.identifier], survey.newest, survey.reports.values()) is not None
+    return survey.is_leaving(node) and not is_needed
 
 
 def _step_without(survey: HealthSurvey, lost: Node) -> Step:
