@@ -98,6 +98,11 @@ class Works:
     def add_meters(self, count: int) -> None:
         self._write_lines(f"meter,hall=h0,unit=n{self.now_s}_{number} power=1.5" for number in range(count))
 
+    def add_meters_by_street(self, count: int) -> None:
+        """Add meters whose id comes before their other tag, so that no two have the same parent in the schema."""
+        lines = (f"water,id=n{self.now_s}_{number},street=s{number % 200} litres=1.5" for number in range(count))
+        self._write_lines(lines)
+
     def wait_for_writes(self, connection: psycopg.Connection) -> None:
         """Wait until queries see all writes. QuestDB acknowledges them earlier."""
         if isinstance(self.system, QuestDb):

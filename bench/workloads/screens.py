@@ -51,6 +51,10 @@ class _Viewer:
         self.works.write_second()
         self.works.add_meters(1)
 
+    def add_series_by_street(self) -> None:
+        self.works.write_second()
+        self.works.add_meters_by_street(1)
+
     def write_unread(self) -> None:
         for _ in range(UNREAD_WRITES):
             self.works.write_second()
@@ -131,7 +135,8 @@ class _Case(NamedTuple):
     before: Callable[[_Viewer], None] = _Viewer.write
     rounds: int = ROUNDS
     suits_questdb: bool = True
-    further_meters: int = 0
+    add_meters: Callable[[Works, int], None] | None = None
+    """How to add `FURTHER_METERS` before the case."""
 
 
 _CASES = (
@@ -145,7 +150,13 @@ _CASES = (
     _Case("COPY of 108,000 rows as CSV", _Viewer.copy, suits_questdb=False),
     _Case("three screens at once", _Viewer.all_screens),
     _Case(f"a chart four times after {UNREAD_WRITES:,} writes", _Viewer.one_chart, _Viewer.write_unread, rounds=1),
-    _Case("five gauges after a new series", _Viewer.gauges, _Viewer.add_series, further_meters=FURTHER_METERS),
+    _Case("five gauges after a new series", _Viewer.gauges, _Viewer.add_series, add_meters=Works.add_meters),
+    _Case(
+        "five gauges after a new series, with more meters by id and street",
+        _Viewer.gauges,
+        _Viewer.add_series_by_street,
+        add_meters=Works.add_meters_by_street,
+    ),
 )
 
 
@@ -169,8 +180,9 @@ def _measure(run: Run, case: _Case, viewers: list[_Viewer]) -> None:
     """Let the systems take turns. A first round fills their caches, and does not count."""
     viewers = [viewer for viewer in viewers if case.suits_questdb or isinstance(viewer.works.system, Cluster)]
     _catch_up(viewers)
-    for viewer in viewers if case.further_meters else ():
-        viewer.works.add_meters(case.further_meters)
+    if case.add_meters is not None:
+        for viewer in viewers:
+            case.add_meters(viewer.works, FURTHER_METERS)
     _round(case._replace(before=_Viewer.write), viewers)
     for viewer in viewers:
         viewer.panel_waits_ms.clear()
