@@ -64,6 +64,16 @@ def test_rows_create_series_of_dates_and_timestamps(session, current, device):
     ) == content(current, device, ", ".join(names))
 
 
+@pytest.mark.parametrize("others", [0, 200], ids=["as a table", "as a sparse block"])
+def test_a_date_is_not_stored_in_1970_in_a_series_of_timestamps(current, device, others):
+    current.insert_row(device, 1, ["seen"], [MOMENT])
+    rows = [(f"{device}_{number}", T, [f"day{number}"], [DAY]) for number in range(others)]
+    with pytest.raises(RowsRefused, match=f"1 of {others + 2} rows.*seen is TIMESTAMP: a DATE does not fit"):
+        current.insert_rows([*rows, (device, T, ["seen"], [DAY]), (f"{device}_new", T, ["seen"], [DAY])])
+    assert [(1, T)] == content(current, device, "seen")[1]
+    assert (("DATE",), [(T, 20240229)]) == content(current, f"{device}_new", "seen")
+
+
 def test_a_single_row_with_a_date_raises_its_own_error(current, device):
     current.insert_row(device, 1, ["day"], [DAY])
     with pytest.raises(RequestError, match="does not fit") as caught:

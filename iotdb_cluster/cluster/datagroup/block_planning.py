@@ -33,7 +33,15 @@ from iotdb_cluster.types.block import Block
 from iotdb_cluster.types.helpers.frozen import value
 from iotdb_cluster.types.paths import check_device, check_measurement, series_path, split_series
 from iotdb_cluster.types.plans import BlockPlan, CreateSeriesPlan
-from iotdb_cluster.types.schema import EXACT_IN_DOUBLE, DataType, Measurement
+from iotdb_cluster.types.schema import (
+    EXACT_IN_DOUBLE,
+    DataType,
+    LogicalType,
+    Measurement,
+    Properties,
+    TimeseriesSchema,
+    logical_type_in,
+)
 from iotdb_cluster.types.write_rules import V2020_WRITES, WriteRules
 
 
@@ -78,13 +86,23 @@ def takes_values(series_type: DataType, values: Values, given: DataType, rules: 
     return fitting(values, series_type)
 
 
+SeriesLookup = Callable[[str], TimeseriesSchema | None]
+"""Returns the definition of the series at a path with all its properties, which `DeviceKinds` leaves out."""
+
+
+def is_date(props: Properties) -> bool:
+    """Return True for the properties of DATE values."""
+    return logical_type_in(props) is LogicalType.DATE
+
+
 class BasePlanner:
     """The base class of `BlockPlanner` and `SparsePlanner`, which prepare a block of inserted rows for the Raft log.
 
     It has the rules that both share: which rows are refused, and how missing series are created.
     """
 
-    def __init__(self, plan: BlockPlan, *, auto_create: bool) -> None:
+    def __init__(self, plan: BlockPlan, find_series: SeriesLookup, *, auto_create: bool) -> None:
+        self._find_series = find_series
         self._database = plan.database
         self._block = plan.block
         self._auto_create = auto_create
@@ -126,6 +144,14 @@ class BasePlanner:
             return refusal
         return None
 
+    def _date_refusal(self, device: str, measurement: str) -> WrongType | None:
+        """Return the error for a DATE if its series is a TIMESTAMP, which would take 20240131 for a time in 1970."""
+        path = series_path(device, measurement)
+        series = self._find_series(path)
+        if series is None or series.logical_type is not LogicalType.TIMESTAMP:
+            return None
+        return WrongType(f"{path} is TIMESTAMP: a DATE does not fit. Send a time instead")
+
     def _creations(self, groups: Iterable[tuple[tuple[Measurement, ...], list[str]]]) -> tuple[CreateSeriesPlan, ...]:
         """Return the plans that create series. Each item of `groups` has some new series, and the devices that all get
         them.
@@ -143,8 +169,15 @@ class BlockPlanner(BasePlanner):
     `known` holds the series that the block's devices have in the applied schema.
     """
 
-    def __init__(self, plan: BlockPlan, known: DeviceKinds, *, auto_create: bool) -> None:
-        super().__init__(plan, auto_create=auto_create)
+    def __init__(
+        self,
+        plan: BlockPlan,
+        known: DeviceKinds,
+        find_series: SeriesLookup = lambda _: None,
+        *,
+        auto_create: bool,
+    ) -> None:
+        super().__init__(plan, find_series, auto_create=auto_create)
         self._kinds, self._kind_of = known
         self._is_changed = False
         """True if the log gets other columns than the original block has."""
@@ -209,6 +242,8 @@ class BlockPlanner(BasePlanner):
                     if not fits.any():
                         continue
                     here = fits
+                if data_type is not series_type and is_date(self._props.get((name, data_type), ())):
+                    here[self._refuse_dates(name, np.flatnonzero(here), rows)] = False
                 if data_type is DataType.INT64 and series_type in DECIMALS:
                     rounded = self._refuse_rounded(name, series_type, Column(column.values, here), column.values.item)
                     here[rounded] = False
@@ -221,6 +256,15 @@ class BlockPlanner(BasePlanner):
             (name, data_type): Column(values, None if filled.all() else filled)
             for data_type, (values, filled) in found.items()
         }
+
+    def _refuse_dates(self, name: str, positions: Positions, rows: DeviceRows) -> list[int]:
+        """Refuse those of some DATE values whose series cannot take them, and return their rows."""
+        refused: list[int] = []
+        for place, own in rows_by_device(rows.ends, positions):
+            if error := self._date_refusal(rows.devices[place], name):
+                self._refusals.append((error, own))
+                refused += own.tolist()
+        return refused
 
     def _refuse_rounded(self, name: str, kind: DataType, column: Column, given: Callable[[int], object]) -> list[int]:
         """Refuse the large integers that a series of the data type `kind` would round, and return their rows.

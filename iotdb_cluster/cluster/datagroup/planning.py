@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field, replace
 from typing import TypeVar, cast
 
-from iotdb_cluster.cluster.datagroup.block_planning import BlockPlanner, PreparedBlock
+from iotdb_cluster.cluster.datagroup.block_planning import BlockPlanner, PreparedBlock, SeriesLookup
 from iotdb_cluster.cluster.datagroup.entries import routed
 from iotdb_cluster.cluster.datagroup.generations import other_generation
 from iotdb_cluster.cluster.datagroup.series_limit import NO_LIMIT, Allowance, SeriesBudget
@@ -234,6 +234,7 @@ class Planner:
     table_of: Callable[[str], str | None] = lambda _: None
     kinds_below: Callable[[str], Kinds] = lambda _: ()
     has_widened_series: Callable[[], bool] = lambda: False
+    find_series: SeriesLookup = lambda _: None
 
     def prepare(
         self, plans: Iterable[bytes], full: RequestError | None = None, plan_kind: int = EntryKind.PHYSICAL_PLAN
@@ -340,12 +341,12 @@ class Planner:
         """
         known = self.known_series(plan.block.devices)
         planner = SparsePlanner if plan.block.is_sparse else BlockPlanner
-        block = planner(plan, known, auto_create=self.auto_create).prepare()
+        block = planner(plan, known, self.find_series, auto_create=self.auto_create).prepare()
         wide = wide_creations(block.creations, self.table_of, self.kinds_below) if self.has_widened_series() else []
         if not wide:
             return block
         known = with_created(known, plan.block.devices, wide)
-        block = planner(plan, known, auto_create=self.auto_create).prepare()
+        block = planner(plan, known, self.find_series, auto_create=self.auto_create).prepare()
         return replace(block, creations=(*wide, *block.creations))
 
     def _budget(self, prepared: Prepared) -> SeriesBudget:

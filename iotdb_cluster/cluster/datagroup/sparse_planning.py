@@ -8,7 +8,13 @@ from dataclasses import replace
 
 import numpy as np
 
-from iotdb_cluster.cluster.datagroup.block_planning import BasePlanner, PreparedBlock, takes_values
+from iotdb_cluster.cluster.datagroup.block_planning import (
+    BasePlanner,
+    PreparedBlock,
+    SeriesLookup,
+    is_date,
+    takes_values,
+)
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.storage.columns.block_rows import devices_of_rows
 from iotdb_cluster.storage.columns.blocks import ENDS, Positions
@@ -25,8 +31,15 @@ from iotdb_cluster.types.schema import EXACT_IN_DOUBLE, DataType, Measurement
 class SparsePlanner(BasePlanner):
     """Prepares one sparse block of inserted rows for the log. A *cell* is a position in the block's list of values."""
 
-    def __init__(self, plan: BlockPlan, known: DeviceKinds, *, auto_create: bool) -> None:
-        super().__init__(plan, auto_create=auto_create)
+    def __init__(
+        self,
+        plan: BlockPlan,
+        known: DeviceKinds,
+        find_series: SeriesLookup = lambda _: None,
+        *,
+        auto_create: bool,
+    ) -> None:
+        super().__init__(plan, find_series, auto_create=auto_create)
         assert isinstance(plan.block.columns, CellList)
         self._cells = cells = CellArrays.of(plan.block.columns)
         self._device_of = cells.device_of(plan.block.row_ends)
@@ -79,6 +92,8 @@ class SparsePlanner(BasePlanner):
             values = cells.numbers(own, given)
             fits = np.broadcast_to(takes_values(series_type, values, given, self._block.rules), len(own))
             self._refuse_type(own[~fits], given, series_type)
+            if given is DataType.INT32 and cells.special_kinds:
+                self._refuse_dates(own[fits])
             if given is DataType.INT64 and series_type in DECIMALS:
                 is_large: Mask = (values >= EXACT_IN_DOUBLE) | (values <= -EXACT_IN_DOUBLE)
                 self._refuse_rounded(own[fits & is_large], series_type)
@@ -93,6 +108,13 @@ class SparsePlanner(BasePlanner):
             ends = np.flatnonzero(last_of_equal(self._series_of[refused])) + 1
             for own in np.split(refused, ends[:-1]):
                 self._refuse(own, wrong_type(*self._series_at(own[0]), series_type, given))
+
+    def _refuse_dates(self, converted: Positions) -> None:
+        """Among values that get another data type, refuse the dates whose series cannot take them."""
+        are_dates = np.array([is_date(props) for _, props in self._cells.kinds])
+        for cell in converted[are_dates[self._cells.kind_of[converted]]]:
+            if error := self._date_refusal(*self._series_at(cell)):
+                self._refuse(np.array([cell]), error)
 
     def _refuse_rounded(self, large: Positions, series_type: DataType) -> None:
         for cell in large:
