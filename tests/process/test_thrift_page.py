@@ -1,4 +1,4 @@
-"""The scripts of the guide and the local cluster of the README, as a newcomer follows them."""
+"""The scripts in `sbin/` and the local cluster of the README, as a newcomer follows them."""
 
 import json
 import os
@@ -41,7 +41,7 @@ def test_the_readme_removes_a_node_of_a_local_cluster_with_thriftpy2(tmp_path):
 
 @pytest.mark.usefixtures("no_node_stays")
 def test_the_scripts_start_three_nodes_add_a_fourth_and_remove_it(tmp_path):
-    start, add, remove_and_stop = tagged_examples(PROJECT / "docs/guide/change-nodes.md", "scripts")
+    start, add, remove_and_stop = tagged_examples(PROJECT / "docs/deploy.md", "scripts")
     network = own_network()
     (tmp_path / "sbin").symlink_to(PROJECT / "sbin")
     reader = Reader(tmp_path, {"127.0.0.": network}, {"IOTDB_PYTHON": sys.executable})

@@ -22,6 +22,7 @@ QUOTED_BY_RELEASES = {
     "deploy.md": ["Adding or replacing a machine", "If an address changes", "With systemd"],
     "failures.md": ["A full disk", "Too many series"],
     "guide/change-nodes.md": ["Replace a dead machine"],
+    "import.md": ["Parquet"],
     "nodes.md": ["If a change runs out of room"],
     "older-releases.md": ["Dropping a database"],
     "operate.md": ["A full disk", "If a change runs out of room", "Too many series"],

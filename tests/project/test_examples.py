@@ -73,18 +73,18 @@ def test_going_back_to_a_backup_discards_later_points_and_keeps_grants_queries_a
     reader.run(back_up)
     with Session([node.client_address], dialect="current") as session:
         session.execute("CREATE USER collector 'a long secret'")
-        session.execute("GRANT WRITE ON root.plant.** TO USER collector")
-        session.insert_rows([("root.plant.press", time, ["temperature"], [99.0]) for time in (2, 48 * HOUR_MS)])
-        Followers(node.client_address, "root.plant")
+        session.execute("GRANT WRITE ON root.drill.** TO USER collector")
+        session.insert_rows([("root.drill.press", time, ["temperature"], [99.0]) for time in (2, 48 * HOUR_MS)])
+        Followers(node.client_address, "root.drill")
 
         reader.run(save_today)
         reader.run(go_back)
-        assert [(1, 21.5)] == list(session.query("SELECT temperature FROM root.plant.press"))
+        assert [(1, 21.5)] == list(session.query("SELECT temperature FROM root.drill.press"))
 
         session.execute(f"DELETE FROM {COUNTS}.** WHERE time >= {24 * HOUR_MS}")
         wait_for(lambda: {("press.temperature", 0): 1} == points_below(session, COUNTS), "the query has counted again")
         session.execute("DROP PIPE IF EXISTS copy")
-        assert () == send_once(node.client_address, "copy", "root.plant", CENTRE, may_adopt=True)
+        assert () == send_once(node.client_address, "copy", "root.drill", CENTRE, may_adopt=True)
         assert 3 == len(points_below(session, CENTRE))
     with Session([node.client_address], "collector", "a long secret", dialect="current") as session:
-        session.insert_row("root.plant.press", 3, ["temperature"], [22.0])
+        session.insert_row("root.drill.press", 3, ["temperature"], [22.0])
