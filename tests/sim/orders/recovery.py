@@ -1,8 +1,9 @@
 """The second half of a seed: the faults have stopped, and the operator does only what the advice says."""
 
+from iotdb_cluster.client.admin.health.address_checks import refusal_by_peers
 from iotdb_cluster.client.admin.health.advice import advice_for
 from iotdb_cluster.client.admin.health.checks import find_problems
-from iotdb_cluster.client.admin.health.steps import RESCUE, Action
+from iotdb_cluster.client.admin.health.steps import RESCUE, Action, wait
 from iotdb_cluster.storage.logstore.identity import IdentityStore
 from tests.sim.cluster.commands import advised_commands
 from tests.sim.cluster.world import Violated
@@ -75,7 +76,10 @@ class Recovery:
             return [RESCUE]  # All machines have been started, and `no_quorum` says what remains.
         steps = []
         for member in survey.members:
-            if member in survey.silent or survey.state_of(member.identifier) != "voter":
+            if refusal_by_peers(survey, member):
+                # For ten seconds, a node that has died during its call looks like one with a wrong address.
+                steps.append(wait("the refusal expires"))
+            elif member in survey.silent or survey.state_of(member.identifier) != "voter":
                 advice = advice_for(survey, member)
                 if not any(advice.text in problem.message for problem in self._problems):
                     self._fail(f"status does not print the advice for {member}: {advice.text}")
