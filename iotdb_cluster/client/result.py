@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any, Self
 
 import numpy as np
 import pyarrow as pa
+from pyarrow.compute import SetLookupOptions, call_function
 
 from iotdb_cluster.client.connections.logins import Login
 from iotdb_cluster.client.connections.one_thread import UNCHECKED, Turn
@@ -32,7 +33,6 @@ from iotdb_cluster.pending import Pending
 from iotdb_cluster.protocol.wire import structs
 from iotdb_cluster.storage.columns import frames
 from iotdb_cluster.storage.columns.arrow_arrays import ARROW, NotUtf8, column_to_arrow
-from iotdb_cluster.storage.columns.arrow_functions import SetLookupOptions, call_function
 from iotdb_cluster.storage.columns.values import NATIVE
 from iotdb_cluster.types.dates.datetimes import date_text
 from iotdb_cluster.types.dialect import SqlDialect

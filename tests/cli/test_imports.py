@@ -74,7 +74,7 @@ def test_the_help_of_no_command_imports_a_client():
 @pytest.mark.slow
 def test_a_session_imports_neither_the_parser_of_sql_nor_that_of_the_idl():
     _, _, modules = run_and_list_modules("from iotdb_cluster import Session")
-    unneeded = {"typer", "rich", "yaml", "pyarrow.compute"}
+    unneeded = {"typer", "rich", "yaml"}
     unneeded |= own("sql", "settings", "types.status.report", "client.dbapi")
     assert set() == modules & (unneeded | NEVER_AT_THE_START)
 

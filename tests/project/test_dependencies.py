@@ -78,20 +78,9 @@ def test_only_one_module_uses_the_undocumented_reader_of_parquet_files():
     assert ["parquet_leaves.py"] == users
 
 
-WITHOUT_PRIVATE_MODULE = """
-import sys, pyarrow.compute
-sys.modules["pyarrow._compute"] = None
-import iotdb_cluster.storage.columns.texts
-"""
-
-
-@pytest.mark.process
-def test_the_only_private_import_has_a_fallback():
+def test_nothing_private_is_imported_from_a_library():
     private = re.compile(r"(?m)^ *(?:from|import) (?!iotdb_cluster|__future__)(?:\w+\._|[\w.]+ import _[a-z])")
-    assert ["arrow_functions.py"] == [
-        file.name for file in (PROJECT / "iotdb_cluster").rglob("*.py") if private.search(file.read_text())
-    ]
-    subprocess.run([sys.executable, "-c", WITHOUT_PRIVATE_MODULE], check=True)
+    assert [] == [file.name for file in (PROJECT / "iotdb_cluster").rglob("*.py") if private.search(file.read_text())]
 
 
 class Installation:

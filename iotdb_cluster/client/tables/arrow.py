@@ -5,10 +5,10 @@ from collections.abc import Iterable, Iterator
 import numpy as np
 import pyarrow as pa
 from numpy.typing import NDArray
+from pyarrow.compute import call_function
 
 from iotdb_cluster.client.encoding.plain_values import DURATION_ADVICE
 from iotdb_cluster.errors import ValueRefused
-from iotdb_cluster.storage.columns.arrow_functions import call_function
 from iotdb_cluster.types.schema import DataType, LogicalType
 
 TYPE_NAME = b"iotdb_type"

@@ -15,11 +15,11 @@ from typing import Any, TypeAlias
 import numpy as np
 import pyarrow as pa
 from numpy.typing import NDArray
+from pyarrow.compute import call_function
 
 from iotdb_cluster.client.encoding.plain_values import PLAIN_TYPES, in_plain_unit
 from iotdb_cluster.client.tables.missing_values import is_missing, nan_as_gaps
 from iotdb_cluster.errors import ValueRefused
-from iotdb_cluster.storage.columns.arrow_functions import call_function
 from iotdb_cluster.storage.columns.frames import Mask
 from iotdb_cluster.types.messages.wording import counted
 

@@ -8,9 +8,9 @@ import sys
 
 import numpy as np
 import pyarrow as pa
+from pyarrow.compute import call_function
 
 from iotdb_cluster.client.encoding.plain_values import PLAIN_TYPES
-from iotdb_cluster.storage.columns.arrow_functions import call_function
 
 
 def nan_as_gaps(values: pa.Array) -> pa.Array:

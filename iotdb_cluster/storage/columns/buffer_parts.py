@@ -3,8 +3,8 @@
 import numpy as np
 import pyarrow as pa
 from numpy.typing import NDArray
+from pyarrow.compute import TakeOptions, call_function
 
-from iotdb_cluster.storage.columns.arrow_functions import TakeOptions, call_function
 from iotdb_cluster.types.block import Packed
 
 _SMALL_BYTES = 20_000

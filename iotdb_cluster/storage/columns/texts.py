@@ -9,10 +9,10 @@ from typing import Any
 
 import numpy as np
 import pyarrow as pa
+from pyarrow.compute import CastOptions, call_function
 
 from iotdb_cluster.errors import ValueRefused
 from iotdb_cluster.storage.columns.arrow_arrays import ARROW, column_from_arrow
-from iotdb_cluster.storage.columns.arrow_functions import CastOptions, call_function
 from iotdb_cluster.storage.columns.blocks import ENDS, present_of, text_buffers
 from iotdb_cluster.storage.columns.frames import Column, Mask
 from iotdb_cluster.storage.columns.values import CONVERTERS, array_of, refused
