@@ -69,6 +69,41 @@ def test_statements_agree_on_both_releases_and_scans_wait_for_the_upgrade(tmp_pa
         kill_all(machines)
 
 
+def of_classes(machine):
+    """The list of the devices, and the results of statements that this release computes for classes of them."""
+    statements = (
+        "SELECT avg(s0), stddev(s1) FROM root.fleet.** WHERE s2 > 100 GROUP BY TAGS(id)",
+        "SELECT count(s0) FROM root.fleet.** WHERE s2 > 100 GROUP BY TAGS(site)",
+        "SELECT time_weighted_avg(s0) FROM root.fleet.** WHERE time < 1000 ALIGN BY DEVICE",
+    )
+    with Session(machine.address, dialect="current") as session:
+        devices = session.devices("root.fleet.**")
+        listed = devices.paths, devices.kinds, devices.kind_of.tolist()
+        return listed, [list(session.query(statement)) for statement in statements]
+
+
+def test_devices_are_listed_in_the_same_order_before_and_after_they_travel_as_columns(tmp_path):
+    before = Release.unpacked(Feature.LISTINGS_AS_COLUMNS.first_format - 1, tmp_path)
+    machines = new, old = [Machine(tmp_path / name, "127.0.0.1") for name in ("new", "old")]
+    try:
+        new.start(THIS, machines, replica_num=1)
+        old.start(before, machines, replica_num=1)
+        wait_until_settled(machines, replicas=1)
+        write_fleet(old, "root.fleet.truck")
+        with Session(old.address) as session:
+            session.tag_keys("root.fleet.truck", ["id"])
+        expected = of_classes(old)
+        assert [DEVICES, 1, DEVICES] == list(map(len, expected[1]))
+        assert expected == of_classes(new)
+
+        old.stop()
+        old.start(THIS, machines, replica_num=1)
+        wait_for(lambda: all(f'"format": {NEWEST_FORMAT}' in each.log() for each in machines), "the upgrade", 120)
+        assert [expected, expected] == list(map(of_classes, machines))
+    finally:
+        kill_all(machines)
+
+
 def test_a_node_joins_release_0_6_0_by_auto_and_aggregates_the_devices_of_both_nodes(tmp_path):
     machines = new, old = [Machine(tmp_path / name, "127.0.0.1") for name in ("new", "old")]
     pg_ports = free_ports("127.0.0.1", 2)

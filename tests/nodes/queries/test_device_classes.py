@@ -297,13 +297,33 @@ def test_each_class_of_a_group_is_tested_with_its_own_series(line, condition, ba
         ("SELECT count(a IS NULL) FROM {0}.* GROUP BY TAGS(hall)", 400),
         ("SELECT count(a * b) FROM {0}.* GROUP BY LEVEL = 1", 200),
         ("SELECT count(a) FROM {0}.* WHERE a >= 0 GROUP BY LEVEL = 1", 200),
-        ("SELECT count_if(a < 9, keep >= 1) FROM {0}.* GROUP BY TAGS(hall)", 9),
+        ("SELECT count_if(a < 9, keep >= 1) FROM {0}.* WHERE a >= 0 GROUP BY TAGS(hall)", 9),
     ],
 )
 def test_a_result_that_depends_on_other_devices_is_not_merged_from_classes(line, statement, result):
     session, db = line
     session.execute(f"INSERT INTO {db}.d007(time, b) VALUES (1, 1)")
     assert [result] == [row[-1] for row in rows(session, statement.format(db))]
+
+
+def test_a_device_that_is_read_alone_keeps_its_own_types(line, monkeypatch):
+    session, db = line
+    monkeypatch.setattr(whole_devices, "BATCH_CELLS", 3)
+    for device, values in (("c", (0.25, 0.5)), ("e", (1_000, 2_000))):
+        session.execute(f"INSERT INTO {db}.{device}(time, a) VALUES (1, {values[0]}), (2, {values[1]})")
+    session.execute(f"ALTER TIMESERIES {db}.d000.a SET DATA TYPE DOUBLE")
+    found = rows(session, f"SELECT sum(a * 2) FROM {db}.* WHERE a * 2 < 2 OR a * 2 > 999 GROUP BY TAGS(hall)")
+    assert [("NULL", 6_001.5)] == found
+
+
+@pytest.mark.parametrize("hall", ["a", "p"], ids=["the first group", "the last group"])
+def test_a_group_in_which_no_device_has_all_series_of_a_call_does_not_affect_the_others(line, hall):
+    session, db = line
+    for series in ("d007.b", "d008.c"):
+        session.execute(f"CREATE TIMESERIES {db}.{series} INT32 TAGS(hall={hall})")
+    session.execute(f"ALTER TIMESERIES {db}.d007.a ADD TAGS hall=north")
+    found = rows(session, f"SELECT count(a * 2), count(b * c) FROM {db}.* WHERE a > 5 GROUP BY TAGS(hall)")
+    assert {("NULL", 193, None), ("north", 1, None), (hall, None, 0)} == set(found)
 
 
 def test_a_refusal_for_the_tags_of_a_single_device_names_its_series(line):
