@@ -167,7 +167,7 @@ def install(
         say("\n".join(Installation().add_node(directory)))
         say(
             f"next: run '{START_COMMAND}'. But if this node replaces a dead one that had another address, "
-            "follow 'Adding or replacing a machine' in docs/deploy.md"
+            "follow 'Adding or replacing a machine' in docs/nodes.md"
         )
 
 
@@ -497,7 +497,7 @@ def examples(
     """Write sample data, dashboards, alert rules and a script.
 
     The dashboards are for Grafana, and the rules for Prometheus. The script copies the schema of an Apache IoTDB
-    (docs/moving-from-iotdb.md). Existing files are kept.
+    (docs/moving.md). Existing files are kept.
     """
     directory.mkdir(parents=True, exist_ok=True)
     for file in sorted(EXAMPLES.glob("[!_]*")):

@@ -1,7 +1,7 @@
 """Reads a running Apache IoTDB, and prints the SQL that creates its schema, TTLs, roles and users in iotdb-cluster.
 
 This program needs IoTDB's own client: pip install apache-iotdb. Its output has a new password for each user, so keep
-the output private. The steps of a move are in docs/moving-from-iotdb.md.
+the output private. The steps of a move are in docs/moving.md.
 """
 
 # ruff: noqa: T201

@@ -125,7 +125,7 @@ def test_the_step_after_install_also_fits_a_node_that_joins():
     run("init", "127.0.0.2", "127.0.0.3", "--systemd")
     output = run("install", "127.0.0.3")
     assert "next: run 'systemctl enable --now iotdb-cluster'" in output
-    assert "'Adding or replacing a machine' in docs/deploy.md" in output
+    assert "'Adding or replacing a machine' in docs/nodes.md" in output
 
 
 def test_an_installed_node_and_edited_units_are_never_replaced():

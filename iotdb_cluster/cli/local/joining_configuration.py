@@ -352,7 +352,7 @@ class _Growth:
         if systemd:
             # The unit replaces only a member at its own address.
             replacement = (
-                f"'iotdb-cluster install .' and {replacement} as in 'Adding or replacing a machine' of docs/deploy.md"
+                f"'iotdb-cluster install .' and {replacement} as in 'Adding or replacing a machine' of docs/nodes.md"
             )
         address = address_text(silent.meta_address)
         return f"{replacement} if {address} is lost for good. Otherwise, start that node first, and run {usual}"

@@ -363,7 +363,7 @@ class NodeProcess:
 def run_node(
     settings: Settings, options: StartOptions, ready: Callable[[], None] | None = None, **more: Any
 ) -> int | None:
-    """Run a node until it ends; returns its exit status (docs/deploy.md). Raises `StartRefused` or a `Fault`.
+    """Run a node until it ends; returns its exit status (docs/configuration.md). Raises `StartRefused` or a `Fault`.
 
     None means that the program must start again. `more` are the arguments of `NodeProcess`.
     """

@@ -11,5 +11,5 @@ NO_TEMPLATES = (
 )
 NO_TSFILES = (
     "TsFiles cannot be read: export the points as CSV with IoTDB's export-data tool, "
-    "and import those files; see docs/moving-from-iotdb.md"
+    "and import those files; see docs/moving.md"
 )
