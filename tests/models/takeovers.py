@@ -224,7 +224,11 @@ class Model:
 
 @dataclass
 class OneFailure(Model):
-    """Any node may stop at any moment, but only one is off at a time. It may return, and then another one may stop."""
+    """Any node may stop at any moment, but only one is off at a time. It may return, and then another one may stop.
+
+    A failed successor stays off once the next one has started. If it returned, a slow group could still give it a vote
+    just before the meta group drops it. A second failure would then stop that group until the failed node returns.
+    """
 
     is_old_running: bool = True
     lost: int | None = None
@@ -252,9 +256,10 @@ class OneFailure(Model):
         if not off and members == state.live:
             for node in state.live:
                 yield f"{FAULT}: {node} stops", state._replace(stopped=state.stopped | {node})
+        lost = {self.lost, *self.successors[: max(0, state.started - 1)]}
         for node in off:
             is_address_free = all(other.ip != node.ip for other in nodes if other != node)
-            if is_address_free and node.identifier != self.lost:
+            if is_address_free and node.identifier not in lost:
                 # The old node need not return: its replacement must end without it.
                 label = f"{FAULT}: " if node.identifier == OLD and self.node_count >= 3 else ""
                 yield f"{label}{node} starts again", state._replace(stopped=state.stopped - {node.identifier})
