@@ -330,7 +330,7 @@ replica_num: 1
 
 # ---- The log of the node.
 
-# The lowest level that is logged.
+# The lowest level that is logged: debug, info, warning or error. The audit log needs info or debug.
 #log_level: "info"
 
 # text, json, or auto: text on a terminal, else JSON.

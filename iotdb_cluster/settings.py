@@ -540,7 +540,9 @@ class Settings:
     )
 
     log_level: str = LOGGING.setting(
-        "info", "The lowest level that is logged.", _one_of("debug", "info", "warning", "error")
+        "info",
+        "The lowest level that is logged: debug, info, warning or error. The audit log needs info or debug.",
+        _one_of("debug", "info", "warning", "error"),
     )
     log_format: str = LOGGING.setting(
         "auto", "text, json, or auto: text on a terminal, else JSON.", _one_of("auto", "text", "json")
