@@ -20,7 +20,7 @@ from iotdb_cluster.storage.timeseries import state
 from iotdb_cluster.types.formats import FORMAT_4
 from iotdb_cluster.types.plans import SetTtlPlan
 from tests.sim.bugs.fit import FitCheck
-from tests.sim.cluster.query_scene import COARSE, COARSE_MS, FINE, FINE_MS, QueryScene
+from tests.sim.cluster.query_scene import COARSE, COARSE_MS, FINE, FINE_MS, TTL_CHECK_MS, QueryScene
 from tests.sim.cluster.two_sites import Site, TwoSites
 
 pytestmark = pytest.mark.slow
@@ -188,7 +188,7 @@ def test_time_without_power_does_not_count_as_waiting():
         scene.run_ms(20_000)
         assert scene.written["e"] == scene.points("root.raw.e")
         assert scene.leader().node.report().continuous_queries[0].expiry_wait_s < 60
-        scene.run_ms(50_000)
+        scene.run_ms(50_000 + TTL_CHECK_MS)  # The first check after the end of the wait deletes the points.
         assert {} == scene.points("root.raw.e")
 
 
