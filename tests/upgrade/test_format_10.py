@@ -1,4 +1,7 @@
-"""While a cluster has format 10, the releases 0.9.x work beside this one, and read all that this one saves."""
+"""While a cluster has format 10, the releases 0.9.x work beside this one, and read all that this one saves.
+
+The changes of nodes during a rolling upgrade are also tested with 0.11.0.
+"""
 
 import json
 import signal
@@ -10,7 +13,7 @@ from iotdb_cluster.apps.backup.archive import open_archive
 from iotdb_cluster.cluster.replication.optional_jobs import OPTIONAL_WORK
 from iotdb_cluster.cluster.replication.unfinished_jobs import UnfinishedJob, save_unfinished_jobs
 from iotdb_cluster.storage.logstore.disk import RealDisk
-from iotdb_cluster.types.formats import FORMAT_10, NEWEST_FORMAT
+from iotdb_cluster.types.formats import FORMAT_10, FORMAT_11, NEWEST_FORMAT
 from iotdb_cluster.version import VERSION
 from tests.apps.backup.conftest import Server
 from tests.apps.backup.published import DAY
@@ -138,9 +141,15 @@ def test_release_0_9_0_opens_a_directory_and_restores_a_backup_that_has_kept_its
     assert pumps == pumps_in(server, "root.by_new")
 
 
-@pytest.mark.parametrize("commit", [RELEASE_0_9_0, None], ids=["0.9.0", "0.9.1"])
-def test_nodes_are_added_removed_and_replaced_during_a_rolling_upgrade_while_clients_write(machines, tmp_path, commit):
-    old = Release.unpacked(FORMAT_10, tmp_path, commit)
+@pytest.mark.parametrize(
+    ("number", "commit"),
+    [(FORMAT_10, RELEASE_0_9_0), (FORMAT_10, None), (FORMAT_11, None)],
+    ids=["0.9.0", "0.9.1", "0.11.0"],
+)
+def test_nodes_are_added_removed_and_replaced_during_a_rolling_upgrade_while_clients_write(
+    machines, tmp_path, number, commit
+):
+    old = Release.unpacked(number, tmp_path, commit)
     first, second, third, newcomer, successor = machines
     members = [first, second, third]
     for machine in members:
@@ -182,7 +191,7 @@ def test_nodes_are_added_removed_and_replaced_during_a_rolling_upgrade_while_cli
         members.append(successor)
         wait_until_changed(members)
         points = change_and_compare(5)
-        assert (FORMAT_10, False) == upgrade_of(first)[:2]
+        assert (number, False) == upgrade_of(first)[:2]
 
         restart(second, THIS, members)
         wait_for(lambda: upgrade_of(first)[1], "the upgrade is complete", 120)

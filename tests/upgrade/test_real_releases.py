@@ -13,7 +13,7 @@ import psycopg
 import pytest
 
 from iotdb_cluster import Session
-from iotdb_cluster.types.formats import FORMAT_6, FORMAT_7, FORMAT_8, FORMAT_9, FORMAT_10, NEWEST_FORMAT
+from iotdb_cluster.types.formats import FORMAT_6, FORMAT_7, FORMAT_8, FORMAT_9, FORMAT_10, FORMAT_11, NEWEST_FORMAT
 from iotdb_cluster.version import VERSION
 from tests.apps.backup.conftest import Server
 from tests.apps.pipe.rig import SOURCE, TARGET, Site, pipe_line
@@ -136,6 +136,7 @@ def assert_nothing_is_lost(machine, writers):
         (8, "0.7.0", None),
         (9, "0.8.0", RELEASE_0_8_0),
         (10, "0.9.1", None),
+        (11, "0.11.0", None),
     ],
 )
 def test_a_rolling_upgrade_while_clients_write(machines, tmp_path, number, version, commit):
@@ -196,7 +197,7 @@ def test_a_rolling_upgrade_while_clients_write(machines, tmp_path, number, versi
     assert f"install release {VERSION} or later" in newcomer.log()
 
 
-@pytest.mark.parametrize("number", [FORMAT_6, FORMAT_7, FORMAT_8, FORMAT_9, FORMAT_10])
+@pytest.mark.parametrize("number", [FORMAT_6, FORMAT_7, FORMAT_8, FORMAT_9, FORMAT_10, FORMAT_11])
 def test_a_pipe_a_continuous_query_and_standard_sql_go_on_through_a_rolling_upgrade(machines, tmp_path, number):
     """The centre and the sender keep the earlier release. The first node also goes back to it once."""
     old = Release.unpacked(number, tmp_path)
@@ -260,7 +261,9 @@ def test_a_pipe_a_continuous_query_and_standard_sql_go_on_through_a_rolling_upgr
 
 
 @pytest.mark.timeout(600)
-@pytest.mark.parametrize(("number", "version"), [(4, "0.3.2"), (8, "0.7.0"), (9, "0.8.0"), (10, "0.9.1")])
+@pytest.mark.parametrize(
+    ("number", "version"), [(4, "0.3.2"), (8, "0.7.0"), (9, "0.8.0"), (10, "0.9.1"), (11, "0.11.0")]
+)
 def test_nodes_come_and_go_in_a_half_upgraded_cluster(machines, tmp_path, number, version):
     """Both releases offer and pull moves, hand groups over, drop databases and refuse requests for moved slots."""
     old = Release.unpacked(number, tmp_path)
@@ -316,7 +319,7 @@ def damage_two_groups(machine, report):
 
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("receiver", ["earlier", "present"])
-@pytest.mark.parametrize("number", [FORMAT_8, FORMAT_9, FORMAT_10])
+@pytest.mark.parametrize("number", [FORMAT_8, FORMAT_9, FORMAT_10, FORMAT_11])
 def test_a_node_gets_snapshots_and_repairs_from_the_other_release(machines, tmp_path, number, receiver):
     """The third node is the only one of its release, so each of its sources has the other one."""
     old = Release.unpacked(number, tmp_path)
