@@ -12,7 +12,7 @@ from typing import Any
 import structlog
 
 from iotdb_cluster.clock import OnProgress
-from iotdb_cluster.errors import Busy, ClusterError, Unreachable
+from iotdb_cluster.errors import Busy, ClusterError, RemoteError, StatusCode, Unreachable
 from iotdb_cluster.protocol.rpc.caller import BegunCall
 from iotdb_cluster.protocol.rpc.listener import join_all
 from iotdb_cluster.protocol.rpc.stream import AT_ONCE
@@ -82,6 +82,8 @@ class _LaneThread:
         self._poll = select.poll()
         self._descriptor = self._wake_up = -1
         to, port, (kind, number) = key
+        self._forwards = kind is Lane.FORWARD
+        """If true, calls cannot be repeated. One that is sent into a closed connection would fail a client's write."""
         name = f"lane-{to.identifier}-{port.value}-{kind.value}-{number}"
         self.thread = threading.Thread(target=self._run, name=name, daemon=True)
 
@@ -166,7 +168,7 @@ class _LaneThread:
         try:
             if call.begun is None and self._connector.now_ms() >= call.ends_at_ms:
                 raise Unreachable(f"the call was queued until its time was over; {self.key[0]} was not called")
-            if call.begun is None and self._connection is not None and self._connector.is_outdated(self._connection):
+            if call.begun is None and self._connection is not None and self._is_stale(self._connection):
                 self._drop()
             connection = self._connection or self._connect(call.ends_at_ms)
             if call.begun is None:
@@ -174,7 +176,9 @@ class _LaneThread:
             connection.on_progress = call.on_progress
             return self._connector.end_call(connection, call.begun, call.ends_at_ms, call.timeout_ms)
         except ClusterError as error:
-            if self._connection is not None and not self._connection.is_open:
+            # A stopping node refuses one call with this code, and then closes the connection.
+            is_last = self._forwards and isinstance(error, RemoteError) and error.code == StatusCode.NO_LEADER
+            if self._connection is not None and (is_last or not self._connection.is_open):
                 self._drop()
             return error
         except Exception as error:
@@ -183,6 +187,9 @@ class _LaneThread:
         finally:
             if self._connection is not None:
                 self._connection.on_progress = None  # It may keep a large message alive.
+
+    def _is_stale(self, connection: PeerConnection) -> bool:
+        return self._connector.is_outdated(connection) or (self._forwards and not connection.is_usable)
 
     def _connect(self, ends_at_ms: int) -> PeerConnection:
         to, port, (kind, _) = self.key

@@ -30,7 +30,7 @@ from tests.nodes.rig import wait_for
 from tests.protocol.rpc.rig import CODEC, serving
 
 SERVICE = "MetaExtension"
-CONTROL = (Lane.CONTROL, 0)
+CONTROL, FORWARD = (Lane.CONTROL, 0), (Lane.FORWARD, 0)
 TIME_MS = 10_000
 IDENTIFIER, OTHER_IDENTIFIER = 5, 6
 OUR_LANES = (f"lane-{IDENTIFIER}-", f"lane-{OTHER_IDENTIFIER}-")
@@ -221,6 +221,27 @@ def test_a_lane_connects_again_after_the_peer_has_closed_its_connection() -> Non
             return outcomes.wait(1)[-1] == 2
 
         wait_for(is_answered, "a call by a new connection")
+        assert 2 == len(peer.hellos)
+
+
+def test_a_forwarded_write_is_not_sent_into_a_connection_that_was_closed_after_the_call_before() -> None:
+    with peer_and_transport() as (peer, to, made):
+        outcomes = Outcomes()
+
+        def close_and_send(result: Any) -> None:
+            peer.connection.end(at_once=True)
+            send(made, to, 2, outcomes, FORWARD)
+
+        send(made, to, 1, close_and_send, FORWARD)
+        assert [2] == outcomes.wait(1)
+
+
+def test_a_forwarded_write_does_not_follow_the_last_answer_of_a_stopping_node() -> None:
+    with peer_and_transport() as (peer, to, made):
+        outcomes = Outcomes()
+        send(made, to, -1, outcomes, FORWARD)
+        send(made, to, 1, outcomes, FORWARD)
+        assert 1 == outcomes.wait(2)[1]
         assert 2 == len(peer.hellos)
 
 
