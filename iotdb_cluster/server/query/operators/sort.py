@@ -74,7 +74,9 @@ def sorted_devices(rows: RowsByDevice, keys: Sequence[SortColumn]) -> RowsByDevi
     if not keys or not len(rows):
         return rows
     counts = rows.counts
-    if keys[0] == NEWEST_FIRST:
+    # Rows with the same time must keep their order, so they cannot simply be reversed.
+    (ties,) = (np.diff(rows.rows.times) == 0).nonzero()
+    if keys[0] == NEWEST_FIRST and np.isin(ties + 1, rows.ends).all():
         order = (2 * rows.ends - counts - 1).repeat(counts) - np.arange(len(rows))
     else:
         devices = Column(np.arange(len(counts)).repeat(counts))
