@@ -492,9 +492,17 @@ def start_progress(report: Report | None) -> StartProgress:
         return StartProgress(f"it waits for {names}, for a few seconds or for start_wait_s", is_up=True)
     if any(group.leader is None for group in report.groups):
         return StartProgress("no majority of its cluster runs yet: start the other nodes, too", is_up=True)
+    if report.blind or _lacks_all_its_data_groups(report):
+        return StartProgress("it starts its data groups", is_up=True)
     return StartProgress(
         f"it serves clients at {address_text((report.node.ip, report.client_port))}", is_up=True, is_settled=True
     )
+
+
+def _lacks_all_its_data_groups(report: Report) -> bool:
+    """Tell whether a node votes in data groups, but runs none yet. A new cluster elects its meta leader first."""
+    is_voter = any(report.node.identifier in members for members in report.group_members.values())
+    return is_voter and all(group.header is None for group in report.groups)
 
 
 @dataclass

@@ -276,6 +276,7 @@ def test_a_new_node_that_ends_is_quoted_at_once(monkeypatch):
 
 
 LED, LEADERLESS = (group(None, (ME,), leader=ME),), (group(None, (ME,), leader=ME), group(OTHER, (ME, OTHER)))
+ALL_LED = (*LED, group(OTHER, (ME, OTHER), leader=OTHER))
 
 
 @pytest.mark.parametrize(
@@ -295,7 +296,10 @@ LED, LEADERLESS = (group(None, (ME,), leader=ME),), (group(None, (ME,), leader=M
         ),
         (report([], blind=True, groups=LEADERLESS[1:]), "no majority of its cluster runs yet", False),
         (report([1, 2], groups=LEADERLESS), "no majority of its cluster runs yet", False),
-        (report([1, 2], groups=LED), "it serves clients at a:3", True),
+        (report([], blind=True, groups=LED), "it starts its data groups", False),
+        (report([1, 2], groups=LED, group_members={OTHER: (ME, OTHER)}), "it starts its data groups", False),
+        (report([1, 2], groups=LED, group_members={OTHER: (OTHER,)}), "it serves clients at a:3", True),
+        (report([1, 2], groups=ALL_LED, group_members={OTHER: (ME, OTHER)}), "it serves clients at a:3", True),
     ],
 )
 def test_what_is_said_of_a_node_that_starts(seen, words, is_settled):
