@@ -336,6 +336,13 @@ def files_of_format_11(session, turn):
     session.insert_rows([("root.ticks_sparse.d", times[at], [f"s{at % 40}"], [widened[at]]) for at in range(600)])
 
 
+def files_of_format_12(session, turn):
+    """Enough rows for statistics, with a signalling NaN after the smallest value of each round."""
+    values = np.arange(600.0) + turn
+    values.view(np.uint64)[1] = 0x7FF0_0000_0000_0002
+    session.insert_tablet("root.minima.d", ["v"], ["DOUBLE"], 600 * turn + np.arange(600), [values])
+
+
 if __name__ == "__main__":
     number, turn, address, kept = int(sys.argv[1]), int(sys.argv[2]), *sys.argv[3:]
     connect = SessionBeforeFormat4 if number < 4 else Session
@@ -372,3 +379,5 @@ if __name__ == "__main__":
                     tiles_of_format_10(session, turn)
             if number >= 11:
                 files_of_format_11(session, turn)
+            if number >= 12:
+                files_of_format_12(session, turn)
