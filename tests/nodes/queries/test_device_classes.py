@@ -206,6 +206,7 @@ def line(node, new_name):
         ("SELECT stddev(a * 2) FROM {}.** WHERE a % 2 = 1 GROUP BY ([0, 4), 2ms), TAGS(hall)", 2, 1),
         ("SELECT increase(a), count(a) FROM {}.** ALIGN BY DEVICE", 200, 1),
         ("SELECT time_weighted_avg(a, 'method'='linear') FROM {}.** WHERE time < 2 ALIGN BY DEVICE", 200, 1),
+        ("SELECT increase(a) FROM {}.** ORDER BY increase(a) DESC LIMIT 5 ALIGN BY DEVICE", 5, 1),
         ("SHOW DEVICES {}.** WHERE time > 1", 3, 0),
     ],
 )
@@ -272,6 +273,19 @@ def test_a_warning_about_a_restart_names_its_device_and_not_the_sample(line):
     session.execute(f"INSERT INTO {db}.d150(time, a) VALUES (3, 1)")
     rows(session, f"SELECT increase(a) FROM {db}.* ALIGN BY DEVICE")
     assert f"restart from zero, first of {db}.d150.a" in session.warning
+
+
+@pytest.mark.parametrize("value", [2**60 + 1, 1], ids=["refusal", "warning"])
+@pytest.mark.parametrize(
+    ("clauses", "row_count"),
+    [("LIMIT 301", 301), ("OFFSET 302", 98), ("ORDER BY DEVICE DESC LIMIT 98", 98), ("LIMIT 2 OFFSET 302", 2)],
+)
+def test_a_weighted_aggregate_ignores_the_windows_that_limit_and_offset_leave_out(line, value, clauses, row_count):
+    session, db = line
+    session.execute(f"INSERT INTO {db}.d150(time, a) VALUES (3, {value})")
+    statement = f"SELECT increase(a) FROM {db}.* GROUP BY ([0, 4), 2ms) {clauses} ALIGN BY DEVICE"
+    assert row_count == len(rows(session, statement))
+    assert not session.warning
 
 
 @pytest.mark.parametrize("batch_cells", [3, 1 << 18])

@@ -16,7 +16,7 @@ from iotdb_cluster.server.query.plan.scopes import BoundQuery, Scope
 from iotdb_cluster.server.query.scan.device_classes import DeviceClasses
 from iotdb_cluster.server.query.scan.routes import RouteFinder
 from iotdb_cluster.server.query.scan.slot_checks import owner_of
-from iotdb_cluster.sql.tree import SortBy, TimeGroups
+from iotdb_cluster.sql.tree import Query, SortBy, TimeGroups
 from iotdb_cluster.storage.columns.runs import Positions
 from iotdb_cluster.storage.columns.values import Values, object_array
 from iotdb_cluster.types.identity import META_GROUP
@@ -44,12 +44,23 @@ def can_batch(finder: RouteFinder, bound: BoundQuery) -> bool:
 
     The results of each device must need only the rows of that device, and its time windows must fit into memory. The
     cluster must support scans with conditions, and the query must not have the FILL of IoTDB 0.10.
+
+    A batch computes all windows of its devices. So time-weighted aggregates are not batched if LIMIT or OFFSET may make
+    some windows unnecessary: the points in those windows could cause a warning, or refuse the query.
     """
     if not bound.query.by_device or bound.query.fill_at or not can_scan(finder.node):
         return False
     if any(scope.device is None for scope in bound.scopes):
         return False
+    if _may_skip_rows(bound.query) and any(scope.weighted for scope in bound.scopes):
+        return False
     return _fits_batch(bound, finder.context)
+
+
+def _may_skip_rows(query: Query) -> bool:
+    """Tell whether LIMIT or OFFSET can leave rows uncomputed. A sort over all devices needs every row."""
+    sorts_all_devices = bool(query.order) and query.order[0].by is not SortBy.DEVICE
+    return (query.limit is not None or query.offset > 0) and not sorts_all_devices
 
 
 def _fits_batch(bound: BoundQuery, context: QueryContext) -> bool:
