@@ -16,7 +16,8 @@ from iotdb_cluster.server.query.functions.aggregates import AGGREGATES
 from iotdb_cluster.server.query.functions.scalars import SCALARS
 from tests.apps.standard_sql.engine.rig import opened
 
-pytestmark = pytest.mark.slow
+# The process of a node hides these warnings in `set_up_logging`. Here, the node runs in the process of the test.
+pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore:invalid value encountered in:RuntimeWarning")]
 
 SIGNALLING = {"d": np.array([0x7FF0_0000_0000_0002, 0xFFF4_0000_0000_0000], np.uint64)}
 SIGNALLING["f"] = np.array([0x7F80_0001, 0xFFA0_0000], np.uint32)

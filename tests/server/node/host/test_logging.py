@@ -56,11 +56,12 @@ def test_the_events_of_certificates_have_fixed_names_and_their_values_as_keys(tm
     assert refused["why"].startswith("cannot load the certificate")
 
 
-def test_sums_of_infinities_are_no_events():
+def test_sums_of_infinities_and_signalling_nans_are_no_events():
     with warnings.catch_warnings(record=True) as caught:
         warnings.simplefilter("always")
         set_up_logging(Settings(), io.StringIO())
         assert np.isnan(np.array([np.inf, -np.inf]).sum())
+        assert np.isnan(np.array([0x7F80_0001], np.uint32).view(np.float32).astype(np.float64))
     assert [] == caught
 
 
