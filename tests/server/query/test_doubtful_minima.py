@@ -12,7 +12,6 @@ from iotdb_cluster.server.query.functions.partial_aggregates import Function
 from iotdb_cluster.server.query.functions.windows import Windows
 from iotdb_cluster.storage.columns.runs import Runs
 from iotdb_cluster.storage.timeseries.parquet.reader import FileReader
-from iotdb_cluster.storage.timeseries.summaries import format as summary_format
 from iotdb_cluster.types.devices import PartialFunction
 from iotdb_cluster.types.filters import Compare, CompareOp, FilterKind, Scalar, ValueClass
 from iotdb_cluster.types.formats import FORMAT_11
@@ -45,7 +44,6 @@ def store_of_old_release(monkeypatch):
 
     with monkeypatch.context() as patch:
         patch.setattr(Runs, "reduced", faulty)
-        patch.setattr(summary_format, "SUMMARY_FORMAT", summary_format.SUMMARY_FORMAT_1)
         store = StoreWithNans(DAYS, replace(SETTINGS, format=FORMAT_11))
         assert 2 == summarize(store)
     store.started()
@@ -72,6 +70,8 @@ def test_a_filter_skips_no_matching_point(old):
 
 
 def test_only_a_summary_with_a_doubtful_minimum_is_written_again(old):
+    old.settings = SETTINGS
+    old.started()
     assert -DAYS * DAY == total(old, PartialFunction.LEAST, LOAD, combine=min)
     assert math.isnan(total(old, PartialFunction.GREATEST, HEAT))
     assert 0 == summarize(old)
@@ -80,6 +80,12 @@ def test_only_a_summary_with_a_doubtful_minimum_is_written_again(old):
     old.started()
     assert 0 == total(old, PartialFunction.LEAST, HEAT, combine=min)
     assert 0 == summarize(old)
+
+
+def test_a_summary_is_not_written_again_and_again_while_the_upgrade_is_incomplete(old):
+    for written_count in (2, 0):
+        assert 0 == total(old, PartialFunction.LEAST, HEAT, combine=min)
+        assert written_count == summarize(old)
 
 
 def test_the_statistics_of_new_files_are_trusted(monkeypatch):

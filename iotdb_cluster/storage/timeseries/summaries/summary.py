@@ -100,7 +100,7 @@ class Summary:
         totals = self.runs(numbers[is_decimal[series.key_positions(numbers)]], ("greatest",))
         if np.isnan(totals.partials["greatest"].view(np.float64)).any():
             with self._noticing_failure():
-                raise MalformedInput("an earlier release wrote it, and a NaN may have hidden a minimum")
+                raise MalformedInput("it has version 1, in which a NaN may have hidden a minimum")
 
     def _bytes(self, begin: int, end: int) -> bytes:
         return read_stored(self._disk, self.path, begin, end - begin)
