@@ -9,6 +9,7 @@ from collections import Counter
 from dataclasses import replace
 from operator import attrgetter
 from random import Random
+from types import SimpleNamespace
 
 import pytest
 
@@ -16,6 +17,7 @@ from iotdb_cluster.protocol.payloads.generations import of_generations
 from iotdb_cluster.protocol.payloads.plans import encode_plan
 from iotdb_cluster.protocol.wire import structs, structs_v3
 from iotdb_cluster.protocol.wire.header import Protocol
+from iotdb_cluster.server.requests import sessions
 from iotdb_cluster.server.requests.clients import Clients
 from iotdb_cluster.server.requests.ingest import prepared_writes
 from iotdb_cluster.server.requests.ingest.router import Router
@@ -84,7 +86,6 @@ class Writer:
         protocol = Protocol.COMPACT if random.random() < 0.03 else Protocol.BINARY
         frame = self._encoded(self._method, self._request(random), random.randrange(100), protocol)
         if random.random() < 0.1:
-            # The session id is random, and a change of it must mean the same in both clusters.
             at = random.randrange(max(len(frame) - 40, 45), len(frame))
             frame = random.choice([frame[:at], frame + b"\0", frame[:at] + bytes([frame[at] ^ 128]) + frame[at + 1 :]])
         response = self._exchange(frame)
@@ -205,11 +206,17 @@ def compare_clusters(monkeypatch, seed, nodes=1):
     """Return how many requests were written by their prepared form."""
     hits, insert_prepared = [], Router.insert_prepared
     monkeypatch.setattr(Router, "insert_prepared", lambda *arguments: hits.append(1) or insert_prepared(*arguments))
+
+    def play():
+        # Both clusters need the same session ids, because a damaged frame may be cut within one.
+        monkeypatch.setattr(sessions, "secrets", SimpleNamespace(randbelow=Random(seed).randrange))
+        return transcript(seed, nodes)
+
     with monkeypatch.context() as without_caches:
         without_caches.setattr(VersionedCache, "admits", lambda self, version: False)
-        expected = transcript(seed, nodes)
+        expected = play()
     assert not hits
-    assert expected == transcript(seed, nodes)
+    assert expected == play()
     return len(hits)
 
 
