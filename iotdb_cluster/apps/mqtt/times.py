@@ -73,7 +73,8 @@ def form_of(time: object) -> str | None:
     if isinstance(time, str):
         if _ISO_DATE.match(time):
             return "ymd"
-        time = float(time) if _NUMBER.fullmatch(time) else time
+        # A float would round the last digits of a date with milliseconds, and could make 60 of its 59 seconds.
+        time = int(time.partition(".")[0]) if _NUMBER.fullmatch(time) else time
     if (type(time) is int or type(time) is float) and time >= _LEAST_EPOCH:
         # A date with only its hour, such as 2025100912, could as well be seconds since 1970.
         is_date = SECONDS.stop <= time <= GREATEST_TIME and digit_date_format(int(time))

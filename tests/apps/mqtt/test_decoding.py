@@ -89,6 +89,15 @@ def test_times(time):
     assert 2 * [f"root.p.hall.a.v {THEN} DOUBLE 1.0"] == found
 
 
+@pytest.mark.parametrize("kind", [int, str])
+@pytest.mark.parametrize(
+    ("digits", "time_ms"), [(202311142213, 0), (20231114221320123, 20_123), (20231114221359999, 59_999)]
+)
+def test_a_date_in_digits_keeps_all_of_them(kind, digits, time_ms):
+    sent = message(json.dumps({"time": kind(digits), "v": 1}))
+    assert [1_699_999_980_000 + time_ms] == times_of(Decoder(Mapping("root.p"), Precision.MS), sent)
+
+
 def test_the_fraction_of_a_second_is_exact():
     decoder = Decoder(Mapping("root.p"), Precision.US)
     assert [1_700_000_000_123_000] == times_of(decoder, message('{"ts": 1700000000.123, "v": 1}'))
