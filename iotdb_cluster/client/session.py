@@ -28,7 +28,7 @@ from iotdb_cluster.client.result import QueryHandle, Result
 from iotdb_cluster.client.tables.blocks import TableRows, read_table, read_tablet
 from iotdb_cluster.client.tables.frames import Table, is_table
 from iotdb_cluster.client.tables.mixed_rows import DeviceColumns, MixedRows, calls_of, rows_of_columns
-from iotdb_cluster.client.tables.single_rows import as_mixed_rows, read_row
+from iotdb_cluster.client.tables.single_rows import as_mixed_rows, read_row, rows_with_illegal_devices
 from iotdb_cluster.client.tables.typed_columns import TypedColumns, read_typed_columns
 from iotdb_cluster.client.tables.write_checks import (
     CheckedRows,
@@ -312,13 +312,15 @@ class Session:
         )
         typed = as_mixed_rows(cells, checked, zone, precision) if any(row.has_dates for row in cells) else None
         refused = self._check(lambda: checked)
+        if typed is not None:
+            refused |= rows_with_illegal_devices(devices)
         sent = [row for row in range(len(rows)) if row not in refused]
         if typed is None:
             times = checked.times.values.tolist()
             texts = [TextRow(devices[row], times[row], cells[row].names, cells[row].texts) for row in sent]
             errors = self._rows.insert_rows(texts)
         else:
-            errors = self._insert_mixed(typed.take(np.array(sent)), None)
+            errors = self._insert_mixed(typed.take(np.array(sent, np.intp)), None)
         return refused | {sent[place]: error for place, error in errors.items()}
 
     @overload

@@ -74,6 +74,15 @@ def test_a_date_is_not_stored_in_1970_in_a_series_of_timestamps(current, device,
     assert (("DATE",), [(T, 20240229)]) == content(current, f"{device}_new", "seen")
 
 
+@pytest.mark.parametrize("illegal", ["press", "root.values.`press"])
+def test_an_illegal_device_costs_only_its_own_row_in_a_call_with_dates(session, current, device, illegal):
+    with pytest.raises(RowsRefused, match="PATH_ILLEGAL: 1 of 2 rows, the first is row 0"):
+        session.insert_rows([(illegal, T, ["v"], [1]), (device, T, ["day"], [DAY])])
+    assert [(T, 20240229)] == content(current, device, "day")[1]
+    with pytest.raises(RequestError, match="PATH_ILLEGAL.*press"):
+        session.insert_row(illegal, T, ["day"], [DAY])
+
+
 def test_a_single_row_with_a_date_raises_its_own_error(current, device):
     current.insert_row(device, 1, ["day"], [DAY])
     with pytest.raises(RequestError, match="does not fit") as caught:

@@ -15,10 +15,10 @@ from iotdb_cluster.client.encoding.values import text_of, time_of
 from iotdb_cluster.client.tables.missing_values import is_missing
 from iotdb_cluster.client.tables.mixed_rows import Field, MixedRows
 from iotdb_cluster.client.tables.write_checks import CheckedRows
-from iotdb_cluster.errors import ValueRefused
+from iotdb_cluster.errors import PathIllegal, RequestError, ValueRefused
 from iotdb_cluster.storage.columns.shapes import Shapes
 from iotdb_cluster.types.dates.datetimes import date_number
-from iotdb_cluster.types.paths import stored_nodes
+from iotdb_cluster.types.paths import check_device, stored_nodes, stored_path
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.schema import DataType, LogicalType, properties_of
 
@@ -68,6 +68,17 @@ def as_mixed_rows(rows: Sequence[RowValues], checked: CheckedRows, zone: tzinfo,
     starts = np.cumsum(widths) - widths
     packed = np.array(numbers, np.int64)
     return MixedRows(devices, checked.times.values, Shapes.of(list(shapes)), np.array(shape_of), starts, packed, texts)
+
+
+def rows_with_illegal_devices(devices: Sequence[str]) -> dict[int, RequestError]:
+    """Find the rows that must stay out of typed blocks, because a node refuses a whole block for one such device."""
+    refused: dict[int, RequestError] = {}
+    for row, device in enumerate(devices):
+        try:
+            check_device(stored_path(device))
+        except PathIllegal as error:
+            refused[row] = error
+    return refused
 
 
 def _typed_cell(
