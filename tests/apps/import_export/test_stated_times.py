@@ -99,7 +99,56 @@ def test_the_time_is_found_beside_the_number_of_the_sample(read, heading, cells)
 
 
 def test_elapsed_times_that_go_back_get_a_note(read):
-    assert "go back in 1 place" in read("Time (s);od\n900;1\n960;2\n1,020;3\n1,080;4\n", start_time=START).notes
+    assert "go back in 1 place" in read("Time (s);od\n900;1\n960;2\n20;3\n80;4\n", start_time=START).notes
+
+
+@pytest.mark.parametrize(
+    ("rows", "options", "elapsed_ms"),
+    [
+        ('980,0.5\n"1,000",0.6\n"1,020",0.7', {}, [980_000, 1_000_000, 1_020_000]),
+        ("-1,020\t0.5\n980\t0.6\n1,020\t0.7", {}, [-1_020_000, 980_000, 1_020_000]),
+        ("980;0,5\n1.000;0,6\n1.020;0,7", {}, [980_000, 1_000_000, 1_020_000]),
+        ("980.5;1\n1,020;2", {}, [980_500, 1_020_000]),
+        ("980;1\n1,020;2", {"decimal": "."}, [980_000, 1_020_000]),
+        ("980;1\n1,020;2", {"decimal": ","}, [1_020, 980_000]),
+        ("1,000;1\n1,020;2", {}, [1_000, 1_020]),
+        ("1,000\t0,5\n1,020\t0,6", {}, [1_000, 1_020]),
+        ("0,980\t0.5\n1,020\t0.6", {}, [980, 1_020]),
+        ("0,980\t0.5\n1,020\t0.6", {"decimal": "."}, [980, 1_020]),
+        ("1.020,1\n980,2", {}, [1_020, 980_000]),
+        ("1.000;0.5\n1.020;0.6", {}, [1_000, 1_020]),
+    ],
+)
+def test_elapsed_times_have_the_decimal_mark_that_values_would_have(read, rows, options, elapsed_ms):
+    separator = next(each for each in ";\t," if each in rows)
+    store = read(f"Time (s){separator}od\n{rows}\n", start_time=START, **options)
+    assert elapsed_ms == [time - START_MS for time in store.times]
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        'Time (s),od\n980,1\n"1,000",2\n"1,020",3\n',
+        "Time (s);od\n980;1\n1,000;2\n1,020;3\n",
+        "Time (s)\tod\n1,000\t1\n2,000\t2\n",
+        "Time (s);od\n980;1\n1.000;2\n",
+    ],
+)
+def test_an_elapsed_time_with_an_unclear_mark_is_refused(read, text):
+    with pytest.raises(ValueRefused, match=r"'Time \(s\)': the '.' in '1.000' may be a decimal mark .* --decimal"):
+        read(text, start_time=START)
+
+
+def test_a_later_batch_shows_the_decimal_mark_of_earlier_elapsed_times(read, monkeypatch):
+    monkeypatch.setattr(csv_table, "PIECE_BYTES", 64)
+    rows = "".join(f"1,{number:03}\t1\n" for number in range(50))
+    store = read(f"Time (s)\tod\n{rows}1050\t0.5\n", start_time=START)
+    assert list(range(START_MS + 1_000_000, START_MS + 1_051_000, SECOND)) == store.times
+
+
+def test_the_elapsed_times_of_json_have_a_decimal_point(read):
+    store = read('[{"time": 1.020, "od": 1}, {"time": 980, "od": 2}]', start_time=START, decimal=",")
+    assert [START_MS + 1_020, START_MS + 980_000] == store.times
 
 
 def test_a_duration_does_not_replace_the_time_in_the_first_column(read):

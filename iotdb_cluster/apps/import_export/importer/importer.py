@@ -34,7 +34,7 @@ from iotdb_cluster.apps.import_export.importer.plausibility import (
 from iotdb_cluster.apps.import_export.importer.points import Names, Points
 from iotdb_cluster.apps.import_export.importer.reader import Reader, all_rows
 from iotdb_cluster.apps.import_export.importer.restored_keys import check_tag_keys, propose_tag_keys
-from iotdb_cluster.apps.import_export.importer.series_types import SeriesTypes
+from iotdb_cluster.apps.import_export.importer.series_types import SeriesTypes, settle_thousands
 from iotdb_cluster.apps.import_export.importer.series_units import SeriesUnits
 from iotdb_cluster.apps.import_export.importer.sources.containers import Spool, inputs_of
 from iotdb_cluster.apps.import_export.importer.sources.open_table import open_tables
@@ -375,6 +375,7 @@ class _Planner:
             self._on_progress(Progress(done, total))
         # A repeated hour may reach over several batches. Only now is it certain which rows belong to its second half.
         corrected = [each for each in readers if each.times.hours.settle()]
+        corrected += [each.reader for each in surveys.values() if settle_thousands(each)]
         if corrected:
             return self._plan(readers)
         fields = [field for field in self._fields.all if field.device]

@@ -5,6 +5,7 @@ describe the strings of a series.
 """
 
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from functools import lru_cache
 
 import numpy as np
@@ -15,8 +16,9 @@ from iotdb_cluster.apps.import_export.importer.columns import ValueColumn
 from iotdb_cluster.apps.import_export.importer.layout import PLAIN, STORED_AS, TOOL, Layout, listed, shown
 from iotdb_cluster.apps.import_export.importer.lines.fields import LineField
 from iotdb_cluster.apps.import_export.importer.reader import Readings
-from iotdb_cluster.apps.import_export.importer.survey import ColumnSurvey, ImportProfile
+from iotdb_cluster.apps.import_export.importer.survey import ImportProfile
 from iotdb_cluster.client.session import Session
+from iotdb_cluster.errors import ValueRefused
 from iotdb_cluster.sql.names import path_text
 from iotdb_cluster.storage.columns.values import DECIMALS
 from iotdb_cluster.types.mixed_numbers import common_type
@@ -115,7 +117,8 @@ class SeriesTypes:
 
     def _choose(self, survey: ImportProfile) -> None:
         reader, layout = survey.reader, survey.reader.layout
-        shown_marks = _marks_in(survey)
+        # The numbers of workbooks, JSON and Parquet always have a point.
+        shown_marks = _marks_in(survey) if layout.form else {"."}
         reader.readings = {}
         for column, found in survey.columns.items():
             distinct: dict[Reading | None, int] = {}
@@ -126,7 +129,9 @@ class SeriesTypes:
                 reading = Reading(name) if name else None
                 if name and STORED_AS[name] not in (DataType.TEXT, DataType.BOOLEAN):
                     has_unit = unit_count(kinds) == 1 and not kinds & kind.NO_UNIT
-                    reading = Reading(name, self._decimal(layout, column, found, kinds, shown_marks), has_unit)
+                    mark, problem = _decimal_mark(layout, column.heading, found.unclear, kinds, shown_marks)
+                    self.problems += filter(None, [problem])
+                    reading = Reading(name, mark, has_unit)
                 # An annotation of InfluxDB only claims the type of its cells.
                 is_claimed = layout.is_of_influxdb and column.declared not in ("", "TEXT")
                 if name == "FLOAT" and not given_type(survey, column, key):
@@ -176,27 +181,6 @@ class SeriesTypes:
         is_same = column.declared and STORED_AS[column.declared] is there
         name = given or (column.declared if is_same else there.name)
         return name, f", the type of {path_text(series)} in the cluster. {advice}"
-
-    def _decimal(self, layout: Layout, column: ValueColumn, found: ColumnSurvey, kinds: int, in_file: set[str]) -> str:
-        """Choose the decimal mark of a series.
-
-        If all its numbers are ambiguous, like 1.002, the other columns or the separator must decide.
-        """
-        own = [mark for mark, shows in SHOWS_MARK.items() if kinds & shows]
-        maybe = [mark for mark, bit in _MAYBE.items() if kinds & bit]
-        if layout.decimal or own or len(maybe) != 1:
-            return layout.decimal or ("" if len(own or maybe) > 1 else own[0] if own else ".")
-        (mark,) = maybe
-        usual = _USUAL_DECIMAL.get(layout.separator)
-        if in_file == {_OTHER[mark]} and mark != usual:
-            return _OTHER[mark]
-        may_count = kinds & kind.HUNDREDS and layout.separator != ","
-        if in_file != {mark} and (in_file == {_OTHER[mark]} or mark != (usual or ".") or (may_count and not in_file)):
-            self.problems.append(
-                f"{layout.file}, column '{shown(column.heading)}': the '{mark}' in '{found.unclear}' may be a decimal "
-                f"mark or separate thousands: pass --decimal '{mark}' or --decimal '{_OTHER[mark]}'"
-            )
-        return mark
 
 
 def given_type(survey: ImportProfile, column: ValueColumn, key: int) -> str:
@@ -282,14 +266,54 @@ def unit_count(kinds: int) -> int:
     return (kinds // kind.NO_UNIT).bit_count()
 
 
+def settle_thousands(survey: ImportProfile) -> bool:
+    """Decide after the first pass whether an elapsed time such as 1,020 has a thousands separator, as for values.
+
+    Returns True if it has, so that the file must be read again. Raises `ValueRefused` if the file does not show it.
+    """
+    layout, times, kinds = survey.reader.layout, survey.reader.times, survey.elapsed_kinds
+    if times.thousands is not None or not survey.unclear_elapsed:
+        return False
+    if not layout.form:
+        kinds &= ~kind.MAYBE_POINT  # The point in a number of a workbook, JSON or Parquet is a decimal point.
+    if any(kinds & shows for shows in SHOWS_MARK.values()):
+        layout = replace(layout, decimal="")  # The option is then meant for the values.
+    mark, problem = _decimal_mark(layout, layout.time_columns[0], survey.unclear_elapsed, kinds, _marks_in(survey))
+    if problem:
+        raise ValueRefused(problem)
+    times.thousands = _OTHER[mark] if mark and kinds & _MAYBE[_OTHER[mark]] else ""
+    return bool(times.thousands)
+
+
+def _decimal_mark(layout: Layout, heading: str, unclear: str, kinds: int, in_file: set[str]) -> tuple[str, str]:
+    """Choose the decimal mark of numbers with the bit flags `kinds`. Also returns a reason to refuse them, or "".
+
+    If all of them are ambiguous, like the example `unclear`, the marks of the other columns (`in_file`) or the
+    separator must decide.
+    """
+    own = [mark for mark, shows in SHOWS_MARK.items() if kinds & shows]
+    maybe = [mark for mark, bit in _MAYBE.items() if kinds & bit]
+    if layout.decimal or own or len(maybe) != 1:
+        return layout.decimal or ("" if len(own or maybe) > 1 else own[0] if own else "."), ""
+    (mark,) = maybe
+    usual = _USUAL_DECIMAL.get(layout.separator)
+    if in_file == {_OTHER[mark]} and mark != usual:
+        return _OTHER[mark], ""
+    may_count = kinds & kind.HUNDREDS and layout.separator != ","
+    if in_file != {mark} and (in_file == {_OTHER[mark]} or mark != (usual or ".") or (may_count and not in_file)):
+        return mark, (
+            f"{layout.file}, column '{shown(heading)}': the '{mark}' in '{unclear}' may be a decimal mark or separate "
+            f"thousands: pass --decimal '{mark}' or --decimal '{_OTHER[mark]}'"
+        )
+    return mark, ""
+
+
 def _marks_in(survey: ImportProfile) -> set[str]:
     """Find the decimal marks that the numbers of a file certainly have."""
     layout = survey.reader.layout
     all_kinds = {kinds for found in survey.columns.values() for kinds in np.unique(found.kinds).tolist()}
     numbers = [kinds for kinds in all_kinds if type_for(kinds, layout.separator, layout.decimal) == "DOUBLE"]
-    marks = {mark for mark, shows in SHOWS_MARK.items() if any(kinds & shows for kinds in numbers)}
-    # The numbers of workbooks, JSON and Parquet always have a point.
-    return marks if layout.form else {"."}
+    return {mark for mark, shows in SHOWS_MARK.items() if any(kinds & shows for kinds in numbers)}
 
 
 def _holds(name: str, detected: str, *, is_declared: bool) -> bool:

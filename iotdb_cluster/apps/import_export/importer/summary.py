@@ -89,7 +89,7 @@ def _notes_on_start(survey: ImportProfile) -> Iterator[str]:
     elif survey.turns and not reader.layout.has_only_clock:
         yield (
             f"the elapsed times go back in {counted(survey.turns, 'place')}. If they begin again with each step, pass "
-            "another --time-column. If they have thousands separators, as in 1,020, remove those from the file"
+            "another --time-column. If they have thousands separators, as in 1,020, pass --decimal '.'"
         )
 
 

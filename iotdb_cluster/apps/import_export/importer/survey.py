@@ -82,6 +82,10 @@ class ImportProfile:
     They are counted only in a pass that converts the values.
     """
     rounded_series: str = ""
+    elapsed_kinds: int = 0
+    """The union of the bit flags that describe the strings in a column of elapsed times."""
+    unclear_elapsed: str = ""
+    """The first elapsed time that could have either decimal mark."""
     _before: tuple[int, int] | None = None
 
     def __post_init__(self) -> None:
@@ -96,6 +100,7 @@ class ImportProfile:
         self._take_parts(rows)
         self._take_results(rows)
         self._take_rounded(rows)
+        self._take_elapsed(rows)
         self.rows += len(rows.times)
         self.first, self.last = min(self.first, int(rows.times.min())), max(self.last, int(rows.times.max()))
         time, key = self._before or (rows.times[0], rows.keys[0])
@@ -153,6 +158,14 @@ class ImportProfile:
                 self.rounded += int(is_rounded.sum())
                 self.rounded_series = self.rounded_series or values.column.series_of(self.reader.keys[key])
 
+    def _take_elapsed(self, rows: Rows) -> None:
+        cells = rows.batch.columns[self.reader.columns.times[0]]
+        if self.reader.times.start is not None and cells.type == pa.string():
+            cells = cells.take(rows.places)
+            kinds = kinds_of(cells, (), [])
+            self.elapsed_kinds |= int(np.bitwise_or.reduce(kinds))
+            self.unclear_elapsed = self.unclear_elapsed or _first_unclear(cells, kinds)
+
     def _cover_keys(self, found: ColumnSurvey) -> None:
         if missing := len(self.reader.keys) - len(found.kinds):
             found.kinds = np.pad(found.kinds, (0, missing))
@@ -183,8 +196,7 @@ class ImportProfile:
             found.kinds[keys] |= np.bitwise_or.reduce(kinds)
         else:
             np.bitwise_or.at(found.kinds, rows.keys, kinds)
-        if not found.unclear and len(unclear := np.flatnonzero(has(kinds, kind.MAYBE_POINT | kind.MAYBE_COMMA))):
-            found.unclear = shown(str(cells[unclear[0]]).strip())
+        found.unclear = found.unclear or _first_unclear(cells, kinds)
         is_text = has(kinds, kind.TEXT)
         _take_words(cells, rows.keys, is_text, found)
         usual, texts = (np.bincount(rows.keys[each], minlength=len(before)) for each in (has(kinds, _USUAL), is_text))
@@ -193,6 +205,12 @@ class ImportProfile:
             is_mostly_usual = ((usual >= texts) | has(before, _USUAL)) & ~has(before, kind.TEXT)
             if len(odd := np.flatnonzero(is_text & is_mostly_usual[rows.keys])):
                 found.odd = rows.batch.record(rows.places[odd[0]])[0], shown(str(cells[odd[0]]))
+
+
+def _first_unclear(cells: pa.Array, kinds: Kinds) -> str:
+    """Return the first number that could have either decimal mark, for a message, or "" if there is none."""
+    rows = np.flatnonzero(has(kinds, kind.MAYBE_POINT | kind.MAYBE_COMMA))
+    return shown(str(cells[rows[0]]).strip()) if len(rows) else ""
 
 
 def _filled_counts(cells: pa.Array, keys: NDArray[np.intp], row_counts: NDArray[np.intp]) -> NDArray[np.intp]:

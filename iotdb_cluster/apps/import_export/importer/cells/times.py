@@ -101,6 +101,8 @@ class TimeReader:
     hours: RepeatedHours = field(default_factory=RepeatedHours)
     start: int | None = None
     """If set, the times are numbers that count from this timestamp, and `form` is one of `ELAPSED_UNITS_NS`."""
+    thousands: str | None = None
+    """The mark that separates thousands in an elapsed time such as 1,020. Empty if none does, and None until known."""
     year: int = 0
     """The year of the first row, for a format of `strptime` that has none."""
     first_day: date | None = None
@@ -203,7 +205,10 @@ class TimeReader:
 
         The numbers are rounded, because 0.3 is a little less as a binary number.
         """
-        texts = pc.replace_substring(pc.replace_substring_regex(texts, r"^\s*([-+]?) *|\s+$", r"\1"), ",", ".")
+        texts = pc.replace_substring_regex(texts, r"^\s*([-+]?) *|\s+$", r"\1")
+        if self.thousands:
+            texts = pc.replace_substring_regex(texts, rf"^([-+]?[1-9]\d{{0,2}})[{self.thousands}](\d{{3}})$", r"\1\2")
+        texts = pc.replace_substring(texts, ",", ".")
         numbers = pc.if_else(pc.match_substring_regex(texts, _DECIMAL), texts, "nan").cast(pa.float64())
         steps_per_unit = ELAPSED_UNITS_NS[self.form] * self.precision.per_second / 10**9
         with np.errstate(over="ignore"):
