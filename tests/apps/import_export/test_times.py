@@ -415,3 +415,13 @@ def test_a_compact_clock_that_does_not_exist_is_a_bad_row(read, day, bad):
 
 def test_a_compact_clock_with_too_many_digits_is_no_time():
     assert [TEN, None] == times_of("20240201 100000000", "20240201 1000000000", form="%Y%m%d %H%M%S%3f")
+
+
+def test_the_whole_days_of_a_spreadsheet_do_not_lose_the_time_of_day_beside_them(read):
+    text = "Date,Time,level\n45365,10:00:00,1\n45366,13:00:01,2\n"
+    with pytest.raises(ValueRefused, match=r"day numbers .* 'Time'.* pass --time-column 'Date'"):
+        read(text)
+    midnights = ms("2024-03-14", "2024-03-15")
+    assert midnights == read(text, time_columns=["Date"]).times
+    assert midnights == read(text.replace("Time", "Sunrise")).times
+    assert ms("2024-03-14 12:00") == read("Date,Time,level\n45365.5,12:00:00,1\n").times

@@ -28,7 +28,7 @@ from iotdb_cluster.apps.import_export.importer.cells.times import (
 )
 from iotdb_cluster.apps.import_export.importer.columns import is_series_heading
 from iotdb_cluster.apps.import_export.importer.compact_clocks import with_places
-from iotdb_cluster.apps.import_export.importer.layout import Layout, listed, quoted
+from iotdb_cluster.apps.import_export.importer.layout import Layout, listed, quoted, shown
 from iotdb_cluster.apps.import_export.importer.stated_units import stated_unit
 from iotdb_cluster.client.tables.time_units import unit_of
 from iotdb_cluster.errors import ValueRefused
@@ -176,7 +176,22 @@ def _by_content(
         if not rank(best[0])[1] and best[0] != free[0]:
             return []
         layout.notes.append(f"'{headings[best[1]]}' has times, too; --time-column chooses another column")
+    clocks = [at for at in free if _CLOCK_NAME.fullmatch(headings[at]) and content(at) is Content.CLOCK]
+    if best and clocks:
+        _check_whole_days(layout, best[0], sample[best[0]], clocks[0])
     return best[:1]
+
+
+def _check_whole_days(layout: Layout, place: int, column: pa.Array, clock: int) -> None:
+    """Raise `ValueRefused` if a column has the whole days of a spreadsheet, and `clock` has their times of day."""
+    numbers = numbers_in(first_texts(column))
+    if numbers and all(map(float.is_integer, numbers)) and are_excel_days(numbers, layout.headings[place]):
+        name = layout.name_of(place)
+        raise ValueRefused(
+            f"{layout.file}, column '{shown(name)}': has the day numbers of a spreadsheet, to which the import cannot "
+            f"add the times in '{shown(layout.name_of(clock))}'. Format the column as dates, and save the file again. "
+            f"To store each row at midnight instead, pass --time-column {quoted(name)}"
+        )
 
 
 def _with_clock(
