@@ -35,7 +35,11 @@ _MOMENTS_COUNT = 13
 SECONDS = range(-2_000_000_000, 7_000_000_000)
 """The times for which offsets are looked up."""
 
-_AMOUNT = r"(?P<sign>[-+−–]?) ?(?P<hours>\d\d?)(?::?(?P<minutes>\d\d)(?::00)?|\.(?P<fraction>\d+))?(?![.:]?\d)"
+_AMOUNT = (
+    r"(?P<sign>[-+−–]?) ?(?P<hours>\d\d?)"
+    r"(?:(?::?|\.(?=30|45))(?P<minutes>\d\d)(?::00)?|:0|(?:\.|,(?=7?5[)\]]))(?P<fraction>\d+))?(?![.:]?\d)"
+)
+"""Matches an offset. No zone is 5.3 or 5.45 hours from UTC, so 5.30 and 5.45 have minutes, unlike 5.5 and 5,75."""
 _LABELLED_OFFSET = re.compile(
     rf"(?:(?:utc|gmt|time[ _-]?zone)[ _-]?offset|time[ _-]?offset(?=\W*\d\d?:\d\d))(?: \(\w+\))?[ :=,;\t\"]*{_AMOUNT}",
     re.IGNORECASE,
