@@ -9,7 +9,7 @@ from tests.apps.gateway.rig import gateway
 from tests.apps.standard_sql.port.rig import sql_port
 from tests.nodes.rig import one_node, wait_for
 from tests.project.followers import CENTRE, COUNTS, HOUR_MS, Followers, points_below, send_once
-from tests.project.pages import GUIDE, MANUAL, NODE, PROJECT, Reader, examples_of
+from tests.project.pages import GUIDE, MANUAL, NODE, PROJECT, Reader, blocks_in, examples_of
 from tests.project.tagged_examples import tagged_examples
 
 ELSEWHERE = {"README.md", "deploy.md", "nodes.md"}
@@ -67,9 +67,16 @@ def test_the_password_of_root_is_changed_and_reset(reader):
     Session(reader.actual[NODE], "root", password).close()
 
 
+def steps_of_backups(heading):
+    """The examples in one section of the page on backups."""
+    section = (PROJECT / "docs/backup.md").read_text().partition(f"\n## {heading}\n")[2]
+    return blocks_in(section.partition("\n## ")[0])
+
+
 @pytest.mark.slow
 def test_going_back_to_a_backup_discards_later_points_and_keeps_grants_queries_and_pipes(node, reader):
-    back_up, *_, save_today, go_back = examples_of(PROJECT / "docs/backup.md")
+    (back_up,) = steps_of_backups("Make a backup")
+    save_today, go_back = steps_of_backups("Go back to yesterday's backup")
     reader.run(back_up)
     with Session([node.client_address], dialect="current") as session:
         session.execute("CREATE USER collector 'a long secret'")
@@ -88,3 +95,37 @@ def test_going_back_to_a_backup_discards_later_points_and_keeps_grants_queries_a
         assert 3 == len(points_below(session, CENTRE))
     with Session([node.client_address], "collector", "a long secret", dialect="current") as session:
         session.insert_row("root.drill.press", 3, ["temperature"], [22.0])
+
+
+@pytest.mark.slow
+def test_renaming_a_database_keeps_its_points_labels_and_ttls_and_notices_a_forgotten_writer(node, reader):
+    copy, compare, drop = steps_of_backups("Copy or rename a database")
+    with Session([node.client_address], dialect="current") as session:
+
+        def differences():
+            return {row[0]: row[2:] for row in session.execute(compare.code.strip()) if row[2:] != (0, 0)}
+
+        def content_of(database):
+            listings = (f"SHOW TIMESERIES {database}.**", f"SHOW DEVICES {database}.**")
+            rows = [sorted(str(row).replace(database, "") for row in session.query(text)) for text in listings]
+            return points_below(session, database), rows
+
+        session.execute("CREATE TIMESERIES root.drill.press.temperature(heat) FLOAT TAGS(hall=north)")
+        session.execute("INSERT INTO root.drill.press(time, temperature, `tool no.`) VALUES (1, 21.5, 'a')")
+        session.execute("INSERT INTO root.drill(time, running) VALUES (1, true)")
+        session.execute("SET TTL TO root.drill 200y")
+        session.execute("SET TTL TO root.drill.press INF")
+        reader.run(copy)
+
+        session.execute("INSERT INTO root.drill.press(time, temperature) VALUES (1, 22.5), (2, 23.5)")
+        session.execute("INSERT INTO root.drill.oven(time, temperature) VALUES (1, 180.0)")
+        assert {"root.workshop.press.temperature": (1, 1), "root.workshop.oven.temperature": (1, 0)} == differences()
+
+        session.execute("DROP DATABASE root.workshop")
+        reader.run(copy)
+        assert {} == differences()
+        before = content_of("root.drill")
+        reader.run(drop)
+        assert ["root.workshop"] == [row[0] for row in session.query("SHOW DATABASES")]
+        assert before == content_of("root.workshop")
+        assert {"root.workshop", "root.workshop.press"} == {row[0] for row in session.query("SHOW ALL TTL")}
