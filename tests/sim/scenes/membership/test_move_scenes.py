@@ -5,6 +5,7 @@ from dataclasses import replace
 
 import pytest
 
+from iotdb_cluster.cluster.controllers.repairs import repair
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.cluster.datagroup.snapshots import SnapshotReceiver
 from iotdb_cluster.errors import Busy, RequestError, SlotMoving
@@ -264,6 +265,8 @@ def test_a_file_that_is_damaged_before_its_install_is_entered_is_pulled_again() 
     starts = victim.starts
     scene.balanced()
     assert starts == victim.starts, "it stopped itself for what nobody needs yet"
+    # A reader of the Thrift interface that came before the check would find the damage itself, and get an error.
+    scene.run_ms(2 * repair.CHECK_AGAIN_MS)
     scene.write_everywhere()
     scene.check_everything()
 
