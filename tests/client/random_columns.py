@@ -344,7 +344,7 @@ def _timestamp_values(random, family, count):
 def _unknown_values(random, family, count):
     if family != "arrow" and random.random() < 0.5:
         # Polars itself would make integers of these.
-        others = [] if family == "polars" else [Colour.RED, np.timedelta64(5, "ns")]
+        others = [] if family == "polars" else [Colour.RED, np.timedelta64(5, "us")]
         value = random.choice([1j, Decimal(10**20 + 1), object(), *others])
         return Column(_of_objects(random, family, [value] * count), None, "INT64")
     objects = [random.choice([timedelta(seconds=5), [1], {"a": 1}])] * count

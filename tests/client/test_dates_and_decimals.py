@@ -1,5 +1,6 @@
 """Dates, timestamps and decimals as values: results can be written back, and no whole number is rounded."""
 
+from collections import deque
 from datetime import UTC, date, datetime
 from decimal import Decimal
 
@@ -109,6 +110,44 @@ def test_a_whole_decimal_is_stored_exactly_or_refused(session, device, way):
             WRITES[way](session, f"{device}.double", value)
     WRITES[way](session, f"{device}.double", Decimal("1e30"))
     assert [(T, 1e30)] == content(session, f"{device}.double", "v")[1]
+
+
+@pytest.mark.parametrize(
+    ("way", "value", "count"),
+    [
+        ("row", np.datetime64(T * 10**6 + 7, "ns"), T * 10**6 + 7),
+        ("row", np.timedelta64(1_500, "ns"), 1_500),
+        ("dbapi", np.timedelta64(1_500, "ns"), 1_500),
+    ],
+)
+def test_a_single_value_in_nanoseconds_is_stored_as_their_number(session, device, way, value, count):
+    WRITES[way](session, device, value)
+    session.insert_rows([(device, T + 1, ["v"], [value])])
+    session.insert_rows([(device, T + 2, ["v", "day"], [value, DAY])])
+    assert [(T, count), (T + 1, count), (T + 2, count)] == content(session, device, "v")[1]
+
+
+def test_a_table_has_no_exception_for_nanoseconds(current, device):
+    with pytest.raises(ValueRefused, match="convert durations"):
+        WRITES["table"](current, device, np.timedelta64(5, "ns"))
+    WRITES["table"](current, device, np.datetime64(T * 10**6, "ns"))
+    assert (("TIMESTAMP",), [(T, T - 3_600_000)]) == content(current, device, "v")
+
+
+def test_a_missing_duration_is_a_gap(current, device):
+    statement = f"INSERT INTO {device}(timestamp, v, n) VALUES (?, ?, 1)"
+    Connection(current).cursor().executemany(statement, [(1, 5), (2, np.timedelta64("NaT", "ns"))])
+    assert [(1, 5, 1), (2, None, 1)] == content(current, device, "v, n")[1]
+
+
+def test_a_declared_type_treats_any_sequence_like_a_list(current, device):
+    current.insert_tablet(device, ["v"], ["DOUBLE"], [1, 2, 3], [deque([0.5, None, LARGE])])
+    assert [(1, 0.5), (3, float(LARGE))] == content(current, device, "v")[1]
+
+
+def test_a_decimal_names_its_device_whatever_the_other_rows_have(current, device):
+    current.insert_table({"time": [1, 1], "device": [Decimal("1.0"), Decimal("2.50")], "v": [1, 2]}, prefix=device)
+    assert [(1, 1)] == content(current, f"{device}.`1.0`", "v")[1]
 
 
 def test_a_declared_type_does_not_round_a_whole_decimal(current, device):

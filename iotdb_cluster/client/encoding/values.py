@@ -12,7 +12,7 @@ from typing import Any
 import numpy as np
 from numpy.typing import ArrayLike, NDArray
 
-from iotdb_cluster.client.encoding.plain_values import plain_time, plain_value
+from iotdb_cluster.client.encoding.plain_values import plain_scalar, plain_time, plain_value
 from iotdb_cluster.errors import ValueRefused
 from iotdb_cluster.protocol.payloads.reader import blob
 from iotdb_cluster.storage.columns.values import DECIMALS, NATIVE, PACKED, object_array
@@ -40,7 +40,7 @@ def text_of(value: object) -> str:
     """
     formatter = _FORMATTERS.get(type(value))
     if formatter is None:
-        value = plain_value(value)
+        value = plain_scalar(value)
         formatter = _FORMATTERS.get(type(value))
     if formatter is None:
         raise ValueRefused(

@@ -35,6 +35,7 @@ _ARROW_TYPES = (
 )
 """The type of a list is the first one that holds all the types of its objects."""
 
+_ARRAY_METHODS = ("__array__", "__arrow_array__", "__arrow_c_array__", "__arrow_c_stream__")
 _CONVERSION_ERRORS = (pa.ArrowException, ValueError, TypeError, OverflowError)
 
 
@@ -84,12 +85,19 @@ def cells_of(given: Any) -> Cells:
         return _of_arrow(_chunked(pa.array(given)))
     if hasattr(given, "__array__"):
         return _of_numpy(np.asarray(given))
-    is_sequence = hasattr(given, "__len__") and hasattr(given, "__getitem__")
-    if (is_sequence or isinstance(given, Iterable)) and not isinstance(given, str | bytes | Mapping | set | frozenset):
+    if _is_python_sequence(given):
         return cells_of_objects(list(given))
     raise ValueRefused(
         f"a column is a list, an array or a Series, not {type(given).__name__}: pass a list with a value for each row"
     )
+
+
+def _is_python_sequence(given: object) -> bool:
+    """Return True for a column that can only be read object by object, such as a list or a deque."""
+    if isinstance(given, str | bytes | Mapping | set | frozenset):
+        return False
+    is_sequence = isinstance(given, Iterable) or (hasattr(given, "__len__") and hasattr(given, "__getitem__"))
+    return is_sequence and not any(hasattr(given, method) for method in _ARRAY_METHODS)
 
 
 def cells_of_objects(objects: list[Any]) -> Cells:
@@ -232,9 +240,11 @@ def check_length(name: str, length: int, time_count: int) -> None:
 def without_gaps(column: Any) -> tuple[Any, Mask | None]:
     """Return the values of a column without its gaps, and a mask of the rows that have a value, or None for all rows.
 
-    This serves columns with a declared type, which numpy converts. Lists and numpy arrays do not pass through Arrow,
-    which would import pandas.
+    This serves columns with a declared type, which numpy converts. Sequences and numpy arrays do not pass through
+    Arrow, which would import pandas, and would choose a type of its own.
     """
+    if not isinstance(column, list | tuple | np.ndarray) and _is_python_sequence(column):
+        column = list(column)
     if isinstance(column, list | tuple) or (isinstance(column, np.ndarray) and column.dtype.hasobject):
         if not PLAIN_TYPES.issuperset(map(type, column)):
             is_valid = np.array([not is_missing(value) for value in column], np.bool_)

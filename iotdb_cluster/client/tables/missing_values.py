@@ -26,7 +26,7 @@ def is_missing(value: object) -> bool:
     """Return True for a single value that stands for a gap: None, `pandas.NA`, NaT or `numpy.ma.masked`."""
     if type(value) in PLAIN_TYPES:
         return False
-    if value is None or (isinstance(value, np.datetime64) and np.isnat(value)):
+    if value is None or (isinstance(value, np.datetime64 | np.timedelta64) and np.isnat(value)):
         return True
     marks = (("pandas", "NA"), ("pandas", "NaT"), ("numpy.ma", "masked"))
     return any(value is getattr(sys.modules.get(module), name, None) for module, name in marks)

@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 
 import numpy as np
 
-from iotdb_cluster.client.encoding.plain_values import PLAIN_TYPES, PlainValue, plain_value
+from iotdb_cluster.client.encoding.plain_values import PLAIN_TYPES, PlainValue, plain_scalar
 from iotdb_cluster.client.encoding.values import text_of, time_of
 from iotdb_cluster.client.tables.missing_values import is_missing
 from iotdb_cluster.client.tables.mixed_rows import Field, MixedRows
@@ -44,7 +44,7 @@ def read_row(measurements: Sequence[str], values: Sequence[Any]) -> RowValues:
     pairs = [(name, value) for name, value in zip(measurements, values, strict=True) if not is_missing(value)]
     if not pairs:
         raise ValueRefused("a row without a single value")
-    plain = [plain_value(value) for _, value in pairs]
+    plain = [plain_scalar(value) for _, value in pairs]
     texts = [repr(value) if isinstance(value, date) else text_of(value) for value in plain]
     return RowValues([name for name, _ in pairs], plain, texts, any(isinstance(value, date) for value in plain))
 
