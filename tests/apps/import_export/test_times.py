@@ -413,6 +413,26 @@ def test_a_compact_clock_that_does_not_exist_is_a_bad_row(read, day, bad):
         read(file_of("time", *good, date + bad), time_format=form)
 
 
+@pytest.mark.parametrize("form", ["%d%m%Y%H%M%S", "%d%m%Y%H%M%S%f", "%m%d%Y%H%M", "%d%m%y%H%M", "%j%Y%H%M", "%H%M%x"])
+def test_a_number_with_the_date_and_the_clock_may_lack_its_leading_zero(form):
+    moments = [datetime(2024, month, day, 10, 15, tzinfo=UTC) for month in (3, 11) for day in (4, 9, 10, 21)]
+    texts = [moment.strftime(form).lstrip("0") for moment in moments]
+    assert [moment.timestamp() * 1_000 for moment in moments] == times_of(*texts, form=form, zone=UTC)
+
+
+@pytest.mark.parametrize(("text", "form"), [("1032024101500", "%d%m%Y%H%M%S"), ("11620241015", "%m%d%Y%H%M")])
+def test_a_number_that_may_be_either_of_two_dates_is_no_time(text, form):
+    assert [None] == times_of(text, form=form)
+
+
+@pytest.mark.parametrize("offset", ["+0000", "+00:00", "Z"])
+@pytest.mark.parametrize("form", ["%z %Y-%m-%d %H%M", "%z %H%M %Y-%m-%d", "%Y-%m-%d %H%M %z"])
+def test_an_offset_may_stand_on_either_side_of_a_compact_clock(form, offset):
+    text = form.replace("%z", offset).replace("%Y-%m-%d", "2024-03-14")
+    texts = [text.replace("%H%M", clock) for clock in ("1015", "130", "2501")]
+    assert [*ms("2024-03-14 10:15", "2024-03-14 01:30"), None, None] == times_of(*texts, "", form=form)
+
+
 def test_a_compact_clock_with_too_many_digits_is_no_time():
     assert [TEN, None] == times_of("20240201 100000000", "20240201 1000000000", form="%Y%m%d %H%M%S%3f")
 

@@ -10,13 +10,13 @@ The pattern may give the number of digits in the fraction of a second, as in `%H
 import re
 from collections.abc import Hashable
 from dataclasses import dataclass
-from datetime import date, datetime, time, timedelta
+from datetime import UTC, date, datetime, time, timedelta
 
 _COMPACT_CLOCK = re.compile(r"(?P<whole>(?P<day>(?:%[Yymdj])*)%[HI]%M(?P<seconds>%S)?)(?:%(?P<places>[1-6])f)?")
 _DIGITS = re.compile("[0-9]+")
 LEAP_YEAR = 2000
 """Every day and month exists in this year."""
-_ANY_MOMENT = datetime(LEAP_YEAR, 1, 1)  # noqa: DTZ001
+_ANY_MOMENT = datetime(LEAP_YEAR, 1, 1, tzinfo=UTC)
 _HALF_YEAR_MONTHS = 6
 
 
@@ -42,7 +42,10 @@ class CompactClock:
     """Where the texts of a pattern have a time of day without separators, and how many digits it has."""
 
     place: int
-    """The number of groups of digits that stand before the one with the clock."""
+    """The index of the group of digits with the clock.
+
+    It counts from the end if an offset stands before the clock, because offsets differ in their number of groups.
+    """
     codes: str
     """The codes with which that group begins, up to the minutes or the whole seconds."""
     width: int
@@ -54,30 +57,46 @@ class CompactClock:
         found = _COMPACT_CLOCK.search(pattern)
         if found is None:
             return None
-        # `strftime` refuses some characters, and only the digits matter here.
-        before = _ANY_MOMENT.strftime(re.sub("[^ -~]", " ", strptime_pattern(pattern[: found.start()])))
-        if before[-1:].isdigit():
+        before, after = pattern[: found.start()], pattern[found.end() :]
+        if _example_of(before)[-1:].isdigit():
             return None
-        is_open = found["day"] or re.match(r"%[fYymdj]|\d", pattern[found.end() :])
+        if "z" in _codes(before):
+            place = -len(_DIGITS.findall(_example_of(pattern[found.start() :])))
+        else:
+            place = len(_DIGITS.findall(_example_of(before)))
+        is_open = found["day"] or _example_of(after)[:1].isdigit()
         width = 0 if is_open else (6 if found["seconds"] else 4) + int(found["places"] or 0)
-        return cls(len(_DIGITS.findall(before)), found["whole"], width)
+        return cls(place, found["whole"], width)
 
     def digits_in(self, text: str) -> str:
         """Return the group of digits in which a text has its clock, or "" if it has too few groups."""
-        return "".join(_DIGITS.findall(text)[self.place : self.place + 1])
+        group = self._group_in(text)
+        return group[0] if group else ""
 
     def padded(self, text: str) -> str:
         """Add the leading zeros that the clock in a text lacks."""
-        groups = list(_DIGITS.finditer(text))
-        if self.place >= len(groups):
-            return text
-        group = groups[self.place]
-        return text[: group.start()] + group[0].zfill(self.width) + text[group.end() :]
+        group = self._group_in(text)
+        return text[: group.start()] + group[0].zfill(self.width) + text[group.end() :] if group else text
 
     def shows(self, text: str, moment: datetime) -> bool:
-        """Tell whether a padded text has exactly the digits of the moment that `strptime` has made of it."""
-        digits = self.digits_in(text)
-        return digits.startswith(moment.strftime(self.codes)) and self.width in (0, len(digits))
+        """Tell whether a padded text has exactly the digits of the moment that `strptime` has made of it.
+
+        A date before the clock may lack its leading zero. It is not padded, because 1032024 may be 1 or 10 March.
+        """
+        digits, expected = self.digits_in(text), moment.strftime(self.codes)
+        has_date = not self.codes.startswith(("%H", "%I"))
+        spellings = (expected, expected.lstrip("0") if has_date else expected)
+        return digits.startswith(spellings) and self.width in (0, len(digits))
+
+    def _group_in(self, text: str) -> re.Match[str] | None:
+        groups = list(_DIGITS.finditer(text))
+        return groups[self.place] if -len(groups) <= self.place < len(groups) else None
+
+
+def _example_of(pattern: str) -> str:
+    """Format some moment with a part of a pattern, to show where its digits stand."""
+    # `strftime` refuses some characters, and only the digits matter here.
+    return _ANY_MOMENT.strftime(re.sub("[^ -~]", " ", strptime_pattern(pattern)))
 
 
 class PatternReader:
