@@ -139,6 +139,30 @@ def test_an_elapsed_time_with_an_unclear_mark_is_refused(read, text):
         read(text, start_time=START)
 
 
+@pytest.mark.parametrize(
+    "text",
+    [
+        "Time (s);od\n980;0,5\n1,020;0,6\n",
+        "Time (s);od\n1,020;0,5\n980;0,6\n",
+        "Time (s);od\n900;0,4\n980;0,5\n1,020;0,6\n",
+        "Time (s);device;od\n980;a;0,5\n980;b;0,6\n1,020;a;0,7\n1,020;b;0,8\n",
+    ],
+)
+def test_an_elapsed_time_that_may_have_thousands_gets_a_note_if_only_the_values_decide(read, text):
+    note, notes = "the elapsed time '1,020' is read as a decimal fraction", read(text, start_time=START).notes
+    assert (True, False) == (note in notes, "--decimal" in notes)
+    assert note not in read(text, start_time=START, decimal=",").notes
+
+
+@pytest.mark.parametrize("times", [("0,5", "1,020", "980"), ("1,000", "1,020"), ("980", "1.020")])
+def test_elapsed_times_that_leave_no_doubt_get_no_note(read, times):
+    assert "" == read("Time (s);od\n" + "".join(f"{time};0,5\n" for time in times), start_time=START).notes
+
+
+def test_thousands_that_the_values_confirm_get_no_note(read):
+    assert "" == read("Time (s)\tod\n980\t0.5\n1,020\t0.6\n", start_time=START).notes
+
+
 def test_a_later_batch_shows_the_decimal_mark_of_earlier_elapsed_times(read, monkeypatch):
     monkeypatch.setattr(csv_table, "PIECE_BYTES", 64)
     rows = "".join(f"1,{number:03}\t1\n" for number in range(50))
@@ -215,6 +239,9 @@ def rows(month=1):
         ("Time [-03:00]", "13:00", "13:00"),
         ("Time (Etc/GMT+5)", "15:00", "15:00"),
         ("Time (US/Eastern)", "15:00", "14:00"),
+        ("Time (Europe/Athens-Zeit)", "08:00", "07:00"),
+        ("Time (America/Port-au-Prince-local-time)", "15:00", "14:00"),
+        ("TimeEurope/Athens", "08:00", "07:00"),
         ("Time (UTC+02:00) Athens", "08:00", "07:00"),
         ("Time (UTC) Athens", "10:00", "10:00"),
         ("Time\nEST", "15:00", "15:00"),
@@ -226,6 +253,22 @@ def test_the_zone_of_the_heading_is_applied(read, heading, winter, summer):
     for month, clock in ((1, winter), (7, summer)):
         (expected,) = ms(f"2024-{month:02}-14 {clock[:5]}")
         assert expected + int(clock[5:] or 0) * DAY == read(header + rows(month), zone=BERLIN).times[0]
+
+
+@pytest.mark.parametrize(
+    ("heading", "clock", "passed_over"),
+    [
+        ("Time UTC (site Europe/Athens)", "10:00", "Europe/Athens"),
+        ("Time UTC (Eastern Time + 5)", "10:00", "America/New_York"),
+        ("Time GMT+1 (site Asia/Tokyo)", "09:00", "Asia/Tokyo"),
+        ("Time UTC+02:00 Europe/Athens", "07:00", None),
+        ("Time UTC (+02:00) Europe/Athens", "07:00", None),
+    ],
+)
+def test_an_offset_in_the_heading_counts_more_than_a_place_that_never_has_it(read, heading, clock, passed_over):
+    store = read(f"{heading},level\n{rows(7)}", zone=BERLIN)
+    assert ms(f"2024-07-14 {clock}") == store.times[:1]
+    assert f"--time-zone={passed_over}" in store.notes if passed_over else store.notes == ""
 
 
 @pytest.mark.parametrize(("name", "zone"), [("Mitteleuropäische Zeit", "UTC"), ("Västeuropa", BERLIN)])

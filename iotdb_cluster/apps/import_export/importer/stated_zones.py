@@ -53,7 +53,9 @@ _BEFORE_UTC = re.compile(r"(?<=[a-z])(?=UTC|Utc|GMT)")
 _OFFSET_IN_BRACKETS = re.compile(rf"[(\[](?:Z|UT|(?=[-+−](?:0\d:?|1[0-4]:?|\d:)[0-5]\d[)\]]){_AMOUNT})[)\]]")
 _WINDOWS_BIAS = re.compile(r"\(PDH-[CT]SV [\d.]+\) \(.*\)\((-?[0-7]?\d?\d)\)")
 """Matches the heading of Windows' Performance Monitor, which ends with the minutes that its times lag behind UTC."""
-_PLACE = re.compile(r"[A-Z][A-Za-z]+/[A-Za-z_/]+(?:-[A-Za-z]+)*(?:(?<=GMT)[-+]\d+)?")
+_PLACE = re.compile(r"(?:US|[A-Z][a-z]+)/[A-Za-z_/]+(?:-[A-Za-z]+)*(?:(?<=GMT)[-+]\d+)?")
+_END_OF_PLACE = re.compile(r"-(?=[A-Za-z])|$")
+"""Matches where a place may end. A hyphen may be a part of it, or join another word, as in `Europe/Berlin-Zeit`."""
 _ABBREVIATION = re.compile(r"(?<![A-Za-z])[A-Z]{3,4}(?![A-Za-z]|[ _-]?(?i:offset))")
 ABOUT_TIME = re.compile(r"time|zeit|zone|date|clock|\btz\b", re.IGNORECASE)
 _STANDARD_TIME = re.compile(r"(?i:local standard time)|(?<![A-Za-z])LST(?![A-Za-z])")
@@ -115,9 +117,28 @@ def _zone_of_heading(layout: Layout, heading: str, default: str, first: datetime
         offset = -timedelta(minutes=int(bias[1]))
         agreeing = (name for name in (zone, default) if name and first and zone_of(name).utcoffset(first) == offset)
         return next(agreeing, _zone_with(offset))
+    beside = _zone_beside_names(heading)
+    if zone and beside and _seasonal_offsets(beside).isdisjoint(_seasonal_offsets(zone)):
+        # In `Time UTC (site Europe/Berlin)`, the place only says where the logger is.
+        layout.notes.append(
+            f"'{shown(heading)}' names two zones, and its times are read in {beside}. If they are local times, pass "
+            f"--time-zone={zone}"
+        )
+        return beside
     if spelt and spelt.zone == zone and spelt.is_summer is not None and first:
         return _zone_of_season(layout, spelt, default, first)
     return zone or _abbreviated_zone(heading, default, layout.file)
+
+
+def _zone_beside_names(heading: str) -> str:
+    """Return the zone that a heading states with UTC or GMT outside the names of zones, or "" if it states none."""
+    for name in [*_places_in(heading), *(spelt.text for spelt in spelt_zones(heading))]:
+        heading = heading.replace(name, " ")
+    return zone_in(heading) if _UTC_IN_HEADING.search(heading) else ""
+
+
+def _seasonal_offsets(zone: str) -> set[timedelta | None]:
+    return {each.utcoffset() for each in _seasons([datetime.now(zone_of(zone))])}
 
 
 def _zone_of_season(layout: Layout, spelt: SpeltZone, default: str, first: datetime) -> str:
@@ -260,7 +281,8 @@ def _zone_with(offset: timedelta) -> str:
 
 
 def _places_in(text: str) -> list[str]:
-    return [name for name in _PLACE.findall(text) if name in zone_names()]
+    names = (words[: end.start()] for words in _PLACE.findall(text) for end in _END_OF_PLACE.finditer(words))
+    return [name for name in names if name in zone_names()]
 
 
 def _offset_of(found: re.Match[str]) -> timedelta:

@@ -78,8 +78,8 @@ def summarise(survey: ImportProfile) -> Layout:
 
 
 def _notes_on_start(survey: ImportProfile) -> Iterator[str]:
-    """Yield notes if the rows do not all seem to count from the one `start_time`."""
-    reader = survey.reader
+    """Yield notes if the rows do not all seem to count from the one `start_time`, or may be misread."""
+    reader, is_doubtful = survey.reader, _may_have_thousands(survey)
     if reader.later_parts and reader.later_parts.other_start:
         line, start = reader.later_parts.other_start
         yield (
@@ -87,10 +87,24 @@ def _notes_on_start(survey: ImportProfile) -> Iterator[str]:
             f"part has a start of its own, import it separately with --skip-lines {line - 1}"
         )
     elif survey.turns and not reader.layout.has_only_clock:
+        # The option would turn values with decimal commas into strings.
+        advice = "" if is_doubtful else ". If they have thousands separators, as in 1,020, pass --decimal '.'"
         yield (
             f"the elapsed times go back in {counted(survey.turns, 'place')}. If they begin again with each step, pass "
-            "another --time-column. If they have thousands separators, as in 1,020, pass --decimal '.'"
+            f"another --time-column{advice}"
         )
+    if is_doubtful:
+        yield (
+            f"the elapsed time '{survey.unclear_elapsed}' is read as a decimal fraction, like the values. If its comma "
+            "separates thousands, remove these commas from the file"
+        )
+
+
+def _may_have_thousands(survey: ImportProfile) -> bool:
+    """Tell whether elapsed times such as 980 and 1,020 are read as fractions only because the values have commas."""
+    suggestive = kind.HUNDREDS | kind.MAYBE_COMMA
+    is_unclear = survey.elapsed_kinds & (suggestive | kind.SHOWS_MARK[","]) == suggestive
+    return is_unclear and not survey.reader.times.thousands and not survey.reader.layout.decimal
 
 
 def _notes_on_clock_changes(reader: Reader) -> Iterator[str]:
