@@ -163,23 +163,26 @@ class RunCounters:
             cuts[path] = max(cut, cuts.get(path, target.cut))
             if reading is None:
                 continue
-            cause = self._why_rise_is_unknown(target, reading, old_results.get(path))
+            cause = self._why_rise_is_unknown(target, reading, old_results.get(path), is_frozen=reading <= cut)
             if cause is not None:
                 self._note_unknown(cause, call.series.path, reading, reading)
         return cuts
 
-    def _why_rise_is_unknown(self, target: Target, reading: int, old_result: int | None) -> LossCause | None:
+    def _why_rise_is_unknown(
+        self, target: Target, reading: int, old_result: int | None, *, is_frozen: bool
+    ) -> LossCause | None:
         """Return the loss cause if the increase at a counter's first remaining reading is unknown, and otherwise None.
 
         `reading` is the time of that reading, and `old_result` is the time of the last result stored up to the expiry
         time. Nothing is lost if the counter is new, or if a stored result already includes the increase, unless the gap
         since the previous reading was too long for the query. But if the query has HAVING, or results have expired, a
-        counter without an old result may only seem new. A missing result at the reading then gives `FIRST_READING`.
+        counter without an old result may only seem new. That gives `FIRST_READING`, unless the reading has a frozen
+        result, which still includes its increase.
         """
         is_new = not self._has_result(target, reading)
         if old_result is None:
             may_lack_results = self._has_having or target.expiry.of_target != LEAST_TIME
-            return LossCause.FIRST_READING if is_new and may_lack_results else None
+            return LossCause.FIRST_READING if (is_new or not is_frozen) and may_lack_results else None
         rise_gap = self._query.reach.rise_gap
         is_too_far = rise_gap and old_result < self._window_of(reading - self._query.reach.longest_gap)
         return LossCause.READING_EXPIRED if is_new or is_too_far else None

@@ -161,3 +161,19 @@ def test_a_first_reading_is_a_notice_if_earlier_results_may_have_expired_too():
     assert {-2: 10} == scene.rises()
     assert ["notice: root.raw.d.s is new, or its earlier readings have expired and left no result"] == scene.reasons()
     assert [] == scene.problems()
+
+
+@pytest.mark.parametrize(
+    "change", ["DELETE FROM root.raw.d.s WHERE time = {}", "INSERT INTO root.raw.d(time, s) VALUES ({}, 0)"]
+)
+def test_so_is_a_reading_that_becomes_the_first_one_because_the_one_before_it_is_taken_back(change):
+    scene = MeterScene()
+    scene.read({-90: 100, -3: 400, -2: 410})
+    scene.sql(statement(SKIPPING))
+    assert {-2: 10} == scene.rises()
+    for database in ("root.raw", "root.used"):
+        scene.sql(f"SET TTL TO {database} 60d")
+    scene.sql("ALTER CQ used CLEAR LOSSES")
+    scene.sql(change.format(scene.day(-3)))
+    assert {} == scene.rises()
+    assert ["notice: root.raw.d.s is new, or its earlier readings have expired and left no result"] == scene.reasons()
