@@ -23,6 +23,7 @@ def test_every_function_is_there():
 )
 def test_the_queries_have_the_same_answers_in_both_dialects(page, database, tmp_path):
     # The guide goes on with standard SQL, and with grants, which have another form in each dialect.
+    # A block marked `current` shows where the dialects differ, so it is left out.
     examples = takewhile(lambda example: "postgres" not in example.options, examples_of(page))
     statements = [line for example in examples if not example.options for line in example.code.splitlines()]
     answers = {}
