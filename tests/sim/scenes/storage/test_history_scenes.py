@@ -6,6 +6,7 @@ import pytest
 
 from iotdb_cluster.cluster.controllers.repairs import history_checks
 from iotdb_cluster.storage.timeseries.history.checksums import PeriodChecksums
+from iotdb_cluster.types.formats import FORMAT_2
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.plans import InsertPlan
 from tests.sim.cluster.history_scene import DATABASE, DAY_MS, DEVICES, HistoryScene
@@ -38,6 +39,21 @@ def test_a_node_that_returns_fetches_what_it_has_missed():
         scene.compare_all_replicas()
     assert 0 < served.bytes < scene.bytes_at(scene.nodes[1]) / 2
     scene.check_everything()
+
+
+def test_so_it_does_from_a_leader_whose_meta_log_does_not_name_the_format_yet(monkeypatch):
+    """After a start, a data group may elect its leader before the meta group has applied any entry."""
+    scene = with_history(text_bytes=2_000)
+    returning, *others = scene.nodes
+    scene.crash(returning)
+    scene.write_until_the_log_is_dropped()
+    for node in others:
+        for member in scene.replicas_at(node):
+            monkeypatch.setattr(member, "_hooks", replace(member._hooks, cluster_format=lambda: FORMAT_2))
+    with scene.counting_reads() as served:
+        returning.start()
+        scene.compare_all_replicas()
+    assert 0 < served.bytes < scene.bytes_at(others[0]) / 4
 
 
 @pytest.mark.long
