@@ -112,7 +112,7 @@ replica_num: 1
 # Close readers and queries after this time without a fetch.
 #reader_idle_ms: 300000
 
-# Maximum time for a statement, or for fetching more rows.
+# Maximum time for a statement. For a query, the time starts again with each fetch of rows.
 #query_timeout_ms: 60000
 
 # A query that needs more memory fails. The default is lower with less than 4 GB of memory.
@@ -303,8 +303,9 @@ replica_num: 1
 # is off. 0: 20000 in memory, and any number on disk.
 #log_keep_entries: 0
 
-# Maximum size of the applied log entries that each group keeps for followers that are slow or off. 0: 32 in
-# memory, and on disk up to the size of the group's data files while there is room.
+# Maximum size of the applied log entries that each group keeps for followers that are slow or off. With 0,
+# the limit is the size of the group's data files, but at least 32 MB, and only 32 MB stay in memory. A disk
+# with little free space keeps less.
 #log_keep_mb: 0
 
 # Additional log that a group keeps while a follower copies a snapshot.

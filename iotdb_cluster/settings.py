@@ -315,7 +315,9 @@ class Settings:
     reader_idle_ms: int = CLIENTS.setting(
         300_000, "Close readers and queries after this time without a fetch.", TIME_MS
     )
-    query_timeout_ms: int = CLIENTS.setting(60_000, "Maximum time for a statement, or for fetching more rows.", TIME_MS)
+    query_timeout_ms: int = CLIENTS.setting(
+        60_000, "Maximum time for a statement. For a query, the time starts again with each fetch of rows.", TIME_MS
+    )
     query_memory_limit_mb: int = CLIENTS.setting(
         256, "A query that needs more memory fails. The default is lower with less than 4 GB of memory.", SIZE_MB
     )
@@ -511,7 +513,8 @@ class Settings:
     log_keep_mb: int = STORAGE.setting(
         0,
         "Maximum size of the applied log entries that each group keeps for followers that are slow or off. "
-        f"0: {LOG_MEMORY_MB} in memory, and on disk up to the size of the group's data files while there is room.",
+        f"With 0, the limit is the size of the group's data files, but at least {LOG_MEMORY_MB} MB, and only "
+        f"{LOG_MEMORY_MB} MB stay in memory. A disk with little free space keeps less.",
         _between(0, 1_048_576),
     )
     catch_up_keep_mb: int = STORAGE.setting(
