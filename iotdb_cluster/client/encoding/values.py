@@ -44,7 +44,8 @@ def text_of(value: object) -> str:
         formatter = _FORMATTERS.get(type(value))
     if formatter is None:
         raise ValueRefused(
-            f"{value!r:.80} is a {type(value).__name__}, which rows cannot hold: decode it, or use insert_tablet"
+            f"{value!r:.80} is a {type(value).__name__}, which rows cannot hold: decode it, or pass it to "
+            "insert_tablet in a table, such as a dict of columns"
         )
     return formatter(value)
 
