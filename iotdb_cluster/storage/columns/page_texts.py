@@ -41,7 +41,7 @@ class TextCollector:
 
     def keep_first(self, count: int) -> None:
         """Drop all rows but the first ones, and free their strings."""
-        used, codes = _renumbered(np.append(0, self._codes[:count]), self._string_count)
+        used, codes = _renumbered(np.append(np.int32(0), self._codes[:count]), self._string_count)
         starts = list(accumulate(map(len, self._parts), initial=0))
         bounds = pairwise(used.searchsorted(starts).tolist())
         self._parts = [
