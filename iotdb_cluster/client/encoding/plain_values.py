@@ -5,6 +5,7 @@ exception is in `plain_scalar`.
 """
 
 import math
+from contextlib import suppress
 from datetime import date, datetime, time, timedelta
 from decimal import Decimal
 from numbers import Number
@@ -123,12 +124,14 @@ def in_plain_unit(times: np.ndarray) -> np.ndarray:
     """
     unit, _ = np.datetime_data(times.dtype)
     plain = {"Y": "D", "M": "D", "W": "D", "h": "s", "m": "s", "generic": "s", "ps": "ns", "fs": "ns", "as": "ns"}
-    converted = times.astype(f"datetime64[{plain.get(unit, unit)}]", copy=False)
-    # numpy does not report an overflow.
-    is_exact = converted.dtype == times.dtype or unit in ("generic", "ps", "fs", "as")
-    if not is_exact and not np.array_equal(converted.astype(times.dtype), times, equal_nan=True):
-        raise ValueRefused(f"some times of type {times.dtype} do not fit into {converted.dtype}")
-    return converted
+    wanted = np.dtype(f"datetime64[{plain.get(unit, unit)}]")
+    is_exact = wanted == times.dtype or unit in ("generic", "ps", "fs", "as")
+    # Only the newer releases of numpy report an overflow. With the others, it shows on the way back.
+    with suppress(OverflowError):
+        converted = times.astype(wanted, copy=False)
+        if is_exact or np.array_equal(converted.astype(times.dtype), times, equal_nan=True):
+            return converted
+    raise ValueRefused(f"some times of type {times.dtype} do not fit into {wanted}")
 
 
 def _date_of_numpy(value: np.datetime64) -> date:
