@@ -7,6 +7,7 @@ from contextlib import ExitStack
 
 import pytest
 
+from iotdb_cluster.types.formats import NEWEST_FORMAT
 from tests.certificates import issued
 from tests.ports import own_network
 from tests.process.conftest import wait_for
@@ -16,7 +17,7 @@ from tests.project.mail_server import mail_server
 from tests.project.pages import GUIDE, NODE, PROJECT, Reader, blocks_in, examples_of, missing_line
 from tests.project.plant import Machine
 from tests.project.tagged_examples import tagged_examples
-from tests.upgrade.releases import COMMITS, Release
+from tests.upgrade.releases import Release
 
 pytestmark = pytest.mark.process
 
@@ -99,7 +100,7 @@ def test_an_email_arrives_when_a_node_stops(machines, mails):
 def test_an_upgrade_is_undone_before_and_after_the_switch_of_the_format(machines, tmp_path):
     *nodes, _ = machines
     first = nodes[0]
-    old_format = max(COMMITS)
+    old_format = NEWEST_FORMAT - 1
     old = Release.unpacked(old_format, tmp_path).tree
     for node in nodes:
         node.release = old
