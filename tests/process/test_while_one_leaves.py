@@ -8,6 +8,7 @@ from tests.nodes.rig import LoggedIn, said, stock, stranger
 from tests.process.clusters import GROUPS, address, has_settled, log_of, report_of
 from tests.process.conftest import wait_for
 from tests.process.moving import leader_of, moving_groups, random_points, written
+from tests.process.test_failures_in_replacements import spawn_successor
 
 pytestmark = [pytest.mark.process, pytest.mark.long]
 
@@ -74,8 +75,9 @@ def test_a_dead_node_is_replaced_although_a_removal_waits_for_it(cluster_of, run
     asked = run_command("remove", address(leaving), "--meta", address(others[0]), "--no-wait")
     assert 3 == asked.returncode, asked.stdout + asked.stderr
     wait_for(lambda: is_leaving(leaving), "it knows that it leaves")
-    new = cluster.add_node()
-    wait_for(lambda: report_of(new), "the new node runs")
+    new = cluster.prepare_node()
+    cluster.nodes.append(new)
+    spawn_successor(new, old)
 
     done = run_command("replace", str(old), "-c", str(new.directory / "conf"), "--timeout", "150")
 
