@@ -103,6 +103,8 @@ def test_a_successor_that_dies_is_noticed_and_can_be_removed_or_started_again(ma
 
     abandoned = abandon_successor()
     shutil.rmtree(spare.data)
+    # If it died while a peer was calling it back, that peer reports a possible clone for ten seconds instead.
+    wait_for(lambda: "is refused by" not in first.problems()["node_silent"], "the advice for a silent node", 30)
     (removal,) = advised_commands(first.problems()["node_silent"])
     assert [removal] == advised_commands(spare.run("replace", str(abandoned), status=1))
     first.run(*removal.split())
