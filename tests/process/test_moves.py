@@ -18,7 +18,6 @@ from tests.process.moving import (
     copying,
     groups_that_will_move,
     leader_of,
-    moves_at,
     moving_groups,
     random_points,
     reports_of,
@@ -95,11 +94,12 @@ def test_moves_end_when_coordinator_or_target_leader_or_source_leader_is_killed_
         return source, target
 
     source, _ = write_what_will_move()
-    kill_in_a_copy(cluster, leader_of(cluster, None), source, at=cluster.add_node())
+    cluster.add_node()
+    kill_in_a_copy(cluster, leader_of(cluster, None), source)
     settle(cluster, 4, rows)
     source, _ = write_what_will_move()
     added = cluster.add_node()
-    kill_in_a_copy(cluster, leader_of(cluster, source), source, at=added)
+    kill_in_a_copy(cluster, leader_of(cluster, source), source)
     settle(cluster, 5, rows)
     leaving = next(node for node in (added, cluster.nodes[3]) if node is not leader_of(cluster, None))
     source, target = write_what_will_move(without=identifier_of(leaving))
@@ -108,7 +108,7 @@ def test_moves_end_when_coordinator_or_target_leader_or_source_leader_is_killed_
     taking = leader_of(cluster, target)
     asked = run_command("remove", address(leaving), "--meta", address(cluster.nodes[0]), "--no-wait")
     assert 3 == asked.returncode, asked.stdout + asked.stderr
-    kill_in_a_copy(cluster, taking, source, at=taking)
+    kill_in_a_copy(cluster, taking, source)
     assert 0 == leaving.process.wait(120)
     cluster.nodes.remove(leaving)
     settle(cluster, 4, rows)
@@ -128,12 +128,15 @@ def is_led_by_its_header(cluster, header):
     return leader is not None and identifier_of(leader) == header
 
 
-def kill_in_a_copy(cluster, victim, source, *, at):
-    """Kill a node while another copies from a source, and start it again when that move is over without it."""
+def kill_in_a_copy(cluster, victim, source):
+    """Kill a node while a move from a source is being copied, and start it again when that move is over without it.
+
+    Most members of the target only link their own files, so a report seldom shows a copy that is half done.
+    """
     found = []
 
     def is_known():
-        found[:] = [move for move in moves_at(at) if move.source == source]
+        found[:] = [move for move in report_of(victim).moves if (move.source, move.state) == (source, "copying")]
         return found
 
     wait_for(is_known, "a move in the middle of its copy")
