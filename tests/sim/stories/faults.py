@@ -162,6 +162,8 @@ class WrongValue(_ReplicaFault):
         time = min(needed(series.points), key=lambda time: abs(time - time_of(self.tick)))
         others = list(self._replicas_of(run, self.series))
         wrong = others.pop(self.node % len(others))
+        # A leader that has missed the end of a snapshot sends another, which would spread a value that nobody knows of.
+        cluster.wait_until(lambda: all(map(_knows_its_followers_level, cluster.replicas())), "a snapshot is still due")
         plant_wrong_value(cluster, wrong, series.device, series.measurement, time, _other_than(series.points[time]))
         cluster.with_wrong_values.add(wrong)
         cluster.execute("FLUSH")
@@ -196,6 +198,11 @@ def _overwrite(run, points, literal_of):
     for series, time in points:
         literal = literal_of(series.points[time])
         run.cluster.execute(f"INSERT INTO {series.device}(time, {series.measurement}) VALUES ({time}, {literal})")
+
+
+def _knows_its_followers_level(member):
+    raft = member.raft
+    return not raft.is_leader or all(peer.match_index == raft.last_id.index for peer in raft.progress.values())
 
 
 def _is_outvoted(node):
