@@ -66,8 +66,7 @@ class _Site(Site):
     def _settings(self, number):
         timing = {"heartbeat_interval_ms": 1_000, "election_timeout_min_ms": 3_000, "election_timeout_max_ms": 4_000}
         limits = {"leader_stall_timeout_ms": 20_000, "write_deadline_ms": 60_000, "fetch_size": 10_000}
-        # Each replica has its own caches, so the work would otherwise depend on who wins the election after a jump.
-        return replace(super()._settings(number), **timing, **limits, avoid_leading=number > 1)
+        return replace(super()._settings(number), **timing, **limits)
 
     def boot(self):
         self.hardware.store_settings = SETTINGS if self.knobs.nodes == REPLICAS else StoreSettings()
