@@ -103,8 +103,8 @@ class Recovery:
                         site.put_volume_back(site.at(member.ip))
                     site.start(site.at(member.ip))
             case Action.ACCEPT_REPLACEMENT:
-                member = next(node for node in site.newest_state().nodes if site.can_start(node))
-                site.attempt("ACCEPT REPLACEMENT", site.at(member.ip))
+                machines = (site.at(node.ip) for node in site.newest_state().nodes if site.can_start(node))
+                site.attempt("ACCEPT REPLACEMENT", next(each for each in machines if each.is_alive))
             case Action.REMOVE:
                 self._run_commands(step, advised_commands(step.words)[:1], None)
             case Action.REPLACE:
