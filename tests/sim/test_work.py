@@ -17,8 +17,11 @@ from tests.sim.cluster.two_sites import SOURCE
 pytestmark = pytest.mark.long
 
 HISTORY_DAYS = 16
-DAYS = 8
-"""The counted days are two spans, with a sweep and a check of all files."""
+DAYS = 12
+"""The counted days are three spans, with a sweep and a check of all files.
+
+A job may fall on either side of the last day. With fewer days, one compaction would exceed the margin of a quarter.
+"""
 
 DAY_VALUES = DAY_POINTS * 3 // 2
 """A row has a timestamp and two points."""
@@ -40,11 +43,12 @@ DAILY_LIMITS = {
         "publish": 2 * TOUCHED_DAYS,
     },
     "written": {
-        "flushes": 2.5 * REPLICAS,
-        "compaction": 1.5 * REPLICAS,
-        "ordering": 1 * REPLICAS,
+        "flushes": 1.1 * REPLICAS,
+        "compaction": 1 * REPLICAS,
+        "ordering": 0.75 * REPLICAS,
         "checksums": 0.1 * REPLICAS,
         "summaries": 0.5 * REPLICAS,
+        "catalog": 2 * REPLICAS,
     },
     "sent": {"others": 2, "replication": 45, "pipe": 6, "backup": 1 + SPAN_DAYS, "publish": 1.5 * TOUCHED_DAYS},
 }
@@ -59,7 +63,10 @@ SWEPT_DAYS = 4
 """Each day, a pipe compares so many days of older points. It comes round in a short history, and finds them cached."""
 
 LISTED_BYTES = 600
-"""Backups, `publish` and comparisons list all files or periods. A day may send so much for each file."""
+"""Backups, `publish` and comparisons list all files or periods, and a sweep rewrites the pages of the catalog.
+
+A day may send or write so much for each file.
+"""
 
 
 @cache
@@ -114,7 +121,7 @@ def test_ten_times_the_history_adds_nothing_but_longer_lists(measure, kind):
     """The margin is for the moments at which jobs and expiries meet, which differ between any two runs."""
     young, old = weeks_after(HISTORY_DAYS), weeks_after(10 * HISTORY_DAYS)
     more_files = (len(old.files) - len(young.files)) / REPLICAS
-    lists = more_files * LISTED_BYTES / DAY_BYTES if measure == "sent" else 0
+    lists = more_files * LISTED_BYTES / DAY_BYTES if measure == "sent" or kind == "catalog" else 0
     swept = SWEPT_DAYS if (measure, kind) == ("decoded", "pipe") else 0
     assert daily(old, measure).keys() == daily(young, measure).keys()
     assert daily(old, measure)[kind] <= 1.25 * daily(young, measure)[kind] + lists + swept

@@ -7,6 +7,8 @@ from dataclasses import dataclass, field
 from functools import cache
 from unittest.mock import patch
 
+from iotdb_cluster.storage.timeseries.parquet.catalog import PAGE_PREFIX
+from iotdb_cluster.storage.timeseries.parquet.manifest import MANIFEST_FILE
 from iotdb_cluster.storage.timeseries.parquet.reader import FileReader
 from tests.sim.cluster.network import Network
 from tests.sim.disk import SimDisk
@@ -33,7 +35,7 @@ class Work:
     decoded: Counter = field(default_factory=Counter)
     """The values that were decoded from data files. Timestamps count, too."""
     written: Counter = field(default_factory=Counter)
-    """The bytes that were written into the directories of stores. The log is left out."""
+    """The bytes that were written into the directories of stores. The log is left out, and the catalog is a kind."""
     sent: Counter = field(default_factory=Counter)
     """The bytes of all messages."""
 
@@ -65,7 +67,7 @@ class WorkMeter:
 
         def counted_write(disk, path, file, data):
             if disk in disks and path.startswith("data/"):
-                work.written[self._kind()] += len(data)
+                work.written["catalog" if _is_of_catalog(path) else self._kind()] += len(data)
             write_into(disk, path, file, data)
 
         def counted_send(network, source, target, *arguments, **options):
@@ -88,6 +90,10 @@ class WorkMeter:
             kinds.add(_kind_of(frame.f_code.co_filename))
             frame = frame.f_back
         return next((kind for kind in reversed(KINDS.values()) if kind in kinds), self._command)
+
+
+def _is_of_catalog(path):
+    return path.rpartition("/")[2].startswith((MANIFEST_FILE, PAGE_PREFIX))
 
 
 @cache
