@@ -236,6 +236,8 @@ def rows(month=1):
         ("Time (UTC+5.45)", "04:15", "04:15"),
         ("Time (UTC+5.75)", "04:15", "04:15"),
         ("Time GMT-5:0", "15:00", "15:00"),
+        ("Time (UTC+2:00.0)", "08:00", "08:00"),
+        ("Time (EET offset)", "08:00", "08:00"),
         ("Time [-03:00]", "13:00", "13:00"),
         ("Time (Etc/GMT+5)", "15:00", "15:00"),
         ("Time (US/Eastern)", "15:00", "14:00"),
@@ -293,6 +295,13 @@ def test_standard_time_holds_all_year_on_a_machine_that_keeps_it(read):
 def test_a_column_of_offsets_does_not_state_utc(read, zone):
     notes = read(f"time,UTC offset\n{rows()}", zone=zone).notes
     assert (True, False) == ("says 'UTC offset'" in notes, "probably" in notes)
+
+
+@pytest.mark.parametrize("zone", ["UTC", BERLIN])
+@pytest.mark.parametrize("stated", ["UTC+2:7", "GMT-5:00:01", "UTC + 123456"])
+def test_an_offset_that_is_not_understood_does_not_state_utc(read, stated, zone):
+    notes = read(f"Time ({stated}),level\n{rows()}", zone=zone).notes
+    assert f"says '{stated}', but its times are read in {zone}" in notes
 
 
 def test_a_name_above_the_table_must_agree(read):

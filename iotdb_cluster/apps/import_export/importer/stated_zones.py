@@ -37,14 +37,15 @@ SECONDS = range(-2_000_000_000, 7_000_000_000)
 
 _AMOUNT = (
     r"(?P<sign>[-+−–]?) ?(?P<hours>\d\d?)"
-    r"(?:(?::?|\.(?=30|45))(?P<minutes>\d\d)(?::00)?|:0|(?:\.|,(?=7?5[)\]]))(?P<fraction>\d+))?(?![.:]?\d)"
+    r"(?:(?::?|\.(?=30|45))(?P<minutes>\d\d)(?::00)?(?:\.0+)?|:0|(?:\.|,(?=7?5[)\]]))(?P<fraction>\d+))?(?![.:]?\d)"
 )
 """Matches an offset. No zone is 5.3 or 5.45 hours from UTC, so 5.30 and 5.45 have minutes, unlike 5.5 and 5,75."""
 _LABELLED_OFFSET = re.compile(
     rf"(?:(?:utc|gmt|time[ _-]?zone)[ _-]?offset|time[ _-]?offset(?=\W*\d\d?:\d\d))(?: \(\w+\))?[ :=,;\t\"]*{_AMOUNT}",
     re.IGNORECASE,
 )
-_AFTER_UTC = rf"(?![A-Za-z]|[ _-]?(?i:offset))(?: ?(?=[-+−–]){_AMOUNT}(?P<places>\) \w)?)?"
+_AFTER_UTC = rf"(?![A-Za-z]|[ _-]?(?i:offset))(?: ?(?=[-+−–]){_AMOUNT}(?P<places>\) \w)?|(?! ?[-+−–] ?\d))"
+"""Matches an offset or nothing. Before a signed number that is no offset, UTC does not state the zone."""
 _UTC = re.compile(rf"(?<![A-Za-z])(?:UTC|GMT|utc|UT(?=\))|(?i:universal time)){_AFTER_UTC}")
 _ONLY_OFFSET = re.compile(r"(?:UTC|GMT)(?: ?[-+−] ?\d\d?(?::?\d\d)?)?|[-+]\d\d:?\d\d", re.IGNORECASE)
 _UTC_IN_HEADING = re.compile(rf"(?<![a-z])(?:UTC|GMT|Zulu){_AFTER_UTC}", re.IGNORECASE)
@@ -56,7 +57,8 @@ _WINDOWS_BIAS = re.compile(r"\(PDH-[CT]SV [\d.]+\) \(.*\)\((-?[0-7]?\d?\d)\)")
 _PLACE = re.compile(r"(?:US|[A-Z][a-z]+)/[A-Za-z_/]+(?:-[A-Za-z]+)*(?:(?<=GMT)[-+]\d+)?")
 _END_OF_PLACE = re.compile(r"-(?=[A-Za-z])|$")
 """Matches where a place may end. A hyphen may be a part of it, or join another word, as in `Europe/Berlin-Zeit`."""
-_ABBREVIATION = re.compile(r"(?<![A-Za-z])[A-Z]{3,4}(?![A-Za-z]|[ _-]?(?i:offset))")
+_ABBREVIATION = re.compile(r"(?<![A-Za-z])(?!UTC|GMT)[A-Z]{3,4}(?![A-Za-z])")
+"""Matches the abbreviation of a zone other than UTC, which may have an offset and so has patterns of its own."""
 ABOUT_TIME = re.compile(r"time|zeit|zone|date|clock|\btz\b", re.IGNORECASE)
 _STANDARD_TIME = re.compile(r"(?i:local standard time)|(?<![A-Za-z])LST(?![A-Za-z])")
 _ZONE_OF_TIMESTAMP = re.compile(rf"\d:\d\d(?:\.\d+)? ?(?:[AP]M )?\(?(?:{SPELT_OUT}|[A-Z]{{3,4}}(?: ?[-+][\d:]+)?)")
