@@ -3,6 +3,7 @@
 from dataclasses import dataclass
 from functools import partial
 
+from iotdb_cluster.cluster.datagroup.room import CHECK_INTERVAL_MS, REPORT_VALID_MS
 from iotdb_cluster.storage.timeseries.history.periods import periods_of
 from iotdb_cluster.types.disk_floors import DiskFloors
 from iotdb_cluster.types.formats import NEWEST_FORMAT
@@ -139,6 +140,9 @@ class TurnOffAndFill(background.TurnOff):
             cluster.kill(victim, power_loss=True)
             victim.start()
         cluster.run_to_the_moment(lambda: not is_incomplete(), 10_000)
+        cluster.make_room()
+        # Writes resume only after the node's next check of its disk, and once its last report to a leader has expired.
+        cluster.run_ms(CHECK_INTERVAL_MS + REPORT_VALID_MS)
 
 
 @dataclass(frozen=True)

@@ -5,8 +5,9 @@
 
 import pytest
 
-from tests.sim.stories.background import Flush, MergeAll
+from tests.sim.stories.background import Flush, MergeAll, TurnOff
 from tests.sim.stories.changes import Delete, DeleteSeries, SetTtl, Widen
+from tests.sim.stories.faults import TurnOffAndFill
 from tests.sim.stories.questions import Points, Tags
 from tests.sim.stories.rest import ComeToRest
 from tests.sim.stories.run import check
@@ -100,4 +101,13 @@ def test_a_node_comes_to_rest_while_a_ttl_advances_in_a_file():
         Flush(),
         SetTtl("root.a", 1),
         ComeToRest(),
+    )
+
+
+def test_a_node_whose_disk_was_full_takes_writes_once_the_cluster_has_healed():
+    check(
+        Setup(seed=60, nodes=3, replicas=3),
+        TurnOffAndFill(node=1),
+        TurnOff(),
+        Write("root.b", ("d",), ("s TEXT",), (32,)),
     )
