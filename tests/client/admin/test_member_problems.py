@@ -1,16 +1,21 @@
 """The problems of names, refused members, clones, and learners."""
 
+from functools import partial
 from io import StringIO
 
 import pytest
 from rich.console import Console
 
 from iotdb_cluster.cli.status_overview import show_overview
+from iotdb_cluster.client.admin.health.advice import advice_for
+from iotdb_cluster.client.admin.health.steps import Action
+from iotdb_cluster.client.admin.health.survey import HealthSurvey
 from iotdb_cluster.client.admin.status import merge_reports
 from iotdb_cluster.types.helpers.sizes import MIB
+from iotdb_cluster.types.identity import Node
 from iotdb_cluster.types.status.report import MoveReport, Report, SnapshotReport
 from tests.client.admin.test_problems import STRANGER, THIRD, assert_only, over_time, problems
-from tests.client.reports import NODES, at, blind, group, healthy, report
+from tests.client.reports import HEADERS, NODES, at, blind, group, healthy, report
 
 LEARNING = {"members": (1, 2), "learners": (3,)}
 NO_NAME = ("the look-up of db2 has failed",)
@@ -168,6 +173,31 @@ def test_a_leaving_node_is_told_to_rejoin_only_if_no_group_needs_it(running, com
     changes = {"states": {3: "leaving", 77: "learner"}, "slots": {1: 1, 2: 1, 3: 1, 77: 0}, **SUCCEEDED}
     found = problems(*(healthy(me, **changes) for me in (*running, 3)))
     assert f"'iotdb-cluster {command}'" in silence_of(77, found)
+
+
+def test_a_leaving_node_is_not_told_to_rejoin_before_another_member_knows_the_cluster():
+    changes = {"states": {3: "leaving", 77: "learner"}, "slots": {1: 1, 2: 1, 3: 1, 77: 0}, **SUCCEEDED}
+    starting = [blind(me, *(group(header, None, me) for header in HEADERS)) for me in (1, 2)]
+    found = problems(*starting, healthy(3, **changes))
+    assert "Wait until the other nodes have elected a leader" in silence_of(77, found)
+    assert not any("rejoin" in each.message for each in found)
+
+
+@pytest.mark.parametrize(("lost", "state"), [(4, "voter"), (5, "leaving")])
+@pytest.mark.parametrize("is_moving", [False, True])
+def test_a_group_without_slots_needs_a_majority_only_until_its_moves_are_over(lost, state, is_moving):
+    members = tuple(Node("127.0.0.1", 9000 + number, number, 40_000 + number) for number in range(1, 8))
+    changes = {
+        "members": members,
+        "states": {4: state},
+        "slots": {1: 1, 2: 1, 3: 1, 4: 0},
+        "moves": (MoveReport(9, 1, 4, 100, "given up"),) * is_moving,
+    }
+    meta = partial(group, None, 1, members=tuple(range(1, 8)))
+    reports = [healthy(me, meta(me), **changes) for me in (2, 3)]
+    reports += [report(1, meta(me), node=members[me - 1], **changes) for me in (6, 7)]
+    survey = HealthSurvey([healthy(1, meta(1), group(4, None, 1, members=(1, 4, 5)), **changes), *reports])
+    assert (Action.RESCUE if is_moving else Action.REMOVE) is advice_for(survey, members[lost - 1]).if_lost.action
 
 
 def test_a_voter_whose_request_for_a_removal_is_refused_is_shown():

@@ -146,7 +146,7 @@ def _for_silent(survey: HealthSurvey, member: Node) -> Advice:
             return Advice(tuple(situation), steps.wait("see 'node_joining_or_leaving'"))
         return Advice(tuple(situation), steps.wait("the old one can be removed once the new one is added"))
     if occupant is not None and not survey.is_arriving(member) and _may_rejoin(survey, occupant):
-        return Advice(tuple(situation), steps.rejoin(occupant))
+        return Advice(tuple(situation), _rejoin_step(survey, occupant))
     if successor is not None or occupant is not None:
         return Advice(tuple(situation), _step_without(survey, member))
     start = steps.start([member], "start it again, or check the network")
@@ -157,6 +157,13 @@ def _may_rejoin(survey: HealthSurvey, node: Node) -> bool:
     """Tell whether a node is leaving, and can be stopped for a `rejoin` without costing a group its majority."""
     is_needed = group_that_needs([node.identifier], survey.newest, survey.reports.values()) is not None
     return survey.is_leaving(node) and not is_needed
+
+
+def _rejoin_step(survey: HealthSurvey, node: Node) -> Step:
+    """`rejoin` learns the cluster from another member. One that has just started may not know it before an election."""
+    if all(report.blind for report in survey.reports.values() if report.node != node):
+        return steps.wait("wait until the other nodes have elected a leader")
+    return steps.rejoin(node)
 
 
 def _step_without(survey: HealthSurvey, lost: Node) -> Step:
@@ -281,13 +288,17 @@ def missing_majority(survey: HealthSurvey, member: Node) -> MissingMajority | No
     # A node that refuses this tool may well respond to the others.
     refusing = {each.identifier for each in survey.silent if survey.refusals.get(each.meta_address)}
     live = survey.reports.keys() | refusing
-    for group in survey.needed_groups:
+    moving = {header for move in survey.newest.moves for header in (move.source, move.target)}
+    lasting = {group.header for group in survey.needed_groups}
+    if not survey.newest.slots.get(node):
+        lasting.discard(node)
+    # A group that ends gets no new members, but it needs a majority to finish its moves.
+    for group in [group for header, group in survey.groups.items() if header in lasting | moving]:
         memberships = group.voter_sets
         if group.header is not None:
-            ends_with_node = group.header == node and not survey.newest.slots.get(node)
-            if ends_with_node or not any(node in voters for voters in memberships):
+            if not any(node in voters for voters in memberships):
                 continue
-            if len(others) >= replica_num:
+            if group.header in lasting and len(others) >= replica_num:
                 memberships.append(identifiers_from(others, group.header, replica_num))
         for voters in memberships:
             if 2 * len(live.intersection(voters)) <= len(voters):
