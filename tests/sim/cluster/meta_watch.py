@@ -25,6 +25,7 @@ class MetaWatch:
         self._states: dict[LogIndex, bytes] = {}
         self._tables: dict[LogIndex, PartitionTable] = {}
         self._seen_joining: set[NodeId] = set()
+        self._started_without_order: set[NodeId] = set()
         self._replacing: set[NodeId] = set()
         """The nodes that have joined a cluster of format 11 with the order to remove their predecessors."""
         self._votes_to_swap: dict[NodeId, tuple[LogIndex, frozenset[NodeId]]] = {}
@@ -34,6 +35,8 @@ class MetaWatch:
         """Look at this member's state from now on. `removes_replaced` is the order with which its node was started."""
         is_new = not member.state.is_bootstrapped and not member.raft.log.last_index
         after_apply = member.after_apply
+        if not removes_replaced:
+            self._started_without_order.add(member.raft.me)
 
         def watched() -> None:
             if is_new and removes_replaced:
@@ -44,11 +47,15 @@ class MetaWatch:
         vars(member)["after_apply"] = watched
 
     def _note_successor(self, node: NodeId, state: MetaState) -> None:
-        """Only the first state with the node counts, because the cluster may be upgraded while the node joins."""
+        """Only the first state with the node counts, because the cluster may be upgraded while the node joins.
+
+        If an earlier start of the node had no order, the cluster may have added it then. Its record tells which it was.
+        """
         if node in self._seen_joining or state.roster is None or not state.roster.is_joining(node):
             return
         self._seen_joining.add(node)
-        if supports(state.format, Feature.TAKEOVERS):
+        is_plain_addition = node in self._started_without_order and node not in state.successions.successors
+        if supports(state.format, Feature.TAKEOVERS) and not is_plain_addition:
             self._replacing.add(node)
 
     def look_at(self, member: MetaGroupMember) -> None:
