@@ -1,6 +1,7 @@
 """Nodes on small file systems, which another program fills to the last byte. Mounting them needs root."""
 
 import shutil
+import signal
 import subprocess
 import time
 from itertools import product
@@ -88,6 +89,20 @@ def rows_of(session):
     return sum(sum(row) for row in session.query("SELECT count(s0) FROM root.plant.**"))
 
 
+def fill_again(cluster):
+    """Take the space that the nodes have freed so far.
+
+    Each node is suspended meanwhile. Otherwise, it would give up more ballast for each refused write, the filling would
+    take that too, and chance would decide whether enough is left to rewrite a file.
+    """
+    for node in cluster.nodes:
+        node.process.send_signal(signal.SIGSTOP)
+        try:
+            fill(node.directory)
+        finally:
+            node.process.send_signal(signal.SIGCONT)
+
+
 REMEDIES = {
     "drop": ("DROP DATABASE root.plant", 0),
     "series": ("DELETE TIMESERIES root.plant.press.b.*", DAYS),
@@ -117,8 +132,7 @@ def test_with_0_bytes_free_nodes_start_answer_and_get_their_space_back(plant, ru
     cluster.wait_until_ready()
 
     with session_of(cluster) as session:
-        for node in cluster.nodes:
-            fill(node.directory)
+        fill_again(cluster)
         assert 2 * DAYS * ROWS_A_DAY == rows_of(session)
         port = report_of(first).pg_port
         with psycopg.connect(host=first.ip, port=port, user="root", password="root", dbname="plant") as connection:
@@ -128,8 +142,7 @@ def test_with_0_bytes_free_nodes_start_answer_and_get_their_space_back(plant, ru
         backup = run_command("backup", str(tmp_path / "backup"), "--node", f"{first.ip}:{first.client_port}")
         assert 0 == backup.returncode, backup.stderr
 
-        for node in cluster.nodes:
-            fill(node.directory)
+        fill_again(cluster)
         session.execute(remedy.format(begin=begin))
         wait_for(lambda: not any(report_of(node).is_disk_full for node in cluster.nodes), "all nodes have room", 60)
         wait_for(lambda: takes_writes(session), "writes resume")
