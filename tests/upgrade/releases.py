@@ -30,7 +30,7 @@ COMMITS = {
     9: "08377f7f",
     10: "628aa2e3",
     11: "5cfbe184",
-    12: "302dc929",
+    12: "7ee0386d",
 }
 """The last release of each format. A new format adds its commit, then runs `make_fixtures`.
 
