@@ -2,6 +2,7 @@
 
 import os
 import shutil
+import signal
 import subprocess
 from contextlib import ExitStack, contextmanager
 
@@ -87,3 +88,16 @@ def fill(directory, name=OTHER_FILE):
                 if error.errno not in NO_SPACE:
                     raise
             os.fsync(file.fileno())
+
+
+def fill_while_suspended(node):
+    """Take the space that is free on the disk of a running node, and leave the node its ballast.
+
+    A node that ran meanwhile would give up ballast for each refused write, and `fill` would take that, too. Chance
+    would then decide whether enough is left to rewrite a file.
+    """
+    node.process.send_signal(signal.SIGSTOP)
+    try:
+        fill(node.directory)
+    finally:
+        node.process.send_signal(signal.SIGCONT)

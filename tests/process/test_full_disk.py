@@ -1,7 +1,6 @@
 """Nodes on small file systems, which another program fills to the last byte. Mounting them needs root."""
 
 import shutil
-import signal
 import subprocess
 import time
 from itertools import product
@@ -19,7 +18,7 @@ from iotdb_cluster.system.ballast import BALLAST_DIRECTORY
 from iotdb_cluster.types.helpers.sizes import MIB
 from tests.process.clusters import address, report_of
 from tests.process.conftest import wait_for
-from tests.process.small_disks import OTHER_FILE, fill, running_on_small_disks, set_quota
+from tests.process.small_disks import OTHER_FILE, fill, fill_while_suspended, running_on_small_disks, set_quota
 from tests.project.followers import Followers, points_below
 
 pytestmark = [pytest.mark.process, pytest.mark.long]
@@ -89,20 +88,6 @@ def rows_of(session):
     return sum(sum(row) for row in session.query("SELECT count(s0) FROM root.plant.**"))
 
 
-def fill_again(cluster):
-    """Take the space that the nodes have freed so far.
-
-    Each node is suspended meanwhile. Otherwise, it would give up more ballast for each refused write, the filling would
-    take that too, and chance would decide whether enough is left to rewrite a file.
-    """
-    for node in cluster.nodes:
-        node.process.send_signal(signal.SIGSTOP)
-        try:
-            fill(node.directory)
-        finally:
-            node.process.send_signal(signal.SIGCONT)
-
-
 REMEDIES = {
     "drop": ("DROP DATABASE root.plant", 0),
     "series": ("DELETE TIMESERIES root.plant.press.b.*", DAYS),
@@ -132,7 +117,8 @@ def test_with_0_bytes_free_nodes_start_answer_and_get_their_space_back(plant, ru
     cluster.wait_until_ready()
 
     with session_of(cluster) as session:
-        fill_again(cluster)
+        for node in cluster.nodes:
+            fill_while_suspended(node)
         assert 2 * DAYS * ROWS_A_DAY == rows_of(session)
         port = report_of(first).pg_port
         with psycopg.connect(host=first.ip, port=port, user="root", password="root", dbname="plant") as connection:
@@ -142,7 +128,8 @@ def test_with_0_bytes_free_nodes_start_answer_and_get_their_space_back(plant, ru
         backup = run_command("backup", str(tmp_path / "backup"), "--node", f"{first.ip}:{first.client_port}")
         assert 0 == backup.returncode, backup.stderr
 
-        fill_again(cluster)
+        for node in cluster.nodes:
+            fill_while_suspended(node)
         session.execute(remedy.format(begin=begin))
         wait_for(lambda: not any(report_of(node).is_disk_full for node in cluster.nodes), "all nodes have room", 60)
         wait_for(lambda: takes_writes(session), "writes resume")
@@ -164,7 +151,7 @@ def test_the_advised_remedies_on_a_full_disk_keep_the_results_and_the_centre(tmp
         wait_for(lambda: report_of(node).ballast_bytes, "the node has a ballast")
 
         def follow(remedy, points_left):
-            fill(node.directory)
+            fill_while_suspended(node)
             wait_for(lambda: not takes_writes(session), "the disk is full")
             session.execute(remedy)
             wait_for(lambda: points_left == len(points_below(session, "root.plant")), "the points are gone")

@@ -12,7 +12,7 @@ from iotdb_cluster.errors import Busy, RequestError
 from tests.apps.pipe.rig import SOURCE, Site
 from tests.process.clusters import report_of
 from tests.process.conftest import wait_for
-from tests.process.small_disks import OTHER_FILE, fill, incompressible_values
+from tests.process.small_disks import OTHER_FILE, fill_while_suspended, incompressible_values
 from tests.years.plant import DAY_MS, HOUR_MS
 
 TTL_CHECK_MS = 1_000
@@ -50,7 +50,7 @@ def full_disks(plant):
 
     def are_full():
         for node in nodes:
-            fill(node.directory)
+            fill_while_suspended(node)
         return all(report_of(node).is_disk_full for node in nodes)
 
     wait_for(are_full, "all disks are full")
