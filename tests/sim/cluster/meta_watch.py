@@ -47,9 +47,10 @@ class MetaWatch:
         vars(member)["after_apply"] = watched
 
     def _note_successor(self, node: NodeId, state: MetaState) -> None:
-        """Only the first state with the node counts, because the cluster may be upgraded while the node joins.
+        """Remember that a new node, which was started with the order to replace others, must obey invariant 38.
 
-        If an earlier start of the node had no order, the cluster may have added it then. Its record tells which it was.
+        Only the first state with the node counts, because the cluster may be upgraded while the node joins. If an
+        earlier start had no such order, the node may have joined as a plain addition, so the meta log decides.
         """
         if node in self._seen_joining or state.roster is None or not state.roster.is_joining(node):
             return
