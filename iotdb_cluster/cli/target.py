@@ -33,6 +33,7 @@ from iotdb_cluster.types.identity import address_text
 
 if TYPE_CHECKING:
     from iotdb_cluster.cli.local.cluster import LocalNode
+    from iotdb_cluster.client.internal_session import InternalSession
     from iotdb_cluster.client.session import Session
 
 CONF_DIRECTORIES = (Path("/etc/iotdb-cluster"), CONFIGURED)
@@ -68,7 +69,7 @@ def logged_in(
     only how long the connection is silent.
     """
     nodes = client_nodes(node)
-    session = _session_class(transfers=transfers)(nodes, user, password, dialect=dialect, **more)
+    session = _session_class(transfers=transfers)(nodes, user, password, dialect=dialect, is_guarded=True, **more)
     try:
         session.open(within_ms=LOGIN_MS * len(nodes) + SLOW_LOGIN_MS)
     except TlsFailed as error:
@@ -95,7 +96,7 @@ def logged_in(
     return session
 
 
-def _session_class(*, transfers: bool) -> "type[Session]":
+def _session_class(*, transfers: bool) -> "type[InternalSession]":
     """Import and return the session class.
 
     The import is deferred, because commands without a login do not need numpy and Arrow.

@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from types import MappingProxyType
+from typing import Any
 
 from iotdb_cluster.client.calls.device_calls import DeviceBlock
 from iotdb_cluster.client.connections.failover import Failover
@@ -31,6 +32,15 @@ class InternalSession(Session):
 
     _is_for_users = False
     _forwarded = _NOT_FORWARDED
+
+    def __init__(self, *arguments: Any, is_guarded: bool = False, **options: Any) -> None:
+        """Create a session with the arguments of `Session`.
+
+        With `is_guarded`, the node refuses doubtful statements, as it always does for a `Session`. The commands and the
+        console set it. Programs that copy data or serve another product's protocol do not.
+        """
+        super().__init__(*arguments, **options)
+        self._account.is_guarded = is_guarded
 
     # -- login ---------------------------------------------------------------------------------------------------------
 

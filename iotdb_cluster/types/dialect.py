@@ -19,6 +19,11 @@ Nodes before format 8 do not answer it.
 """
 PROGRESS_NOTES = "progress_notes"
 """The key with which our client says that empty frames may precede a response while its request advances."""
+GUARDED = "guarded"
+"""The key with which a client says that it would rather get a refusal than a result or effect that is probably wrong.
+
+`Session`, DB-API, the commands and the console send it. IoTDB's clients, REST, MQTT and pipes do not.
+"""
 DIALECT_VARIABLE = "IOTDB_DIALECT"
 
 

@@ -13,7 +13,7 @@ from iotdb_cluster.errors import ClusterError, MalformedInput, OutcomeUnknown, R
 from iotdb_cluster.protocol.rpc.caller import ThriftClient, liveness_at
 from iotdb_cluster.protocol.wire import structs
 from iotdb_cluster.tls import Tls
-from iotdb_cluster.types.dialect import NODE_FORMAT, NOT_CHOSEN, PROGRESS_NOTES, SQL, WAIT_MAX, SqlDialect
+from iotdb_cluster.types.dialect import GUARDED, NODE_FORMAT, NOT_CHOSEN, PROGRESS_NOTES, SQL, WAIT_MAX, SqlDialect
 from iotdb_cluster.types.formats import FORMAT_1
 from iotdb_cluster.types.identity import address_text
 from iotdb_cluster.types.precision import Precision
@@ -44,6 +44,8 @@ class Account:
 
     Then the 2020 dialect applies, and the node warns of differences.
     """
+    is_guarded: bool = True
+    """True if the node should refuse statements whose result or effect is probably not what the user has meant."""
     tls: Tls | None = None
     configuration: Mapping[str, str] = field(default_factory=dict)
     """More entries for `openSession`."""
@@ -244,6 +246,7 @@ class Logins:
                     WAIT_MAX: f"{self._timeout_ms * OVERLOAD_WAIT_SHARE:.0f}",
                     NODE_FORMAT: "",
                     PROGRESS_NOTES: "",
+                    **({GUARDED: ""} if account.is_guarded else {}),
                     **account.configuration,
                 },
             )

@@ -22,7 +22,7 @@ from iotdb_cluster.server.requests.writes import Writes
 from iotdb_cluster.sql.rules import rules_at_login
 from iotdb_cluster.types.block import database_runs
 from iotdb_cluster.types.dates.time_zones import normalised
-from iotdb_cluster.types.dialect import PROGRESS_NOTES, SQL, WAIT_MAX, ClientProtocol
+from iotdb_cluster.types.dialect import GUARDED, PROGRESS_NOTES, SQL, WAIT_MAX, ClientProtocol
 from iotdb_cluster.types.identity import GroupId, host_of
 from iotdb_cluster.types.processes.gateway_proof import forwarded_address
 from iotdb_cluster.types.status.refused_writes import ONLY_WRITES, REPORTS_REFUSALS
@@ -79,6 +79,7 @@ class Clients:
         session = self.sessions.open(caller, login, rules_at_login(protocol, configuration.get(SQL)), protocol)
         session.password = password or ""
         session.has_current_password = lambda: self._logins.is_current(login, session.password)
+        session.is_guarded = GUARDED in configuration
         session.reports_refusals = REPORTS_REFUSALS in configuration
         caller.reads_progress_notes = PROGRESS_NOTES in configuration
         session.is_before_0_8 = not caller.reads_progress_notes

@@ -75,6 +75,11 @@ class Session:
 
     Only those clients ask at the login to be notified of the progress of long calls, which is how they are recognized.
     """
+    is_guarded: bool = False
+    """True for `Session`, DB-API, the commands and the console, whose doubtful statements are refused.
+
+    All other clients get what IoTDB would give them, and so do continuous queries, pipes and restores.
+    """
     reports_refusals: bool = False
     """True if the client itself reports its refused rows for SHOW REFUSED WRITES."""
     consistency: str | None = None

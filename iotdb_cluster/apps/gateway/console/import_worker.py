@@ -39,7 +39,13 @@ PROGRESS_S = 0.1
 
 def _session_of(task: ImportTask, dialect: str) -> Session:
     session = TransferSession(
-        task.nodes, task.user, task.password, timeout_ms=task.timeout_ms, time_zone=task.time_zone, dialect=dialect
+        task.nodes,
+        task.user,
+        task.password,
+        timeout_ms=task.timeout_ms,
+        time_zone=task.time_zone,
+        dialect=dialect,
+        is_guarded=True,
     )
     session.set_login_options(forwarded=task.configuration)
     return session

@@ -41,7 +41,7 @@ def run(call: Call) -> Response:
     returns the question `confirm`, until the request has `confirmed=true`.
     """
     limit = call.number("limit", ROW_LIMIT)
-    with call.session(for_user_sql=True) as session:
+    with call.session(for_user_sql=True, is_guarded=True) as session:
         sql = _text_of(call)
         if call.parameter("advice") != "true":
             return JSONResponse(_execute(session, sql, limit))
