@@ -18,6 +18,7 @@ from iotdb_cluster.types.formats import (
     FORMAT_10,
     FORMAT_11,
     FORMAT_12,
+    FORMAT_13,
 )
 from iotdb_cluster.types.helpers.frozen import value
 from iotdb_cluster.types.identity import EntryId, LogIndex, Term
@@ -89,6 +90,7 @@ class EntryKind(IntEnum):
     PLAN_10 = 74
     PLAN_11 = 75
     PLAN_12 = 76
+    PLAN_13 = 77
 
 
 PLAN_FORMATS: Mapping[int, int] = {
@@ -103,6 +105,7 @@ PLAN_FORMATS: Mapping[int, int] = {
     EntryKind.PLAN_10: FORMAT_10,
     EntryKind.PLAN_11: FORMAT_11,
     EntryKind.PLAN_12: FORMAT_12,
+    EntryKind.PLAN_13: FORMAT_13,
 }
 """The format whose rules apply to a plan (a logged change of data or schema), by the kind of its entry.
 

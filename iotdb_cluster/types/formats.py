@@ -23,8 +23,11 @@ FORMAT_9 = 9
 FORMAT_10 = 10
 FORMAT_11 = 11
 FORMAT_12 = 12
+FORMAT_13 = 13
 
-NEWEST_FORMAT = FORMAT_12
+MINIMUM_FORMAT = FORMAT_12
+"""The oldest format in which a cluster serves clients: that of the previous release. Older data is still read."""
+NEWEST_FORMAT = FORMAT_13
 
 FIRST_RELEASES: Mapping[int, str] = {
     FORMAT_3: "0.2.0",
@@ -37,6 +40,7 @@ FIRST_RELEASES: Mapping[int, str] = {
     FORMAT_10: "0.9.0",
     FORMAT_11: "0.11.0",
     FORMAT_12: "0.12.0",
+    FORMAT_13: "0.13.0",
 }
 """The first release that reads each format."""
 
