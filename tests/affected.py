@@ -19,6 +19,7 @@ SLOW_TESTS = {
     "iotdb_cluster/demo/": "demo cli",
     "iotdb_cluster/sql/": "sql server nodes random_sql fuzz project",
     "iotdb_cluster/server/query/": "server storage nodes random_sql project sim",
+    "iotdb_cluster/topology/": "topology models protocol cluster client server nodes apps upgrade write_cost sim",
     "iotdb_cluster/storage/": "storage cluster server nodes apps damage fuzz upgrade write_cost sim",
     "iotdb_cluster/cluster/": "cluster server nodes apps damage fuzz upgrade write_cost sim",
     "docs/": "project",

@@ -4,5 +4,6 @@
 `MetaGroupMember`, and `datagroup.member` has `DataGroupMember`. `controllers` are what a node does on its own, such as
 moving slots, and `transfer` copies files between nodes.
 
-They may import `protocol`, `storage`, `sql` and the shared modules. They see no Thrift struct and no client.
+They may import `protocol`, `storage`, `topology`, `sql` and the shared modules. They see no Thrift struct and no
+client.
 """

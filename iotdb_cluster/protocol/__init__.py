@@ -3,5 +3,5 @@
 `wire` encodes Thrift messages, and `payloads` our own bytes inside fields, entries and snapshots. `network` opens
 sockets, and `rpc` makes calls over them.
 
-They may import `storage`, whose columns and tables they encode, and the shared modules.
+They may import `storage` and `topology`, whose columns and tables they encode, and the shared modules.
 """

@@ -20,8 +20,8 @@ from iotdb_cluster.demo.writers import Loader, Writers
 from iotdb_cluster.errors import CommandRefused, OutcomeUnknown, StartRefused
 from iotdb_cluster.examples import EXAMPLES
 from iotdb_cluster.storage.columns.frames import Points
-from iotdb_cluster.storage.slots.hashing import slot_of
-from iotdb_cluster.storage.slots.table import PartitionTable
+from iotdb_cluster.topology.hashing import slot_of
+from iotdb_cluster.topology.table import PartitionTable
 from iotdb_cluster.types.identity import Node, NodeId
 
 

@@ -19,9 +19,9 @@ from iotdb_cluster.cluster.metagroup.membership.takeovers import Successions, Ta
 from iotdb_cluster.errors import ChangeRunning, MetadataRefused
 from iotdb_cluster.protocol.payloads.reader import read_all
 from iotdb_cluster.protocol.payloads.roster import read_removal, remove_node_payload, replicas_payload
-from iotdb_cluster.storage.slots.moves import MoveBook
-from iotdb_cluster.storage.slots.roster import Roster
-from iotdb_cluster.storage.slots.table import PartitionTable
+from iotdb_cluster.topology.moves import MoveBook
+from iotdb_cluster.topology.roster import Roster
+from iotdb_cluster.topology.table import PartitionTable
 from iotdb_cluster.types.identity import Node
 from iotdb_cluster.types.membership import Membership
 

@@ -21,9 +21,9 @@ from iotdb_cluster.cluster.metagroup.membership.majorities import checked_takeov
 from iotdb_cluster.cluster.metagroup.membership.takeovers import Successions, Takeover
 from iotdb_cluster.cluster.metagroup.membership.zones import arrival_of, named_by
 from iotdb_cluster.cluster.raft.changes import first_step, last_step
-from iotdb_cluster.storage.slots.moves import MoveBook
-from iotdb_cluster.storage.slots.roster import Roster
-from iotdb_cluster.storage.slots.table import PartitionTable
+from iotdb_cluster.topology.moves import MoveBook
+from iotdb_cluster.topology.roster import Roster
+from iotdb_cluster.topology.table import PartitionTable
 from iotdb_cluster.types.identity import Node
 from iotdb_cluster.types.membership import Membership
 from tests.models.removals import INDEX, REFUSALS

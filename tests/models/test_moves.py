@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from iotdb_cluster.storage.slots.moves import RANK, SERVING_AFTER
+from iotdb_cluster.topology.moves import RANK, SERVING_AFTER
 from tests.models import install_gate, install_offers, slot_move, spread
 from tests.models.explore import explore
 

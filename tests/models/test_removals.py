@@ -60,8 +60,8 @@ def test_without_a_rule_the_removal_never_ends(rule, way_out):
 
 
 def test_the_search_finds_a_node_that_leaves_too_early(monkeypatch):
-    monkeypatch.setattr("iotdb_cluster.storage.slots.roster.Roster.is_settled_group", lambda roster, record: True)
-    monkeypatch.setattr("iotdb_cluster.storage.slots.roster.Roster.is_drained", lambda roster, node: True)
+    monkeypatch.setattr("iotdb_cluster.topology.roster.Roster.is_settled_group", lambda roster, record: True)
+    monkeypatch.setattr("iotdb_cluster.topology.roster.Roster.is_drained", lambda roster, node: True)
     assert ["a data group has lost its majority"] == list(search(Model(5, full=20, slow=40, successor=25)).violations)
 
 

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from iotdb_cluster.storage.slots.hashing import slot_of
+from iotdb_cluster.topology.hashing import slot_of
 from iotdb_cluster.types.identity import Slot
 from tests.nodes.rig import (
     CALM,

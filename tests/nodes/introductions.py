@@ -1,6 +1,6 @@
 """Says `hello` to a node, as another node would."""
 
-from iotdb_cluster.storage.slots.hashing import SLOT_COUNT
+from iotdb_cluster.topology.hashing import SLOT_COUNT
 from iotdb_cluster.types.formats import NEWEST_FORMAT
 from tests.nodes.rig import IDL, stock, stranger
 

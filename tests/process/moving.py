@@ -5,8 +5,8 @@ import itertools
 import numpy as np
 
 from iotdb_cluster.client.session import Session
-from iotdb_cluster.storage.slots.hashing import slot_of
-from iotdb_cluster.storage.slots.table import balanced
+from iotdb_cluster.topology.hashing import slot_of
+from iotdb_cluster.topology.table import balanced
 from tests.process.clusters import owners_of_slots, report_of
 
 STRANGER = 2**31 - 1

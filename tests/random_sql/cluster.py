@@ -13,7 +13,7 @@ from iotdb_cluster.cli.local.cluster import LocalCluster
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.protocol.payloads.plans import encode_plan
-from iotdb_cluster.storage.slots.hashing import slot_of
+from iotdb_cluster.topology.hashing import slot_of
 from iotdb_cluster.types.paths import stored_node, stored_path
 from iotdb_cluster.types.schema import DataType
 from tests.nodes.asking import fetch, request

@@ -3,7 +3,7 @@
 import pytest
 
 from iotdb_cluster.protocol.payloads.moves import GroupStep, install_in, read_step, step_payload
-from iotdb_cluster.storage.slots.moves import MoveStep
+from iotdb_cluster.topology.moves import MoveStep
 
 AFTER_THE_STEP = "0000000000000004 00000001 00000005 00000002 0000000000000009 00000002 abcd"
 """Move 4, one run of the slots 5 and 6, the fence at index 9, and a content of two bytes."""

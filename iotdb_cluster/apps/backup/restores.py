@@ -25,7 +25,7 @@ from iotdb_cluster.cluster.metagroup.derived.continuous_query_steps import Incom
 from iotdb_cluster.cluster.metagroup.derived.incomplete_ranges import RangesChanged
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.errors import CommandRefused
-from iotdb_cluster.storage.slots.placement import ALL_GROUPS
+from iotdb_cluster.topology.placement import ALL_GROUPS
 from iotdb_cluster.types.buckets import bucket_of
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.paths import check_database, is_prefix, nodes_of, series_path, split_series

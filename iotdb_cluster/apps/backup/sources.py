@@ -28,8 +28,8 @@ from iotdb_cluster.pending import drive
 from iotdb_cluster.protocol.payloads.periods import Detail, PeriodsRequest, decode_message
 from iotdb_cluster.protocol.payloads.records import encode_record
 from iotdb_cluster.server.requests import old_drop
-from iotdb_cluster.storage.slots.moves import GroupSlots
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
+from iotdb_cluster.topology.moves import GroupSlots
 from iotdb_cluster.types.buckets import Buckets
 from iotdb_cluster.types.identity import Node
 from iotdb_cluster.types.membership import Membership

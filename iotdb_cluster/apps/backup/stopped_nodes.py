@@ -28,9 +28,9 @@ from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.cluster.transfer.pull import PULL_BYTES
 from iotdb_cluster.errors import CommandRefused, Corruption, MalformedInput
 from iotdb_cluster.storage.logstore.disk import RealDisk
-from iotdb_cluster.storage.slots.moves import Rank
 from iotdb_cluster.storage.timeseries.jobs.move_content import move_content_of
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile, Manifest
+from iotdb_cluster.topology.moves import Rank
 from iotdb_cluster.types.buckets import BUCKETS, bucket_of
 from iotdb_cluster.types.damage import read_stored
 from iotdb_cluster.types.generations import OLD_GENERATION

@@ -33,11 +33,11 @@ from iotdb_cluster.settings import Settings
 from iotdb_cluster.storage.logstore.disk import LOCK_FILE, RealDisk, is_in_use
 from iotdb_cluster.storage.logstore.earlier_node import has_files_of_node, set_node_aside
 from iotdb_cluster.storage.logstore.identity import IDENTITY_FILE, Identity, IdentityStore, LocalAddress
-from iotdb_cluster.storage.slots.zones import IDENTIFIERS
 from iotdb_cluster.system.interruptions import NOTHING_CHANGED, explain_interruption
 from iotdb_cluster.system.launcher import command_for
 from iotdb_cluster.system.new_files import make_directories
 from iotdb_cluster.system.option_defaults import CONFIGURED
+from iotdb_cluster.topology.zones import IDENTIFIERS
 from iotdb_cluster.types.identity import NodeId, address_text
 from iotdb_cluster.types.processes.exits import explain_exit
 from iotdb_cluster.types.status.report import Report

@@ -14,7 +14,7 @@ from iotdb_cluster.client.admin.health.advice import (
 )
 from iotdb_cluster.client.admin.health.survey import HealthSurvey
 from iotdb_cluster.errors import CommandRefused
-from iotdb_cluster.storage.slots.zones import LEAST_REPLICAS
+from iotdb_cluster.topology.zones import LEAST_REPLICAS
 from iotdb_cluster.types.formats import FORMAT_2, Feature, supports
 from iotdb_cluster.types.identity import Node, NodeId
 from iotdb_cluster.types.messages.wording import counted

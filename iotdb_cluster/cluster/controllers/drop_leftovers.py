@@ -12,9 +12,9 @@ from dataclasses import dataclass
 from iotdb_cluster.cluster.metagroup.databases.generations import Dropped
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.errors import Busy
-from iotdb_cluster.storage.slots.moves import Move
 from iotdb_cluster.storage.timeseries.jobs.move_content import MoveContent
 from iotdb_cluster.storage.timeseries.store import GroupStore
+from iotdb_cluster.topology.moves import Move
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.generations import OLD_GENERATION
 from iotdb_cluster.types.paths import is_prefix

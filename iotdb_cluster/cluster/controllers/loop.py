@@ -35,7 +35,7 @@ from iotdb_cluster.cluster.replication.raft_member import RaftMember
 from iotdb_cluster.cluster.replication.waiting import ProposalBatch
 from iotdb_cluster.cluster.transfer.offers import OfferedFiles
 from iotdb_cluster.protocol.payloads.roster import report_payload
-from iotdb_cluster.storage.slots.roster import Roster
+from iotdb_cluster.topology.roster import Roster
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import NodeId
 from iotdb_cluster.types.membership import Membership

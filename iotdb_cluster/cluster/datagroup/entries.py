@@ -11,9 +11,9 @@ from iotdb_cluster.protocol.payloads.entries import decode_close_file
 from iotdb_cluster.protocol.payloads.generations import named_generations
 from iotdb_cluster.protocol.payloads.moves import GroupStep, named_slots, read_adoption, read_step
 from iotdb_cluster.protocol.payloads.plans import decode_plan, with_stored_names
-from iotdb_cluster.storage.slots.moves import DROPPED_AFTER, Adoption, GroupSlots, MoveStep
 from iotdb_cluster.storage.timeseries.jobs.move_content import MoveContent
 from iotdb_cluster.storage.timeseries.store import GroupStore
+from iotdb_cluster.topology.moves import DROPPED_AFTER, Adoption, GroupSlots, MoveStep
 from iotdb_cluster.types.entries import PLAN_FORMATS, CloseFile, Entry, EntryKind
 from iotdb_cluster.types.format_1 import respelled
 from iotdb_cluster.types.generations import OLD_GENERATION, Named

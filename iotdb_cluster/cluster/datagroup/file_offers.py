@@ -16,9 +16,9 @@ from iotdb_cluster.protocol.payloads.periods import PAGED_OFFER
 from iotdb_cluster.protocol.payloads.records import encode_record
 from iotdb_cluster.protocol.payloads.snapshots import encode_data_snapshot, encode_file_snapshot
 from iotdb_cluster.storage.columns.widening import WidenedSeries
-from iotdb_cluster.storage.slots.moves import Move, MoveRecord, MoveStep, Role
 from iotdb_cluster.storage.timeseries.jobs.move_content import MoveContent, with_staged_names
 from iotdb_cluster.storage.timeseries.store_moves import MoveOffer, widened_in
+from iotdb_cluster.topology.moves import Move, MoveRecord, MoveStep, Role
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.identity import LogIndex

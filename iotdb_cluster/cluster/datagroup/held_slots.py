@@ -6,8 +6,8 @@ from collections.abc import Callable, Iterable, Sequence
 from iotdb_cluster.errors import SlotMoving
 from iotdb_cluster.protocol.payloads.moves import GroupStep, encode_group_slots, read_group_slots
 from iotdb_cluster.protocol.payloads.reader import PayloadReader
-from iotdb_cluster.storage.slots.agreement import Disagreement
-from iotdb_cluster.storage.slots.moves import Adoption, GroupSlots
+from iotdb_cluster.topology.agreement import Disagreement
+from iotdb_cluster.topology.moves import Adoption, GroupSlots
 from iotdb_cluster.types.block import database_runs
 from iotdb_cluster.types.buckets import Buckets
 from iotdb_cluster.types.identity import Slot

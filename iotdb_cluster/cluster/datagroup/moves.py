@@ -17,9 +17,9 @@ from iotdb_cluster.cluster.transfer.offers import Offer
 from iotdb_cluster.errors import Busy, RequestError, SlotMoving
 from iotdb_cluster.protocol.payloads.moves import GroupStep, install_in, named_slots, read_adoption, read_step
 from iotdb_cluster.protocol.payloads.plans import target_of
-from iotdb_cluster.storage.slots.moves import LAST_RANK, RANK, GroupSlots, Move, MoveStep
 from iotdb_cluster.storage.timeseries.jobs.snapshots import StoreSnapshot
 from iotdb_cluster.storage.timeseries.store import GroupStore
+from iotdb_cluster.topology.moves import LAST_RANK, RANK, GroupSlots, Move, MoveStep
 from iotdb_cluster.types.entries import Entry, EntryKind
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import EntryId, LogIndex

@@ -34,11 +34,11 @@ from iotdb_cluster.pending import Pending, backoff_ms
 from iotdb_cluster.protocol.payloads.periods import PAGED_OFFER, DisputedRange, OfferHead
 from iotdb_cluster.protocol.payloads.records import encode_record
 from iotdb_cluster.protocol.payloads.snapshots import decode_data_snapshot, encode_data_snapshot
-from iotdb_cluster.storage.slots.hashing import slot_of
 from iotdb_cluster.storage.timeseries.jobs.leftovers import STAGED_DIRECTORY
 from iotdb_cluster.storage.timeseries.jobs.snapshots import StoreSnapshot
 from iotdb_cluster.storage.timeseries.parquet.manifest import Manifest
 from iotdb_cluster.storage.timeseries.store import GroupStore
+from iotdb_cluster.topology.hashing import slot_of
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.identity import EntryId, GroupId, LogIndex, Node, NodeId

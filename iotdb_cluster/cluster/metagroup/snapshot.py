@@ -33,7 +33,7 @@ from iotdb_cluster.protocol.payloads.reader import PayloadReader, blob, each, i3
 from iotdb_cluster.protocol.payloads.records import encode_record, read_record, read_records
 from iotdb_cluster.protocol.payloads.roster import encode_roster, read_roster, read_start, started_payload
 from iotdb_cluster.protocol.payloads.snapshots import decode_meta_snapshot, encode_meta_snapshot
-from iotdb_cluster.storage.slots.placement import Placement
+from iotdb_cluster.topology.placement import Placement
 from iotdb_cluster.types.formats import FORMAT_2, NEWEST_FORMAT
 from iotdb_cluster.types.identity import EntryId
 from iotdb_cluster.types.membership import Membership

@@ -87,11 +87,11 @@ from iotdb_cluster.errors import (
 )
 from iotdb_cluster.protocol.payloads.moves import Intent, MetaStep, Progress
 from iotdb_cluster.protocol.payloads.reader import blob
-from iotdb_cluster.storage.slots.hashing import SLOT_COUNT, SlotMap
-from iotdb_cluster.storage.slots.moves import MoveBook
-from iotdb_cluster.storage.slots.placement import Placement
-from iotdb_cluster.storage.slots.roster import Roster
-from iotdb_cluster.storage.slots.table import PartitionTable
+from iotdb_cluster.topology.hashing import SLOT_COUNT, SlotMap
+from iotdb_cluster.topology.moves import MoveBook
+from iotdb_cluster.topology.placement import Placement
+from iotdb_cluster.topology.roster import Roster
+from iotdb_cluster.topology.table import PartitionTable
 from iotdb_cluster.types.buckets import AUTO_GROUPS, BucketSplit
 from iotdb_cluster.types.entries import Entry
 from iotdb_cluster.types.formats import FIRST_RELEASES, FORMAT_2, NEWEST_FORMAT, Feature, release_too_old, supports

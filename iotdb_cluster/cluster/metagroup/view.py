@@ -8,8 +8,8 @@ from iotdb_cluster.cluster.metagroup.member import MetaGroupMember
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.errors import NoLeader, NotReady, OutcomeUnknown, PathExists, SlotMoving
 from iotdb_cluster.pending import ChangeSignal, pause
-from iotdb_cluster.storage.slots.hashing import slot_of
-from iotdb_cluster.storage.slots.table import PartitionTable
+from iotdb_cluster.topology.hashing import slot_of
+from iotdb_cluster.topology.table import PartitionTable
 from iotdb_cluster.types import paths
 from iotdb_cluster.types.identity import META_GROUP, GroupId, Node, NodeId
 

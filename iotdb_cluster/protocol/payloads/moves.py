@@ -15,8 +15,8 @@ from typing import TypeVar
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.protocol.payloads.reader import PayloadReader, blob, each, i32, i64, pairs, read_all, text
 from iotdb_cluster.protocol.payloads.roster import MAX_SLOTS
-from iotdb_cluster.storage.slots.hashing import SLOT_COUNT, SlotMap
-from iotdb_cluster.storage.slots.moves import (
+from iotdb_cluster.topology.hashing import SLOT_COUNT, SlotMap
+from iotdb_cluster.topology.moves import (
     Adoption,
     Decision,
     GroupSlots,

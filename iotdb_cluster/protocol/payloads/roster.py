@@ -9,8 +9,8 @@ from iotdb_cluster.protocol.payloads.nodes import LEAST_BYTES as NODE_BYTES
 from iotdb_cluster.protocol.payloads.nodes import encode_node, read_node
 from iotdb_cluster.protocol.payloads.reader import PayloadReader, each, i32, i64, pairs
 from iotdb_cluster.protocol.payloads.tables import read_previous_holders
-from iotdb_cluster.storage.slots.roster import GroupRecord, Roster
-from iotdb_cluster.storage.slots.table import PartitionTable
+from iotdb_cluster.topology.roster import GroupRecord, Roster
+from iotdb_cluster.topology.table import PartitionTable
 from iotdb_cluster.types.entries import EntryKind, Payload
 from iotdb_cluster.types.identity import LogIndex, Node, NodeId, Start
 from iotdb_cluster.types.membership import Membership

@@ -6,7 +6,7 @@ from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.protocol.payloads.nodes import LEAST_BYTES as NODE_BYTES
 from iotdb_cluster.protocol.payloads.nodes import encode_node, read_node
 from iotdb_cluster.protocol.payloads.reader import PayloadReader, each, i32, pairs
-from iotdb_cluster.storage.slots.table import PartitionTable
+from iotdb_cluster.topology.table import PartitionTable
 from iotdb_cluster.types.identity import Node, NodeId, Slot
 
 PreviousHolders = tuple[tuple[NodeId, tuple[tuple[Slot, NodeId], ...]], ...]

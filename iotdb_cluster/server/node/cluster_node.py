@@ -67,8 +67,8 @@ from iotdb_cluster.server.services.peers.raft import ClusterPorts
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.storage.logstore.group_log import RecoveredGroup
 from iotdb_cluster.storage.logstore.identity import Identity, IdentityStore
-from iotdb_cluster.storage.slots.roster import Roster
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
+from iotdb_cluster.topology.roster import Roster
 from iotdb_cluster.types.damage import with_advice
 from iotdb_cluster.types.disk import Disk
 from iotdb_cluster.types.formats import Feature, supports

@@ -15,8 +15,8 @@ from iotdb_cluster.errors import Corruption, StartRefused
 from iotdb_cluster.storage.logstore.earlier_node import is_partly_aside, set_node_aside
 from iotdb_cluster.storage.logstore.group_log import RecoveredGroup
 from iotdb_cluster.storage.logstore.identity import IDENTITY_FILE, Identity, IdentityStore, LocalAddress
-from iotdb_cluster.storage.slots.zones import IDENTIFIERS
 from iotdb_cluster.storage.timeseries.parquet.manifest import Manifest
+from iotdb_cluster.topology.zones import IDENTIFIERS
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import GroupId, NodeId
 

@@ -15,8 +15,8 @@ from iotdb_cluster.errors import StartRefused
 from iotdb_cluster.server.node.directory import NodeDirectory
 from iotdb_cluster.storage.logstore.group_log import RecoveredGroup
 from iotdb_cluster.storage.logstore.identity import IdentityStore
-from iotdb_cluster.storage.slots.hashing import HASH_SEED, SLOT_COUNT
-from iotdb_cluster.storage.slots.table import PartitionTable
+from iotdb_cluster.topology.hashing import HASH_SEED, SLOT_COUNT
+from iotdb_cluster.topology.table import PartitionTable
 from iotdb_cluster.types.identity import BEFORE_FIRST, META_GROUP, Node, NodeId
 from iotdb_cluster.types.precision import Precision
 

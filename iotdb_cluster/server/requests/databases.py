@@ -21,7 +21,7 @@ from iotdb_cluster.errors import NoLeader, OutcomeUnknown
 from iotdb_cluster.pending import pause
 from iotdb_cluster.protocol.payloads.plans import encode_plan
 from iotdb_cluster.server.requests import old_drop
-from iotdb_cluster.storage.slots.placement import ALL_GROUPS
+from iotdb_cluster.topology.placement import ALL_GROUPS
 from iotdb_cluster.types import paths
 from iotdb_cluster.types.buckets import AUTO_GROUPS
 from iotdb_cluster.types.entries import EntryKind, Payload

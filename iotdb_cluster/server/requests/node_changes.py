@@ -29,9 +29,9 @@ from iotdb_cluster.pending import Pending, pause
 from iotdb_cluster.protocol.payloads.roster import add_node_payload, remove_node_payload, replicas_payload
 from iotdb_cluster.server.requests.audit import audited
 from iotdb_cluster.server.requests.removal_room import check_room, is_alive
-from iotdb_cluster.storage.slots.roster import Roster
-from iotdb_cluster.storage.slots.table import PartitionTable
-from iotdb_cluster.storage.slots.zones import Place, best_range, is_best_place
+from iotdb_cluster.topology.roster import Roster
+from iotdb_cluster.topology.table import PartitionTable
+from iotdb_cluster.topology.zones import Place, best_range, is_best_place
 from iotdb_cluster.types.entries import Payload
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import META_GROUP, Node, NodeId

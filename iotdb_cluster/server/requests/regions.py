@@ -12,7 +12,7 @@ from iotdb_cluster.errors import NoLeader, OutcomeUnknown, RequestError, SlotMov
 from iotdb_cluster.protocol.payloads.generations import of_generations
 from iotdb_cluster.protocol.payloads.moves import in_slots
 from iotdb_cluster.protocol.payloads.plans import encode_plan
-from iotdb_cluster.storage.slots.table import PartitionTable
+from iotdb_cluster.topology.table import PartitionTable
 from iotdb_cluster.types.generations import Generation, named
 from iotdb_cluster.types.identity import GroupId, Slot
 from iotdb_cluster.types.plans import ExpirePlan, Plan, open_database_plan

@@ -6,8 +6,8 @@ from iotdb_cluster.cluster.controllers.leaders.reachability import Reachability
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.errors import ChangeRunning, DiskNearlyFull, RequestError
-from iotdb_cluster.storage.slots.removal_room import bytes_needed
-from iotdb_cluster.storage.slots.roster import Roster
+from iotdb_cluster.topology.removal_room import bytes_needed
+from iotdb_cluster.topology.roster import Roster
 from iotdb_cluster.types.disk_floors import DiskFloors
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.helpers.sizes import MIB

@@ -22,7 +22,7 @@ from iotdb_cluster.server.query.context import CONSISTENCY_STRONG, QueryContext
 from iotdb_cluster.server.query.node_parts import NodeParts
 from iotdb_cluster.server.query.scan.catalog import CatalogReader
 from iotdb_cluster.server.requests.ingest.layout import PlacedBlock
-from iotdb_cluster.storage.slots.table import PartitionTable
+from iotdb_cluster.topology.table import PartitionTable
 from iotdb_cluster.types import paths
 from iotdb_cluster.types.generations import Named
 from iotdb_cluster.types.identity import GroupId

@@ -11,9 +11,9 @@ from iotdb_cluster.client.admin.status import merge_reports
 from iotdb_cluster.cluster.metagroup.membership.majorities import checked_change
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.protocol.payloads.roster import remove_node_payload
-from iotdb_cluster.storage.slots.moves import MoveBook
-from iotdb_cluster.storage.slots.roster import Roster
-from iotdb_cluster.storage.slots.table import PartitionTable
+from iotdb_cluster.topology.moves import MoveBook
+from iotdb_cluster.topology.roster import Roster
+from iotdb_cluster.topology.table import PartitionTable
 from iotdb_cluster.types.formats import FORMAT_5, FORMAT_6
 from iotdb_cluster.types.identity import Node
 from iotdb_cluster.types.status.report import DatabaseReport, Report

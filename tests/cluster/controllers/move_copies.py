@@ -9,9 +9,9 @@ from iotdb_cluster.cluster.controllers.moves.move_files import Fetch, MoveCopier
 from iotdb_cluster.cluster.controllers.moves.sources import SourceChooser
 from iotdb_cluster.cluster.datagroup.file_offers import FileOffers
 from iotdb_cluster.pending import drive
-from iotdb_cluster.storage.slots.moves import GroupSlots, MoveBook, MoveStep
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.storage.timeseries.store import GroupStore
+from iotdb_cluster.topology.moves import GroupSlots, MoveBook, MoveStep
 from iotdb_cluster.types.formats import FORMAT_9, NEWEST_FORMAT
 from iotdb_cluster.types.identity import EntryId, GroupId, Node, NodeId
 from tests.storage.timeseries.replicas import SETTINGS, Source

@@ -24,11 +24,11 @@ from iotdb_cluster.cluster.transfer.pull import PULL_BYTES
 from iotdb_cluster.errors import Busy, DiskNearlyFull, OutcomeUnknown, Unreachable
 from iotdb_cluster.protocol.payloads.moves import GroupStep
 from iotdb_cluster.storage.logstore.disk import RealDisk
-from iotdb_cluster.storage.slots.moves import Decision, GroupSlots, MoveBook, MoveStep
 from iotdb_cluster.storage.timeseries.jobs.move_content import MoveContent
 from iotdb_cluster.storage.timeseries.jobs.move_staging import MoveStaging, recorded_moves
 from iotdb_cluster.storage.timeseries.parquet.manifest import DatabaseContent, DataFile
 from iotdb_cluster.storage.timeseries.parquet.writer import Checksums
+from iotdb_cluster.topology.moves import Decision, GroupSlots, MoveBook, MoveStep
 from iotdb_cluster.types.formats import FORMAT_4, FORMAT_5, FORMAT_9
 from iotdb_cluster.types.identity import EntryId, GroupId, Node, NodeId
 from iotdb_cluster.types.membership import Membership

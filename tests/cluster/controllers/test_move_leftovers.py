@@ -10,8 +10,8 @@ from iotdb_cluster.cluster.datagroup.moves import GroupMoveState
 from iotdb_cluster.cluster.replication.waiting import NotLeader
 from iotdb_cluster.errors import Busy
 from iotdb_cluster.protocol.payloads.moves import GroupStep, step_payload
-from iotdb_cluster.storage.slots.moves import Decision, MoveBook, MoveStep
 from iotdb_cluster.storage.timeseries.jobs.move_content import MoveContent
+from iotdb_cluster.topology.moves import Decision, MoveBook, MoveStep
 from iotdb_cluster.types.entries import Entry
 from iotdb_cluster.types.identity import EntryId, GroupId
 

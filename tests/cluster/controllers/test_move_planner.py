@@ -6,12 +6,12 @@ from types import SimpleNamespace
 from iotdb_cluster.cluster.controllers.moves.move_files import MoveSettings
 from iotdb_cluster.cluster.controllers.moves.planner import LEAST_BYTES_PER_MS, MovePlanner
 from iotdb_cluster.protocol.payloads.moves import MetaStep
-from iotdb_cluster.storage.slots.hashing import SLOT_COUNT
-from iotdb_cluster.storage.slots.moves import MoveBook
-from iotdb_cluster.storage.slots.placement import Placement
-from iotdb_cluster.storage.slots.roster import Roster
-from iotdb_cluster.storage.slots.table import PartitionTable
-from tests.storage.slots.rosters import node
+from iotdb_cluster.topology.hashing import SLOT_COUNT
+from iotdb_cluster.topology.moves import MoveBook
+from iotdb_cluster.topology.placement import Placement
+from iotdb_cluster.topology.roster import Roster
+from iotdb_cluster.topology.table import PartitionTable
+from tests.topology.rosters import node
 
 TIMEOUT_MS = 10_000
 TABLE = PartitionTable.initial(map(node, (1, 2, 3)), replica_num=2, slot_count=SLOT_COUNT)

@@ -6,8 +6,8 @@ import pytest
 
 from iotdb_cluster.cluster.controllers.moves.controller import RELEASE_WAIT_MS, MoveController
 from iotdb_cluster.protocol.payloads.moves import GroupStep, MetaStep, read_step
-from iotdb_cluster.storage.slots.hashing import SlotMap
-from iotdb_cluster.storage.slots.moves import Decision, GroupSlots, MoveBook, MoveStep
+from iotdb_cluster.topology.hashing import SlotMap
+from iotdb_cluster.topology.moves import Decision, GroupSlots, MoveBook, MoveStep
 from iotdb_cluster.types.formats import FORMAT_8, FORMAT_9
 
 SOURCE, TARGET, SLOT = 7, 1, 5

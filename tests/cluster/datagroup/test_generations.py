@@ -8,9 +8,9 @@ from iotdb_cluster.cluster.datagroup.planning import Planner
 from iotdb_cluster.errors import MetadataRefused, SlotMoving, StorageGroupUnknown
 from iotdb_cluster.protocol.payloads.generations import of_generations
 from iotdb_cluster.protocol.payloads.plans import encode_plan
-from iotdb_cluster.storage.slots.hashing import SLOT_COUNT
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.storage.timeseries.store import GroupStore
+from iotdb_cluster.topology.hashing import SLOT_COUNT
 from iotdb_cluster.types.entries import Entry, EntryKind
 from iotdb_cluster.types.generations import DatabaseChanged, named
 from iotdb_cluster.types.identity import EntryId

@@ -5,8 +5,8 @@ import pytest
 from iotdb_cluster.cluster.datagroup.held_slots import HeldSlots, slots_in
 from iotdb_cluster.errors import SlotMoving
 from iotdb_cluster.protocol.payloads.moves import GroupStep
-from iotdb_cluster.storage.slots.hashing import SLOT_COUNT, slot_of
-from iotdb_cluster.storage.slots.moves import Adoption, MoveStep
+from iotdb_cluster.topology.hashing import SLOT_COUNT, slot_of
+from iotdb_cluster.topology.moves import Adoption, MoveStep
 from iotdb_cluster.types.buckets import BUCKETS
 from iotdb_cluster.types.identity import NodeId
 from iotdb_cluster.types.membership import Membership

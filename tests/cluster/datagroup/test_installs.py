@@ -3,7 +3,7 @@
 from iotdb_cluster.cluster.datagroup.installs import LoggedInstalls, digest_of
 from iotdb_cluster.cluster.raft.log import RaftLog
 from iotdb_cluster.protocol.payloads.moves import GroupStep, step_payload
-from iotdb_cluster.storage.slots.moves import MoveStep
+from iotdb_cluster.topology.moves import MoveStep
 from iotdb_cluster.types.entries import Entry
 from iotdb_cluster.types.identity import NodeId
 

@@ -13,11 +13,11 @@ from iotdb_cluster.errors import RequestError, UnreadableEntry
 from iotdb_cluster.protocol.payloads.generations import of_generations
 from iotdb_cluster.protocol.payloads.moves import GroupStep, in_slots
 from iotdb_cluster.protocol.payloads.plans import encode_plan
-from iotdb_cluster.storage.slots.hashing import SLOT_COUNT, slot_of
-from iotdb_cluster.storage.slots.moves import Adoption, MoveStep
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.storage.timeseries.store import GroupStore
 from iotdb_cluster.storage.timeseries.store_schema import StoreSchema
+from iotdb_cluster.topology.hashing import SLOT_COUNT, slot_of
+from iotdb_cluster.topology.moves import Adoption, MoveStep
 from iotdb_cluster.types.block import Block, BlockColumn
 from iotdb_cluster.types.buckets import BUCKETS, bucket_of
 from iotdb_cluster.types.entries import Entry, EntryKind

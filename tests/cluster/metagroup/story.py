@@ -6,7 +6,7 @@ from iotdb_cluster.protocol.payloads.reader import text
 from iotdb_cluster.protocol.payloads.roster import (
     started_payload,
 )
-from iotdb_cluster.storage.slots.table import PartitionTable
+from iotdb_cluster.topology.table import PartitionTable
 from iotdb_cluster.types.entries import Entry, EntryKind, Payload
 from iotdb_cluster.types.identity import Node, NodeId, Start
 from iotdb_cluster.types.membership import Membership

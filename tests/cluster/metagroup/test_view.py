@@ -9,7 +9,7 @@ from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.cluster.metagroup.view import ClusterView
 from iotdb_cluster.errors import NoLeader, NotReady
 from iotdb_cluster.protocol.payloads.roster import remove_node_payload, report_payload
-from iotdb_cluster.storage.slots.table import PartitionTable
+from iotdb_cluster.topology.table import PartitionTable
 from iotdb_cluster.types.entries import Entry
 from iotdb_cluster.types.identity import GroupId, Node, NodeId
 

@@ -11,7 +11,7 @@ from iotdb_cluster.protocol.payloads.schemas import decode_schemas
 from iotdb_cluster.protocol.rpc.caller import ThriftClient
 from iotdb_cluster.protocol.wire.header import Protocol
 from iotdb_cluster.protocol.wire.idl import SERVICES, STRUCTS
-from iotdb_cluster.storage.slots.hashing import slot_of
+from iotdb_cluster.topology.hashing import slot_of
 from iotdb_cluster.types.entries import Entry, EntryKind
 from iotdb_cluster.types.identity import EntryId
 from iotdb_cluster.types.plans import SetStorageGroupPlan

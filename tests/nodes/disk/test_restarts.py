@@ -12,7 +12,7 @@ from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import Corruption, RequestError, StartRefused
 from iotdb_cluster.server.node.cluster_node import ClusterNode
 from iotdb_cluster.storage.logstore.snapshots import META_SNAPSHOT_FILE
-from iotdb_cluster.storage.slots.hashing import slot_of
+from iotdb_cluster.topology.hashing import slot_of
 from iotdb_cluster.types.schema import DataType
 from tests.nodes.rig import (
     CLUSTER,

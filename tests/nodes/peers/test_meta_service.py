@@ -6,7 +6,7 @@ import pytest
 
 from iotdb_cluster.client.admin.calls import ask_report
 from iotdb_cluster.protocol.payloads.tables import decode_table
-from iotdb_cluster.storage.slots.hashing import SLOT_COUNT
+from iotdb_cluster.topology.hashing import SLOT_COUNT
 from tests.nodes.introductions import introduction, said_to
 from tests.nodes.rig import CLUSTER, IP, code, logged_in, node_of, refused, stock, stranger, struct_of, wait_for
 

@@ -6,7 +6,7 @@ import pyarrow.parquet
 import pytest
 
 from iotdb_cluster.server.services.peers.raft import READ_FILE_MAX_BYTES
-from iotdb_cluster.storage.slots.hashing import SLOT_COUNT, slot_of
+from iotdb_cluster.topology.hashing import SLOT_COUNT, slot_of
 from iotdb_cluster.types.schema import DataType
 from tests.nodes.rig import (
     CLUSTER,

@@ -23,9 +23,9 @@ from iotdb_cluster.server.query.remote.listing_bytes import encode_listing
 from iotdb_cluster.server.query.scan import listings, routes, series_runs
 from iotdb_cluster.server.query.scan.sources import Sources
 from iotdb_cluster.server.requests.writes import row_plan
-from iotdb_cluster.storage.slots.hashing import slot_of
-from iotdb_cluster.storage.slots.moves import MoveStep
 from iotdb_cluster.storage.timeseries.schema.listing import Kind, Listing
+from iotdb_cluster.topology.hashing import slot_of
+from iotdb_cluster.topology.moves import MoveStep
 from iotdb_cluster.types.filters import Compare, CompareOp, FilterKind, Scalar, ValueClass
 from iotdb_cluster.types.schema import DataType
 from tests.nodes import rig

@@ -26,7 +26,7 @@ from iotdb_cluster.protocol.payloads.moves import (
     step_payload,
 )
 from iotdb_cluster.protocol.payloads.reader import PayloadReader, i32
-from iotdb_cluster.storage.slots.moves import Adoption, Decision, GroupSlots, MoveBook, MoveStep
+from iotdb_cluster.topology.moves import Adoption, Decision, GroupSlots, MoveBook, MoveStep
 from iotdb_cluster.types.entries import EntryKind
 from iotdb_cluster.types.identity import META_GROUP, GroupId
 

@@ -12,8 +12,8 @@ from iotdb_cluster.errors import SlotMoving
 from iotdb_cluster.pending import drive
 from iotdb_cluster.protocol.payloads.moves import GroupStep
 from iotdb_cluster.server.query.fragments.series_checks import check_series
-from iotdb_cluster.storage.slots.hashing import slot_of
-from iotdb_cluster.storage.slots.moves import MoveStep
+from iotdb_cluster.topology.hashing import slot_of
+from iotdb_cluster.topology.moves import MoveStep
 from iotdb_cluster.types.schema import DataType, TimeseriesSchema
 
 HERE = "root.here"

@@ -16,7 +16,7 @@ from iotdb_cluster.server.requests.ingest.joining import (
     RequestJoiner,
 )
 from iotdb_cluster.server.requests.ingest.layout import PlacedBlock, RowBlocks, blocks_of_rows
-from iotdb_cluster.storage.slots.table import PartitionTable
+from iotdb_cluster.topology.table import PartitionTable
 from iotdb_cluster.types.identity import Node, NodeId
 
 NODES = [Node(f"10.0.0.{number}", 9003, NodeId(number), 40010) for number in (1, 2)]

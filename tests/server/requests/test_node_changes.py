@@ -22,8 +22,8 @@ from iotdb_cluster.server.requests.node_changes import (
     NodeChanges,
 )
 from iotdb_cluster.settings import Settings
-from iotdb_cluster.storage.slots.roster import Roster
-from iotdb_cluster.storage.slots.table import PartitionTable
+from iotdb_cluster.topology.roster import Roster
+from iotdb_cluster.topology.table import PartitionTable
 from iotdb_cluster.types.formats import FORMAT_10, FORMAT_11, FORMAT_12, NEWEST_FORMAT
 from iotdb_cluster.types.identity import GroupId, Node, NodeId
 from iotdb_cluster.types.membership import Membership

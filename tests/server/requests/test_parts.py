@@ -11,7 +11,7 @@ from iotdb_cluster.storage.columns.block_rows import chosen_rows, kind_of, merge
 from iotdb_cluster.storage.columns.blocks import ENDS, DeviceRows, block_of
 from iotdb_cluster.storage.columns.frames import Column
 from iotdb_cluster.storage.columns.values import array_of
-from iotdb_cluster.storage.slots.table import PartitionTable
+from iotdb_cluster.topology.table import PartitionTable
 from iotdb_cluster.types.block import Block, database_runs
 from iotdb_cluster.types.buckets import bucket_of, buckets_of
 from iotdb_cluster.types.identity import Node, NodeId

@@ -12,13 +12,13 @@ from iotdb_cluster.errors import ChangeRunning, DiskNearlyFull, Unreachable
 from iotdb_cluster.pending import drive
 from iotdb_cluster.server.requests.removal_room import check_room
 from iotdb_cluster.settings import Settings
-from iotdb_cluster.storage.slots.hashing import SLOT_COUNT, slot_of
-from iotdb_cluster.storage.slots.placement import Placement
-from iotdb_cluster.storage.slots.roster import Roster
-from iotdb_cluster.storage.slots.table import PartitionTable
+from iotdb_cluster.topology.hashing import SLOT_COUNT, slot_of
+from iotdb_cluster.topology.placement import Placement
+from iotdb_cluster.topology.roster import Roster
+from iotdb_cluster.topology.table import PartitionTable
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.membership import Membership
-from tests.storage.slots.rosters import ids, node
+from tests.topology.rosters import ids, node
 
 RESERVE_MB = 8
 ALIVE = SimpleNamespace(node=node(4))

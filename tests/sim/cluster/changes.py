@@ -8,7 +8,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
-from iotdb_cluster.storage.slots.roster import Roster
+from iotdb_cluster.topology.roster import Roster
 from iotdb_cluster.types.identity import Node
 from tests.sim.cluster.minority import is_running
 from tests.sim.cluster.node import SimNode

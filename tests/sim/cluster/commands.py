@@ -17,7 +17,7 @@ from iotdb_cluster.protocol.network.local_node import members_text
 from iotdb_cluster.protocol.rpc.nodes import node_struct
 from iotdb_cluster.storage.logstore.earlier_node import has_files_of_node, set_node_aside
 from iotdb_cluster.storage.logstore.identity import Identity, IdentityStore, LocalAddress
-from iotdb_cluster.storage.slots.zones import IDENTIFIERS
+from iotdb_cluster.topology.zones import IDENTIFIERS
 from iotdb_cluster.types.identity import Node
 from iotdb_cluster.types.status.report import Report
 from tests.sim.cluster.growth import META_PORT

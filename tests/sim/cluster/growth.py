@@ -16,10 +16,10 @@ from iotdb_cluster.errors import StatusCode
 from iotdb_cluster.pending import Pending
 from iotdb_cluster.protocol.rpc.handshake import Greeting
 from iotdb_cluster.protocol.rpc.nodes import node_struct
-from iotdb_cluster.storage.slots.hashing import slot_of
-from iotdb_cluster.storage.slots.placement import Placement
-from iotdb_cluster.storage.slots.roster import Roster
-from iotdb_cluster.storage.slots.table import PartitionTable
+from iotdb_cluster.topology.hashing import slot_of
+from iotdb_cluster.topology.placement import Placement
+from iotdb_cluster.topology.roster import Roster
+from iotdb_cluster.topology.table import PartitionTable
 from iotdb_cluster.types.buckets import AUTO_GROUPS
 from iotdb_cluster.types.identity import META_GROUP, GroupId, Node
 from tests.sim.cluster.changes import CHANGE_TIMEOUTS, ChangeCheck

@@ -8,7 +8,7 @@ from iotdb_cluster.cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.cluster.replication.waiting import Proposal
 from iotdb_cluster.protocol.payloads.moves import MetaStep, install_in, progress_payload
 from iotdb_cluster.protocol.payloads.plans import encode_plan
-from iotdb_cluster.storage.slots.moves import MoveRecord
+from iotdb_cluster.topology.moves import MoveRecord
 from iotdb_cluster.types.identity import META_GROUP, GroupId, LogIndex
 from iotdb_cluster.types.plans import InsertPlan, PlanKind
 from tests.sim.cluster.node import SimNode

@@ -6,9 +6,9 @@ from collections.abc import Callable
 from iotdb_cluster.cluster.metagroup.member import MetaGroupMember
 from iotdb_cluster.cluster.metagroup.snapshot import encode_state
 from iotdb_cluster.cluster.metagroup.state import MetaState
-from iotdb_cluster.storage.slots.hashing import SLOT_COUNT
-from iotdb_cluster.storage.slots.moves import MoveBook
-from iotdb_cluster.storage.slots.table import PartitionTable
+from iotdb_cluster.topology.hashing import SLOT_COUNT
+from iotdb_cluster.topology.moves import MoveBook
+from iotdb_cluster.topology.table import PartitionTable
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import LogIndex, NodeId
 

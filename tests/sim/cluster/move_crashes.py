@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from iotdb_cluster.protocol.payloads.moves import Intent, MetaStep, progress_payload, read_meta_step, read_step
 from iotdb_cluster.protocol.payloads.reader import read_all
-from iotdb_cluster.storage.slots.moves import Move, MoveStep
+from iotdb_cluster.topology.moves import Move, MoveStep
 from iotdb_cluster.types.entries import Entry, EntryKind
 from iotdb_cluster.types.identity import META_GROUP, GroupId, Slot
 from tests.sim.cluster.node import SimNode

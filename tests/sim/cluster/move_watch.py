@@ -6,7 +6,10 @@ from iotdb_cluster.cluster.datagroup.installs import digest_of
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.protocol.payloads.moves import GroupStep, install_in, read_step
-from iotdb_cluster.storage.slots.moves import (
+from iotdb_cluster.storage.timeseries.jobs.move_content import MoveContent
+from iotdb_cluster.storage.timeseries.parquet.catalog import load_manifest
+from iotdb_cluster.storage.timeseries.parquet.manifest import Manifest
+from iotdb_cluster.topology.moves import (
     DROPPED_AFTER,
     SERVING_AFTER,
     Adoption,
@@ -15,9 +18,6 @@ from iotdb_cluster.storage.slots.moves import (
     MoveBook,
     MoveStep,
 )
-from iotdb_cluster.storage.timeseries.jobs.move_content import MoveContent
-from iotdb_cluster.storage.timeseries.parquet.catalog import load_manifest
-from iotdb_cluster.storage.timeseries.parquet.manifest import Manifest
 from iotdb_cluster.types.buckets import bucket_of
 from iotdb_cluster.types.disk import Disk
 from iotdb_cluster.types.entries import Entry

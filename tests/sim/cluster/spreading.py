@@ -8,7 +8,7 @@ from typing import Any
 
 from iotdb_cluster.errors import RequestError, StatusCode, Unreachable
 from iotdb_cluster.protocol.wire.idl import STRUCTS
-from iotdb_cluster.storage.slots.placement import ALL_GROUPS
+from iotdb_cluster.topology.placement import ALL_GROUPS
 from iotdb_cluster.types.buckets import AUTO_GROUPS
 from iotdb_cluster.types.dialect import SQL, SqlDialect
 from iotdb_cluster.types.formats import Feature, supports

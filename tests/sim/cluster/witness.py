@@ -7,8 +7,8 @@ from iotdb_cluster.errors import RequestError
 from iotdb_cluster.protocol.payloads.generations import named_generations
 from iotdb_cluster.protocol.payloads.moves import GroupStep, named_slots, read_adoption, read_step
 from iotdb_cluster.protocol.payloads.plans import decode_plan
-from iotdb_cluster.storage.slots.moves import SERVING_AFTER, GroupSlots, MoveStep
-from iotdb_cluster.storage.slots.table import PartitionTable
+from iotdb_cluster.topology.moves import SERVING_AFTER, GroupSlots, MoveStep
+from iotdb_cluster.topology.table import PartitionTable
 from iotdb_cluster.types.entries import PLAN_FORMATS, Entry, EntryKind
 from iotdb_cluster.types.identity import META_GROUP, GroupId, NodeId, Slot
 from iotdb_cluster.types.patterns import Pattern

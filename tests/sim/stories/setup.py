@@ -8,10 +8,10 @@ from unittest.mock import patch
 
 from iotdb_cluster.cluster.datagroup import log_keeping
 from iotdb_cluster.storage.columns import sparse
-from iotdb_cluster.storage.slots import rebalancing
 from iotdb_cluster.storage.timeseries.jobs import folds
 from iotdb_cluster.storage.timeseries.ordering import planning
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
+from iotdb_cluster.topology import rebalancing
 from tests.sim.cluster.thresholds import thresholds_of
 
 LIMITS = {

@@ -12,11 +12,11 @@ from iotdb_cluster.cluster.metagroup.membership.bootstrap import Bootstrap
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.errors import CommandRefused, Corruption
 from iotdb_cluster.storage.logstore.snapshots import MetaSnapshotFile
-from iotdb_cluster.storage.slots.hashing import HASH_SEED
-from iotdb_cluster.storage.slots.roster import Roster
-from iotdb_cluster.storage.slots.table import PartitionTable
 from iotdb_cluster.storage.timeseries.jobs.check import data_files_in
 from iotdb_cluster.storage.timeseries.jobs.found_files import describe_file
+from iotdb_cluster.topology.hashing import HASH_SEED
+from iotdb_cluster.topology.roster import Roster
+from iotdb_cluster.topology.table import PartitionTable
 from iotdb_cluster.types.entries import EntryKind
 from iotdb_cluster.types.formats import NEWEST_FORMAT
 from iotdb_cluster.types.identity import BEFORE_FIRST, CLUSTER_ID_BYTES, META_GROUP, Node, NodeId

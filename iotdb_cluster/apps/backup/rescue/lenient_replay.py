@@ -26,7 +26,7 @@ from iotdb_cluster.storage.columns.blocks import DeviceRows, block_of, rows_of
 from iotdb_cluster.storage.columns.frames import Column
 from iotdb_cluster.storage.columns.tablets import block_of_tablet, names_of
 from iotdb_cluster.storage.columns.widening import WideKeys, WidenedSeries, are_rounded
-from iotdb_cluster.storage.slots.moves import Adoption, MoveStep
+from iotdb_cluster.topology.moves import Adoption, MoveStep
 from iotdb_cluster.types.block import Block, database_runs
 from iotdb_cluster.types.buckets import Buckets, bucket_of
 from iotdb_cluster.types.entries import CloseFile, Entry

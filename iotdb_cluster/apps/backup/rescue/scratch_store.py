@@ -12,11 +12,11 @@ from iotdb_cluster.cluster.datagroup.held_slots import HeldSlots
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.errors import Corruption, RequestError
 from iotdb_cluster.storage.logstore.disk import RealDisk
-from iotdb_cluster.storage.slots.moves import GroupSlots
 from iotdb_cluster.storage.timeseries.parquet.manifest import MANIFEST_FILE, Manifest
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.storage.timeseries.store import GroupStore
 from iotdb_cluster.storage.timeseries.store_history import StoreHistory
+from iotdb_cluster.topology.moves import GroupSlots
 from iotdb_cluster.types.damage import DATA_FILE_SUFFIX, read_stored
 from iotdb_cluster.types.entries import Entry
 from iotdb_cluster.types.identity import NodeId

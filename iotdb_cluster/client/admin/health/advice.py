@@ -14,7 +14,7 @@ from iotdb_cluster.client.admin.health import learner_checks, move_checks, serie
 from iotdb_cluster.client.admin.health.steps import Action, Advice, Step
 from iotdb_cluster.client.admin.health.survey import HealthSurvey
 from iotdb_cluster.client.admin.health.zone_verdict import is_worth_replacing, zones_in
-from iotdb_cluster.storage.slots.ring import identifiers_from
+from iotdb_cluster.topology.ring import identifiers_from
 from iotdb_cluster.types.identity import Node, NodeId, address_text
 from iotdb_cluster.types.status.needed_members import group_that_needs
 from iotdb_cluster.types.status.report import Report, group_name

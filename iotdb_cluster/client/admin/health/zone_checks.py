@@ -8,7 +8,7 @@ from collections.abc import Iterator, Mapping
 from iotdb_cluster.client.admin.health.problem import Finding, about_cluster
 from iotdb_cluster.client.admin.health.survey import HealthSurvey
 from iotdb_cluster.client.admin.health.zone_verdict import TO_ACCEPT, ZonePlan, any_of, named_zone, zone_list, zones_in
-from iotdb_cluster.storage.slots.zones import vital_zones
+from iotdb_cluster.topology.zones import vital_zones
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import NodeId
 

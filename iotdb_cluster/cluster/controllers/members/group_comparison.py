@@ -19,8 +19,8 @@ from iotdb_cluster.cluster.metagroup.view import ClusterView
 from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.cluster.replication.group_client import GroupClient
 from iotdb_cluster.errors import RequestError
-from iotdb_cluster.storage.slots.agreement import Disagreement, disagreement
-from iotdb_cluster.storage.slots.moves import GroupSlots
+from iotdb_cluster.topology.agreement import Disagreement, disagreement
+from iotdb_cluster.topology.moves import GroupSlots
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import META_GROUP
 

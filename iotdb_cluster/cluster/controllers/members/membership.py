@@ -7,7 +7,7 @@ core refuses if another change came first.
 from collections.abc import Callable
 
 from iotdb_cluster.cluster.metagroup.membership.takeovers import Successions
-from iotdb_cluster.storage.slots.roster import Roster
+from iotdb_cluster.topology.roster import Roster
 from iotdb_cluster.types.identity import Node, NodeId
 from iotdb_cluster.types.membership import Membership
 

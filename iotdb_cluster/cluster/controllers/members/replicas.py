@@ -16,7 +16,7 @@ from iotdb_cluster.cluster.raft.core import Raft
 from iotdb_cluster.cluster.raft.events import ContextChanged, Tick
 from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.cluster.replication.raft_member import RaftMember
-from iotdb_cluster.storage.slots.roster import GroupRecord, Roster
+from iotdb_cluster.topology.roster import GroupRecord, Roster
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import GroupId, NodeId
 from iotdb_cluster.types.membership import Membership

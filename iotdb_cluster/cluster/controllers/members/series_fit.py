@@ -10,8 +10,8 @@ from iotdb_cluster.cluster.datagroup.groups import DataGroups
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.cluster.metagroup.view import ClusterView
 from iotdb_cluster.cluster.replication.context import Context
-from iotdb_cluster.storage.slots.moves import Move
-from iotdb_cluster.storage.slots.roster import Roster
+from iotdb_cluster.topology.moves import Move
+from iotdb_cluster.topology.roster import Roster
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.identity import GroupId, NodeId

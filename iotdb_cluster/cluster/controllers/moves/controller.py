@@ -16,7 +16,7 @@ from iotdb_cluster.protocol.payloads.moves import (
     progress_payload,
     step_payload,
 )
-from iotdb_cluster.storage.slots.moves import (
+from iotdb_cluster.topology.moves import (
     Adoption,
     Move,
     MoveStep,

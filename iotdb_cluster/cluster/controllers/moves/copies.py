@@ -25,8 +25,8 @@ from iotdb_cluster.errors import (
 )
 from iotdb_cluster.pending import pause
 from iotdb_cluster.protocol.payloads.moves import GroupStep
-from iotdb_cluster.storage.slots.moves import RANK, MoveRecord, MoveStep
 from iotdb_cluster.storage.timeseries.jobs.move_content import MoveContent
+from iotdb_cluster.topology.moves import RANK, MoveRecord, MoveStep
 from iotdb_cluster.types.identity import GroupId, NodeId, Slot
 
 ASK_AGAIN_MS = 1_000

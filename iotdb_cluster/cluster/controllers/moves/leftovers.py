@@ -13,7 +13,7 @@ from iotdb_cluster.cluster.datagroup.groups import DataGroups
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.errors import RequestError
-from iotdb_cluster.storage.slots.moves import MoveBook
+from iotdb_cluster.topology.moves import MoveBook
 from iotdb_cluster.types.identity import LogIndex
 
 log = structlog.get_logger()

@@ -18,15 +18,15 @@ from iotdb_cluster.protocol.payloads.moves import (
     intend_payload,
     progress_payload,
 )
-from iotdb_cluster.storage.slots.moves import (
+from iotdb_cluster.topology.moves import (
     Move,
     MoveBook,
     MoveRecord,
 )
-from iotdb_cluster.storage.slots.placement import Placement
-from iotdb_cluster.storage.slots.rebalancing import missing_transfers, next_moves
-from iotdb_cluster.storage.slots.roster import Roster
-from iotdb_cluster.storage.slots.table import PartitionTable, SlotTransfer
+from iotdb_cluster.topology.placement import Placement
+from iotdb_cluster.topology.rebalancing import missing_transfers, next_moves
+from iotdb_cluster.topology.roster import Roster
+from iotdb_cluster.topology.table import PartitionTable, SlotTransfer
 from iotdb_cluster.types.entries import Payload
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import META_GROUP, GroupId, NodeId

@@ -2,7 +2,7 @@
 
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.cluster.metagroup.state import MetaState
-from iotdb_cluster.storage.slots.placement import Sizes
+from iotdb_cluster.topology.placement import Sizes
 
 _CHANGE_DIVISOR = 10
 """Unless a plan waits for it, a size is reported only when it has changed by more than its old value divided by this

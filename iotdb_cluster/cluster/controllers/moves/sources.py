@@ -22,9 +22,9 @@ from iotdb_cluster.cluster.transfer.remote_history import RemoteHistory
 from iotdb_cluster.errors import Busy, MalformedInput, OutcomeUnknown, RequestError, Unreachable
 from iotdb_cluster.protocol.payloads.moves import GroupStep
 from iotdb_cluster.protocol.payloads.periods import PAGED_OFFER
-from iotdb_cluster.storage.slots.hashing import SLOT_COUNT
-from iotdb_cluster.storage.slots.moves import MoveRecord
 from iotdb_cluster.storage.timeseries.jobs.move_content import MoveContent
+from iotdb_cluster.topology.hashing import SLOT_COUNT
+from iotdb_cluster.topology.moves import MoveRecord
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.identity import GroupId, Node, NodeId

@@ -9,7 +9,7 @@ from enum import Enum
 from iotdb_cluster.cluster.datagroup.groups import DataGroups
 from iotdb_cluster.cluster.metagroup.view import ClusterView
 from iotdb_cluster.errors import Busy, DiskNearlyFull
-from iotdb_cluster.storage.slots.moves import MoveRecord
+from iotdb_cluster.topology.moves import MoveRecord
 
 PAUSE_MAX_MS = 10_000
 """How long a split still counts as running after its last job.

@@ -57,11 +57,11 @@ from iotdb_cluster.cluster.transfer.remote_history import RemoteHistory
 from iotdb_cluster.errors import Busy, Corruption, FileDamaged, JobFailed, MalformedInput, RequestError, UnknownGroup
 from iotdb_cluster.pending import Pending, backoff_ms, pause
 from iotdb_cluster.storage.logstore.group_log import RecoveredGroup
-from iotdb_cluster.storage.slots.moves import GroupSlots
 from iotdb_cluster.storage.timeseries.ordering.rebuild import TwinDiffers
 from iotdb_cluster.storage.timeseries.parquet.aside import keep_aside, move_aside
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile, Manifest
 from iotdb_cluster.storage.timeseries.store import GroupStore
+from iotdb_cluster.topology.moves import GroupSlots
 from iotdb_cluster.types.disputes import Difference
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.history import CommittedHistory

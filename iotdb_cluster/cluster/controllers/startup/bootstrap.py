@@ -11,7 +11,7 @@ from iotdb_cluster.cluster.metagroup.view import ClusterView
 from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.errors import NotAuthenticated, RequestError, StartRefused
 from iotdb_cluster.pending import Pending, pause
-from iotdb_cluster.storage.slots.zones import IDENTIFIERS, seed_ranges
+from iotdb_cluster.topology.zones import IDENTIFIERS, seed_ranges
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import Node
 from iotdb_cluster.types.introduction import Introduction

@@ -15,7 +15,7 @@ from iotdb_cluster.cluster.replication.peers import AGREE, ASK_AGAIN, IDENTIFIER
 from iotdb_cluster.errors import MalformedInput, NotAuthenticated, RemoteError, RequestError, StartRefused
 from iotdb_cluster.pending import Pending, pause
 from iotdb_cluster.protocol.payloads.tables import decode_table
-from iotdb_cluster.storage.slots.zones import IDENTIFIERS
+from iotdb_cluster.topology.zones import IDENTIFIERS
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.introduction import Introduction
 

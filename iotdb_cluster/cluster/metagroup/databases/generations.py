@@ -17,9 +17,9 @@ from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.protocol.payloads.generations import of_generations
 from iotdb_cluster.protocol.payloads.plans import encode_plan
 from iotdb_cluster.protocol.payloads.reader import PayloadReader, each, i32, i64, text
-from iotdb_cluster.storage.slots.hashing import SlotMap
-from iotdb_cluster.storage.slots.moves import Move, MoveBook
-from iotdb_cluster.storage.slots.table import PartitionTable
+from iotdb_cluster.topology.hashing import SlotMap
+from iotdb_cluster.topology.moves import Move, MoveBook
+from iotdb_cluster.topology.table import PartitionTable
 from iotdb_cluster.types.entries import EntryKind, Payload
 from iotdb_cluster.types.generations import OLD_GENERATION, Generation, named
 from iotdb_cluster.types.identity import GroupId

@@ -9,12 +9,12 @@ from typing import NamedTuple
 
 from iotdb_cluster.errors import ChangeRunning, MalformedInput, MetadataRefused
 from iotdb_cluster.protocol.payloads.reader import PayloadReader, each, i32, i64, pairs, text
-from iotdb_cluster.storage.slots.hashing import SLOT_COUNT, SlotMap, slot_of
-from iotdb_cluster.storage.slots.moves import MoveBook
-from iotdb_cluster.storage.slots.placement import Placement, Sizes, spaced
-from iotdb_cluster.storage.slots.regrouping import even_count
-from iotdb_cluster.storage.slots.roster import Roster
-from iotdb_cluster.storage.slots.table import PartitionTable
+from iotdb_cluster.topology.hashing import SLOT_COUNT, SlotMap, slot_of
+from iotdb_cluster.topology.moves import MoveBook
+from iotdb_cluster.topology.placement import Placement, Sizes, spaced
+from iotdb_cluster.topology.regrouping import even_count
+from iotdb_cluster.topology.roster import Roster
+from iotdb_cluster.topology.table import PartitionTable
 from iotdb_cluster.types.buckets import AUTO_GROUPS, BUCKETS
 from iotdb_cluster.types.entries import EntryKind, Payload
 from iotdb_cluster.types.identity import NodeId, Slot

@@ -6,7 +6,7 @@ from iotdb_cluster.cluster.metagroup.membership.zones import NodeAddition
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.protocol.payloads.reader import PayloadReader, i32, read_all, text
 from iotdb_cluster.protocol.payloads.roster import encode_owners, read_table
-from iotdb_cluster.storage.slots.table import PartitionTable
+from iotdb_cluster.topology.table import PartitionTable
 from iotdb_cluster.types.entries import Entry, EntryKind, Payload
 from iotdb_cluster.types.identity import CLUSTER_ID_BYTES, Node
 from iotdb_cluster.types.membership import Membership

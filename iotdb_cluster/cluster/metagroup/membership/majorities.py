@@ -9,8 +9,8 @@ from iotdb_cluster.cluster.metagroup.membership.takeovers import Successions, Ta
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.protocol.payloads.reader import read_all
 from iotdb_cluster.protocol.payloads.roster import read_removal, read_replicas, remove_node_payload
-from iotdb_cluster.storage.slots.moves import MoveBook
-from iotdb_cluster.storage.slots.roster import Roster
+from iotdb_cluster.topology.moves import MoveBook
+from iotdb_cluster.topology.roster import Roster
 from iotdb_cluster.types.entries import EntryKind, Payload
 from iotdb_cluster.types.identity import GroupId, NodeId
 

@@ -4,9 +4,9 @@ from dataclasses import replace
 
 from iotdb_cluster.errors import MetadataRefused
 from iotdb_cluster.protocol.payloads.moves import Intent, MetaStep, Progress
-from iotdb_cluster.storage.slots.moves import Decision, MoveBook
-from iotdb_cluster.storage.slots.placement import Placement
-from iotdb_cluster.storage.slots.roster import Roster
+from iotdb_cluster.topology.moves import Decision, MoveBook
+from iotdb_cluster.topology.placement import Placement
+from iotdb_cluster.topology.roster import Roster
 from iotdb_cluster.types.identity import LogIndex, NodeId
 
 

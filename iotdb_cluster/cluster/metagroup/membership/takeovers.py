@@ -19,7 +19,7 @@ from typing import Annotated
 from iotdb_cluster.errors import MetadataRefused
 from iotdb_cluster.protocol.payloads.reader import PayloadReader, each
 from iotdb_cluster.protocol.payloads.records import encode_record, read_records
-from iotdb_cluster.storage.slots.roster import Roster
+from iotdb_cluster.topology.roster import Roster
 from iotdb_cluster.types.entries import EntryKind, Payload
 from iotdb_cluster.types.identity import LogIndex, NodeId
 

@@ -13,8 +13,8 @@ from iotdb_cluster.errors import ChangeRunning, MalformedInput, MetadataRefused
 from iotdb_cluster.protocol.payloads.nodes import encode_node, read_node
 from iotdb_cluster.protocol.payloads.reader import PayloadReader, each, i32, pairs, text
 from iotdb_cluster.protocol.payloads.roster import encode_nodes, read_nodes
-from iotdb_cluster.storage.slots.roster import Roster
-from iotdb_cluster.storage.slots.zones import Place
+from iotdb_cluster.topology.roster import Roster
+from iotdb_cluster.topology.zones import Place
 from iotdb_cluster.types.entries import EntryKind, Payload
 from iotdb_cluster.types.identity import Node, NodeId
 from iotdb_cluster.types.introduction import Introduction

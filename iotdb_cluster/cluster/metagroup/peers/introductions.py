@@ -9,7 +9,7 @@ from iotdb_cluster.cluster.metagroup.peers.refusals import Refusals
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.storage.logstore.identity import REJOIN_AFTER_REMOVAL, Identity
-from iotdb_cluster.storage.slots.hashing import HASH_SEED, SLOT_COUNT
+from iotdb_cluster.topology.hashing import HASH_SEED, SLOT_COUNT
 from iotdb_cluster.types.formats import FORMAT_2, NEWEST_FORMAT, Feature, supports
 from iotdb_cluster.types.identity import Node, NodeId, Start, address_text
 from iotdb_cluster.types.introduction import Introduction

@@ -6,7 +6,7 @@ from iotdb_cluster.cluster.controllers.moves.copies import CopyController
 from iotdb_cluster.cluster.controllers.moves.splits import SplitState, split_state
 from iotdb_cluster.cluster.datagroup.groups import DataGroups
 from iotdb_cluster.cluster.metagroup.view import ClusterView
-from iotdb_cluster.storage.slots.moves import MoveRecord
+from iotdb_cluster.topology.moves import MoveRecord
 from iotdb_cluster.types.identity import GroupId, LogIndex
 
 CHECK_MS = 1_000

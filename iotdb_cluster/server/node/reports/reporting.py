@@ -30,12 +30,12 @@ from iotdb_cluster.server.node.reports.job_reports import job_reports
 from iotdb_cluster.server.node.reports.move_progress import MoveProgress, MoveTargets
 from iotdb_cluster.server.node.reports.series_report import series_report, series_samples
 from iotdb_cluster.sql.names import current_path_text
-from iotdb_cluster.storage.slots.hashing import slot_of
-from iotdb_cluster.storage.slots.moves import Decision, MoveRecord
-from iotdb_cluster.storage.slots.placement import WEIGHED_BYTES
-from iotdb_cluster.storage.slots.rebalancing import slots_to_move
-from iotdb_cluster.storage.slots.roster import Roster
 from iotdb_cluster.system.background_time import Work
+from iotdb_cluster.topology.hashing import slot_of
+from iotdb_cluster.topology.moves import Decision, MoveRecord
+from iotdb_cluster.topology.placement import WEIGHED_BYTES
+from iotdb_cluster.topology.rebalancing import slots_to_move
+from iotdb_cluster.topology.roster import Roster
 from iotdb_cluster.types.buckets import BUCKETS
 from iotdb_cluster.types.dates.recorded_zones import digests_in_use
 from iotdb_cluster.types.disk import summed_by_wait

@@ -18,10 +18,10 @@ from iotdb_cluster.server.query.remote.listing_bytes import decode_device_runs, 
 from iotdb_cluster.server.query.scan.routes import Lookup, RouteFinder, Routes, names_device, parse_pattern
 from iotdb_cluster.server.query.scan.slot_checks import check_known, check_readable, databases_met
 from iotdb_cluster.storage.columns.numbering import numbered
-from iotdb_cluster.storage.slots.moves import GroupSlots
 from iotdb_cluster.storage.timeseries.schema.device_runs import DeviceRuns, joined_device_runs
 from iotdb_cluster.storage.timeseries.schema.listing import HASH_ORDER_MAX, Kind, Listed, Listing, listed
 from iotdb_cluster.storage.timeseries.schema.tree import SchemaTree, measurement_of
+from iotdb_cluster.topology.moves import GroupSlots
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.hash_order import tree_order
 from iotdb_cluster.types.identity import GroupId, Slot

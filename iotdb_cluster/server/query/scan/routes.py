@@ -12,7 +12,7 @@ from iotdb_cluster.server.query.remote.calls import SeriesAnswer, SeriesRequest
 from iotdb_cluster.server.query.scan.local_members import LocalMembers
 from iotdb_cluster.server.query.scan.slot_checks import databases_met
 from iotdb_cluster.server.query.selection import BOUND_MATCHES
-from iotdb_cluster.storage.slots.table import Region
+from iotdb_cluster.topology.table import Region
 from iotdb_cluster.types.helpers.bounded_cache import BoundedCache
 from iotdb_cluster.types.identity import GroupId, Slot
 from iotdb_cluster.types.paths import split_series

@@ -14,7 +14,7 @@ from iotdb_cluster.cluster.metagroup.databases.unknown_databases import unknown_
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.errors import RequestError, SlotMoving
 from iotdb_cluster.server.query.node_parts import NodeParts
-from iotdb_cluster.storage.slots.hashing import SLOT_COUNT, slot_of
+from iotdb_cluster.topology.hashing import SLOT_COUNT, slot_of
 from iotdb_cluster.types.buckets import BUCKETS, buckets_of
 from iotdb_cluster.types.identity import GroupId, Slot
 from iotdb_cluster.types.messages.old_wording import MOVE, SLOT

@@ -18,7 +18,7 @@ from iotdb_cluster.protocol.payloads.generations import of_generations
 from iotdb_cluster.protocol.payloads.moves import in_slots
 from iotdb_cluster.server.requests.ingest.layout import PlacedBlock
 from iotdb_cluster.storage.columns.blocks import Positions
-from iotdb_cluster.storage.slots.table import PartitionTable, Region
+from iotdb_cluster.topology.table import PartitionTable, Region
 from iotdb_cluster.types.block import Block, are_inside
 from iotdb_cluster.types.buckets import buckets_of
 from iotdb_cluster.types.generations import named

@@ -27,7 +27,7 @@ from iotdb_cluster.server.services import convert
 from iotdb_cluster.server.services.convert import ordinal
 from iotdb_cluster.server.services.peers.raft import Caller, ClusterPorts, RaftService
 from iotdb_cluster.storage.columns.values import Value
-from iotdb_cluster.storage.slots.hashing import SLOT_COUNT, slot_of
+from iotdb_cluster.topology.hashing import SLOT_COUNT, slot_of
 from iotdb_cluster.types import paths
 from iotdb_cluster.types.filters import CompareOp
 from iotdb_cluster.types.history import CommittedHistory

@@ -44,8 +44,8 @@ from iotdb_cluster.server.services.devices import scan_of
 from iotdb_cluster.server.services.peers.calls import PeerCalls
 from iotdb_cluster.server.services.peers.raft import Caller
 from iotdb_cluster.storage.columns.device_pages import DevicePage
-from iotdb_cluster.storage.slots.hashing import SLOT_COUNT
 from iotdb_cluster.storage.timeseries.read.last_points import LastPoints
+from iotdb_cluster.topology.hashing import SLOT_COUNT
 from iotdb_cluster.types.devices import DeviceScan
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import GroupId, Node, NodeId

@@ -48,8 +48,8 @@ from iotdb_cluster.server.services import convert
 from iotdb_cluster.server.services.convert import refused_rows, status, status_of
 from iotdb_cluster.server.services.peers.calls import PeerCalls
 from iotdb_cluster.server.services.peers.error_kinds import kind_to_send
-from iotdb_cluster.storage.slots.zones import IDENTIFIERS
 from iotdb_cluster.tls import is_issued_for
+from iotdb_cluster.topology.zones import IDENTIFIERS
 from iotdb_cluster.types import paths
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import BEFORE_FIRST, META_GROUP, Node, NodeId, host_of

@@ -5,7 +5,7 @@ import pytest
 from iotdb_cluster.cluster.controllers.members.membership import next_group_membership, next_meta_membership
 from iotdb_cluster.cluster.metagroup.membership.takeovers import Successions
 from iotdb_cluster.types.membership import Membership
-from tests.storage.slots.rosters import ids, node, roster_of, settled
+from tests.topology.rosters import ids, node, roster_of, settled
 
 NOBODY = frozenset()
 

@@ -6,7 +6,7 @@ import pytest
 
 from iotdb_cluster.cluster.controllers.members import replicas
 from iotdb_cluster.cluster.controllers.members.replicas import is_missing
-from tests.storage.slots.rosters import ids, node, promoted, roster_of, settled
+from tests.topology.rosters import ids, node, promoted, roster_of, settled
 
 
 def missing(roster, header, on, *, had_one=False):

@@ -22,10 +22,10 @@ from iotdb_cluster.protocol.payloads.moves import MetaStep, intend_payload, prog
 from iotdb_cluster.protocol.payloads.reader import read_all
 from iotdb_cluster.protocol.payloads.roster import add_node_payload, remove_node_payload
 from iotdb_cluster.protocol.payloads.tables import encode_table, layout_of
-from iotdb_cluster.storage.slots.hashing import HASH_SEED, SLOT_COUNT, slot_of
-from iotdb_cluster.storage.slots.placement import ALL_GROUPS, WEIGHED_BYTES
-from iotdb_cluster.storage.slots.rebalancing import missing_transfers, next_moves, slots_to_move
-from iotdb_cluster.storage.slots.table import PartitionTable
+from iotdb_cluster.topology.hashing import HASH_SEED, SLOT_COUNT, slot_of
+from iotdb_cluster.topology.placement import ALL_GROUPS, WEIGHED_BYTES
+from iotdb_cluster.topology.rebalancing import missing_transfers, next_moves, slots_to_move
+from iotdb_cluster.topology.table import PartitionTable
 from iotdb_cluster.types.buckets import BUCKETS, bucket_of
 from iotdb_cluster.types.membership import Membership
 from tests.cluster.metagroup.story import CLUSTER, Story, node

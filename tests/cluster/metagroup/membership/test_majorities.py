@@ -5,9 +5,9 @@ import pytest
 from iotdb_cluster.cluster.metagroup.membership.majorities import MajorityMissing, checked_change
 from iotdb_cluster.errors import MetadataRefused
 from iotdb_cluster.protocol.payloads.roster import remove_node_payload, replicas_payload
-from iotdb_cluster.storage.slots.moves import MoveBook
+from iotdb_cluster.topology.moves import MoveBook
 from iotdb_cluster.types.identity import GroupId
-from tests.storage.slots.rosters import ids, node, promoted, roster_of, settled
+from tests.topology.rosters import ids, node, promoted, roster_of, settled
 
 NO_MOVES = MoveBook()
 

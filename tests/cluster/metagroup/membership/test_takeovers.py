@@ -13,7 +13,7 @@ from iotdb_cluster.protocol.payloads.roster import remove_node_payload, replicas
 from iotdb_cluster.types.entries import Entry, EntryKind, Payload
 from iotdb_cluster.types.formats import FORMAT_10, FORMAT_11
 from iotdb_cluster.types.membership import Membership
-from tests.storage.slots.rosters import ids, node, roster_of
+from tests.topology.rosters import ids, node, roster_of
 
 NEW = 11
 TAKEOVER = Takeover(NEW).payload()

@@ -15,10 +15,10 @@ from iotdb_cluster.cluster.raft.messages import AppendRequest
 from iotdb_cluster.errors import SlotMoving
 from iotdb_cluster.protocol.payloads.moves import GroupStep, named_slots
 from iotdb_cluster.protocol.payloads.plans import target_of
-from iotdb_cluster.storage.slots.moves import GroupSlots, Move, MoveBook, MoveRecord, MoveStep, Role
 from iotdb_cluster.storage.timeseries.parquet.manifest import Manifest
 from iotdb_cluster.storage.timeseries.store import GroupStore
 from iotdb_cluster.storage.timeseries.store_moves import StoreMoves
+from iotdb_cluster.topology.moves import GroupSlots, Move, MoveBook, MoveRecord, MoveStep, Role
 from iotdb_cluster.types.helpers.versioned_cache import VersionedCache
 from iotdb_cluster.types.identity import EntryId, GroupId
 from iotdb_cluster.types.plans import BlockListPlan, BlockPlan, Plan, PlanKind

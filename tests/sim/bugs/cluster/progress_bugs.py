@@ -2,7 +2,7 @@
 
 from iotdb_cluster.cluster.controllers.members import membership
 from iotdb_cluster.cluster.replication.group_client import GroupClient
-from iotdb_cluster.storage.slots.roster import Roster
+from iotdb_cluster.topology.roster import Roster
 from iotdb_cluster.types.identity import Node, NodeId
 from tests.sim.bugs.group.bugs import Bug
 

@@ -4,10 +4,10 @@ from dataclasses import replace
 
 from iotdb_cluster.cluster.datagroup import held_slots, moves
 from iotdb_cluster.cluster.datagroup.held_slots import HeldSlots, check_served
-from iotdb_cluster.storage.slots.hashing import slot_of
 from iotdb_cluster.storage.timeseries import store_jobs, store_moves
 from iotdb_cluster.storage.timeseries.jobs.move_content import of_buckets
 from iotdb_cluster.storage.timeseries.store import GroupStore
+from iotdb_cluster.topology.hashing import slot_of
 from tests.sim.bugs.group.bugs import Bug
 
 

@@ -7,7 +7,7 @@ import pytest
 
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.protocol.payloads.plans import encode_plan
-from iotdb_cluster.storage.slots.hashing import slot_of
+from iotdb_cluster.topology.hashing import slot_of
 from iotdb_cluster.types.identity import GroupId
 from iotdb_cluster.types.plans import InsertPlan, PlanKind
 from tests.sim.cluster.node import SimNode

@@ -23,7 +23,7 @@ from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.errors import OutcomeUnknown, SlotMoving
 from iotdb_cluster.protocol.payloads.plans import encode_plan
 from iotdb_cluster.server.requests.databases import Databases
-from iotdb_cluster.storage.slots.moves import MoveStep
+from iotdb_cluster.topology.moves import MoveStep
 from iotdb_cluster.types.identity import NodeId
 from iotdb_cluster.types.plans import InsertPlan, PlanKind
 from tests.sim.bugs.fit import FitCheck

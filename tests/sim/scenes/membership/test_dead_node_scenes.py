@@ -6,7 +6,7 @@ import pytest
 
 from iotdb_cluster.cluster.controllers.moves.copies import CopyController
 from iotdb_cluster.cluster.metagroup.state import MetaState
-from iotdb_cluster.storage.slots.placement import Placement
+from iotdb_cluster.topology.placement import Placement
 from iotdb_cluster.types.identity import GroupId
 from tests.sim.cluster.node import SimNode
 from tests.sim.cluster.spread_scene import SpreadScene

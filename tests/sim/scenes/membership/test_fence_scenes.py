@@ -14,7 +14,7 @@ from iotdb_cluster.cluster.controllers.moves.planner import MovePlanner
 from iotdb_cluster.cluster.controllers.moves.sources import SourceChooser
 from iotdb_cluster.errors import Busy
 from iotdb_cluster.pending import pause
-from iotdb_cluster.storage.slots.moves import MoveStep
+from iotdb_cluster.topology.moves import MoveStep
 from tests.sim.cluster.moving_scene import MovingScene
 from tests.sim.cluster.scheduler import MS
 

@@ -8,8 +8,8 @@ import pytest
 
 from iotdb_cluster.cluster.metagroup.peers.introductions import Introductions
 from iotdb_cluster.cluster.replication.peers import AGREE, CLUSTER_TOO_SMALL
-from iotdb_cluster.storage.slots.hashing import slot_of
-from iotdb_cluster.storage.slots.moves import MoveStep
+from iotdb_cluster.topology.hashing import slot_of
+from iotdb_cluster.topology.moves import MoveStep
 from iotdb_cluster.types.identity import NodeId
 from iotdb_cluster.types.introduction import Introduction
 from tests.sim.cluster.moving_scene import MovingScene

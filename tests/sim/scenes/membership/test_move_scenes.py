@@ -13,8 +13,8 @@ from iotdb_cluster.server.query.context import QueryContext
 from iotdb_cluster.server.query.scan.catalog import CatalogReader
 from iotdb_cluster.server.query.scan.slot_checks import check_held
 from iotdb_cluster.settings import Settings
-from iotdb_cluster.storage.slots.hashing import slot_of
-from iotdb_cluster.storage.slots.moves import MoveStep
+from iotdb_cluster.topology.hashing import slot_of
+from iotdb_cluster.topology.moves import MoveStep
 from iotdb_cluster.types.identity import GroupId
 from tests.sim.cluster.moving_scene import MINUTE_MS, MovingScene, fault_of_blocks
 from tests.sim.cluster.node import SimNode

@@ -6,8 +6,8 @@ import pytest
 
 from iotdb_cluster.cluster.replication.group_client import SILENT_MS
 from iotdb_cluster.protocol.payloads.moves import MetaStep
-from iotdb_cluster.storage.slots.moves import MoveStep
-from iotdb_cluster.storage.slots.placement import spaced
+from iotdb_cluster.topology.moves import MoveStep
+from iotdb_cluster.topology.placement import spaced
 from iotdb_cluster.types.identity import GroupId
 from tests.sim.cluster.changes import ChangeCheck
 from tests.sim.cluster.move_crashes import STEPS, MoveCrash, Stage, Victims, crash_in_move, flush_at_different_moments

@@ -5,7 +5,7 @@ import pytest
 from iotdb_cluster.cluster.controllers.moves.controller import MoveController
 from iotdb_cluster.cluster.replication.peers import AGREE, CLUSTER_TOO_SMALL
 from iotdb_cluster.protocol.rpc.nodes import node_struct
-from iotdb_cluster.storage.slots.moves import MoveStep
+from iotdb_cluster.topology.moves import MoveStep
 from iotdb_cluster.types.formats import FORMAT_6
 from tests.sim.cluster.moving_scene import MovingScene
 from tests.sim.scenes.membership.test_replica_scenes import FEW, sizes, writing

@@ -15,10 +15,10 @@ from iotdb_cluster.protocol.payloads.plans import encode_plan
 from iotdb_cluster.server.requests.ingest.layout import PlacedBlock, RowBlocks
 from iotdb_cluster.storage.columns.blocks import DeviceRows, block_of
 from iotdb_cluster.storage.columns.frames import Column
-from iotdb_cluster.storage.slots import placement
-from iotdb_cluster.storage.slots.hashing import slot_of
-from iotdb_cluster.storage.slots.moves import Decision, MoveStep
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
+from iotdb_cluster.topology import placement
+from iotdb_cluster.topology.hashing import slot_of
+from iotdb_cluster.topology.moves import Decision, MoveStep
 from iotdb_cluster.types.buckets import BUCKETS, bucket_of
 from iotdb_cluster.types.entries import PLAN_FORMATS
 from iotdb_cluster.types.formats import FORMAT_2

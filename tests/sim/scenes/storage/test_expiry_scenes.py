@@ -10,7 +10,7 @@ from iotdb_cluster.clock import Deadline
 from iotdb_cluster.cluster.controllers.retention.expiry import ExpiryController
 from iotdb_cluster.protocol.payloads.plans import encode_plan
 from iotdb_cluster.server.requests.ttl_changes import TtlChanges
-from iotdb_cluster.storage.slots.hashing import slot_of
+from iotdb_cluster.topology.hashing import slot_of
 from iotdb_cluster.types.identity import GroupId
 from iotdb_cluster.types.plans import InsertPlan, PlanKind
 from tests.sim.cluster.node import SimNode

@@ -5,9 +5,9 @@ import pytest
 from iotdb_cluster.cluster.controllers.moves import copies
 from iotdb_cluster.cluster.controllers.moves.controller import MoveController
 from iotdb_cluster.errors import DiskNearlyFull, JobFailed, RequestError
-from iotdb_cluster.storage.slots.moves import MoveStep
 from iotdb_cluster.storage.timeseries.jobs.compaction import CompactionJob
 from iotdb_cluster.storage.timeseries.jobs.flush import FlushJob
+from iotdb_cluster.topology.moves import MoveStep
 from tests.sim.cluster.moving_scene import MovingScene
 from tests.sim.scenes.membership.test_health_scenes import Operator, kinds, subject
 from tests.storage.timeseries.faulty_jobs import dropped_last_row, plant_in_job

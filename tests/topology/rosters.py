@@ -1,7 +1,7 @@
 """Builds rosters for tests."""
 
-from iotdb_cluster.storage.slots.roster import Roster
-from iotdb_cluster.storage.slots.table import PartitionTable
+from iotdb_cluster.topology.roster import Roster
+from iotdb_cluster.topology.table import PartitionTable
 from iotdb_cluster.types.identity import Node, NodeId
 from iotdb_cluster.types.membership import Membership
 

@@ -10,10 +10,10 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from fractions import Fraction
 
-from iotdb_cluster.storage.slots.hashing import SLOT_COUNT, slot_of
-from iotdb_cluster.storage.slots.moves import MoveBook
-from iotdb_cluster.storage.slots.regrouping import NO_LINKERS, DiskBudget, Linkers, even_choices
-from iotdb_cluster.storage.slots.table import PartitionTable, balanced
+from iotdb_cluster.topology.hashing import SLOT_COUNT, slot_of
+from iotdb_cluster.topology.moves import MoveBook
+from iotdb_cluster.topology.regrouping import NO_LINKERS, DiskBudget, Linkers, even_choices
+from iotdb_cluster.topology.table import PartitionTable, balanced
 from iotdb_cluster.types.buckets import AUTO_GROUPS, BUCKETS, BucketSplit
 from iotdb_cluster.types.identity import GroupId, NodeId, Slot
 from iotdb_cluster.types.paths import ROOT

@@ -5,7 +5,7 @@ from itertools import combinations
 
 import pytest
 
-from iotdb_cluster.storage.slots.regrouping import DiskBudget, even_choices, even_count
+from iotdb_cluster.topology.regrouping import DiskBudget, even_choices, even_count
 
 
 def is_even(headers, node_count, replica_num):

@@ -22,7 +22,7 @@ from functools import cached_property
 from operator import attrgetter
 
 from iotdb_cluster.errors import MalformedInput
-from iotdb_cluster.storage.slots.hashing import SlotMap
+from iotdb_cluster.topology.hashing import SlotMap
 from iotdb_cluster.types.identity import GroupId, NodeId, Slot
 
 

@@ -2,10 +2,10 @@
 
 import pytest
 
-from iotdb_cluster.storage.slots.agreement import Disagreement, disagreement
-from iotdb_cluster.storage.slots.hashing import SLOT_COUNT
-from iotdb_cluster.storage.slots.moves import Adoption, Decision, GroupSlots, MoveBook, MoveStep
-from iotdb_cluster.storage.slots.table import PartitionTable
+from iotdb_cluster.topology.agreement import Disagreement, disagreement
+from iotdb_cluster.topology.hashing import SLOT_COUNT
+from iotdb_cluster.topology.moves import Adoption, Decision, GroupSlots, MoveBook, MoveStep
+from iotdb_cluster.topology.table import PartitionTable
 from iotdb_cluster.types.buckets import BUCKETS
 from iotdb_cluster.types.identity import Node
 

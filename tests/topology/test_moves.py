@@ -5,7 +5,7 @@ from collections.abc import Iterator
 import pytest
 
 from iotdb_cluster.errors import MalformedInput
-from iotdb_cluster.storage.slots.moves import (
+from iotdb_cluster.topology.moves import (
     Decision,
     GroupSlots,
     MoveBook,

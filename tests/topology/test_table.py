@@ -7,7 +7,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from iotdb_cluster.errors import MalformedInput
-from iotdb_cluster.storage.slots.table import PartitionTable, SlotTransfer, balanced, transfers
+from iotdb_cluster.topology.table import PartitionTable, SlotTransfer, balanced, transfers
 from iotdb_cluster.types.identity import Node, NodeId
 
 

@@ -1,14 +1,14 @@
 """Which moves a ring demands: equal parts, the fewest slots, a few at a time, and an end to it."""
 
-from iotdb_cluster.storage.slots.moves import Decision, MoveBook
-from iotdb_cluster.storage.slots.rebalancing import (
+from iotdb_cluster.topology.moves import Decision, MoveBook
+from iotdb_cluster.topology.rebalancing import (
     SLOTS_PER_MOVE,
     UNDECIDED_MOVES_MAX,
     missing_transfers,
     next_moves,
     slots_to_move,
 )
-from iotdb_cluster.storage.slots.table import PartitionTable
+from iotdb_cluster.topology.table import PartitionTable
 from iotdb_cluster.types.identity import GroupId, Node, NodeId
 
 SLOTS = 3_000

@@ -5,7 +5,7 @@ import pytest
 from iotdb_cluster.errors import ChangeRunning, MetadataRefused
 from iotdb_cluster.types.identity import NodeId
 from iotdb_cluster.types.membership import Membership
-from tests.storage.slots.rosters import ids, node, promoted, roster_of, settled
+from tests.topology.rosters import ids, node, promoted, roster_of, settled
 
 
 def members(roster):

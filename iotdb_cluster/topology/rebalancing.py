@@ -4,8 +4,8 @@ from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import islice
 
-from iotdb_cluster.storage.slots.moves import MoveBook
-from iotdb_cluster.storage.slots.table import PartitionTable, SlotTransfer, balanced, transfers
+from iotdb_cluster.topology.moves import MoveBook
+from iotdb_cluster.topology.table import PartitionTable, SlotTransfer, balanced, transfers
 from iotdb_cluster.types.identity import GroupId, NodeId, Slot
 
 UNDECIDED_MOVES_MAX = 4

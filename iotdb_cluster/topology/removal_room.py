@@ -3,10 +3,10 @@
 from collections import Counter
 from dataclasses import replace
 
-from iotdb_cluster.storage.slots.moves import MoveBook
-from iotdb_cluster.storage.slots.placement import Placement
-from iotdb_cluster.storage.slots.rebalancing import missing_transfers, moves_in_turn
-from iotdb_cluster.storage.slots.roster import Roster
+from iotdb_cluster.topology.moves import MoveBook
+from iotdb_cluster.topology.placement import Placement
+from iotdb_cluster.topology.rebalancing import missing_transfers, moves_in_turn
+from iotdb_cluster.topology.roster import Roster
 from iotdb_cluster.types.identity import NodeId, Slot
 
 

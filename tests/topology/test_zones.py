@@ -5,8 +5,8 @@ from itertools import permutations, product
 
 import pytest
 
-from iotdb_cluster.storage.slots.ring import identifiers_from
-from iotdb_cluster.storage.slots.zones import (
+from iotdb_cluster.topology.ring import identifiers_from
+from iotdb_cluster.topology.zones import (
     IDENTIFIERS,
     Place,
     best_range,

@@ -13,8 +13,8 @@ from itertools import groupby, islice
 from typing import NamedTuple
 
 from iotdb_cluster.errors import MalformedInput
-from iotdb_cluster.storage.slots.hashing import SLOT_COUNT, SlotMap
-from iotdb_cluster.storage.slots.ring import replicas_from, ring_order
+from iotdb_cluster.topology.hashing import SLOT_COUNT, SlotMap
+from iotdb_cluster.topology.ring import replicas_from, ring_order
 from iotdb_cluster.types.buckets import BUCKETS
 from iotdb_cluster.types.identity import GroupId, LogIndex, Node, NodeId, Slot
 

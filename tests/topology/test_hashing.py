@@ -7,9 +7,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from iotdb_cluster.storage.slots.hashing import database_hash, slot_of
+from iotdb_cluster.topology.hashing import database_hash, slot_of
 
-VECTORS = json.loads((Path(__file__).parents[2] / "golden" / "slots.json").read_text())["vectors"]
+VECTORS = json.loads((Path(__file__).parents[1] / "golden" / "slots.json").read_text())["vectors"]
 
 
 @pytest.mark.parametrize("value", [vector["value"] for vector in VECTORS], ids=[v["name"][:40] for v in VECTORS])

@@ -5,15 +5,15 @@ import math
 
 import pytest
 
-from iotdb_cluster.storage.slots.hashing import SLOT_COUNT, slot_of
-from iotdb_cluster.storage.slots.moves import MoveBook
-from iotdb_cluster.storage.slots.placement import ALL_GROUPS, Placement
-from iotdb_cluster.storage.slots.removal_room import bytes_needed
-from iotdb_cluster.storage.slots.roster import Roster
-from iotdb_cluster.storage.slots.table import PartitionTable
+from iotdb_cluster.topology.hashing import SLOT_COUNT, slot_of
+from iotdb_cluster.topology.moves import MoveBook
+from iotdb_cluster.topology.placement import ALL_GROUPS, Placement
+from iotdb_cluster.topology.removal_room import bytes_needed
+from iotdb_cluster.topology.roster import Roster
+from iotdb_cluster.topology.table import PartitionTable
 from iotdb_cluster.types.buckets import BUCKETS
 from iotdb_cluster.types.helpers.sizes import MIB
-from tests.storage.slots.rosters import node
+from tests.topology.rosters import node
 
 
 def table_of(replica_num):

@@ -2,9 +2,9 @@
 
 from dataclasses import dataclass
 
-from iotdb_cluster.storage.slots.hashing import SlotMap
-from iotdb_cluster.storage.slots.moves import GroupSlots, MoveBook
-from iotdb_cluster.storage.slots.table import PartitionTable
+from iotdb_cluster.topology.hashing import SlotMap
+from iotdb_cluster.topology.moves import GroupSlots, MoveBook
+from iotdb_cluster.topology.table import PartitionTable
 from iotdb_cluster.types.identity import GroupId, Slot
 
 
