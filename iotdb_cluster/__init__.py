@@ -19,8 +19,6 @@ if sys.argv[:1] == ["-m"] and not sys.flags.safe_path and sys.orig_argv[-len(sys
 from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
-from iotdb_cluster.moved_modules import serve_old_paths
-
 if TYPE_CHECKING:
     from iotdb_cluster.client.dbapi import Connection, Cursor, connect
     from iotdb_cluster.client.dbapi_errors import (
@@ -51,8 +49,6 @@ if TYPE_CHECKING:
     )
     from iotdb_cluster.client.session import Session
     from iotdb_cluster.errors import DataWarning
-
-serve_old_paths()
 
 apilevel = "2.0"
 paramstyle = "qmark"

@@ -14,8 +14,6 @@ from tests.project.pages import GUIDE, INTERNALS, MANUAL, PROJECT, blocks_in
 
 PAGES = [*MANUAL, PROJECT / "CHANGELOG.md", PROJECT / "CONTRIBUTING.md", *INTERNALS]
 REFERENCE = PROJECT / "docs" / "reference.md"
-REDIRECTS = {"moving-from-iotdb.md"}
-"""These pages only lead to another one, for messages and links that name them."""
 each_page = pytest.mark.parametrize("page", PAGES, ids=lambda page: page.name)
 
 LINK = re.compile(r"\]\((?!https?://)([^)#]*)#?([^)]*)\)")
@@ -43,7 +41,7 @@ def test_the_readme_lists_the_guide():
 
 
 def test_the_index_lists_every_page():
-    pages = {page for page in MANUAL if page.name not in {"README.md", *REDIRECTS}}
+    pages = {page for page in MANUAL if page.name != "README.md"}
     assert set() == pages - linked_from(PROJECT / "docs" / "README.md")
 
 

@@ -1,7 +1,7 @@
 """Lists what the product offers to programs, one fact a line.
 
-Nearly everything is found by public names and in real output, so modules may move. At a release,
-`python -m tests.surface.offered` adds the new lines to `released.txt`.
+Nearly everything is found by public names and in real output, so modules may move. `shown.py` selects the
+facts that a release promises.
 """
 
 import ast
@@ -10,7 +10,6 @@ import json
 import re
 import subprocess
 import sys
-import tempfile
 import tomllib
 from collections.abc import Iterator
 from dataclasses import fields, is_dataclass, replace
@@ -132,7 +131,8 @@ def arguments(name: str, function) -> Iterator[str]:
         if each.kind != each.KEYWORD_ONLY:
             yield f"python {name}({each.name}=) is argument {place + 1}"
     needed = sum(each.default is each.empty for each in parameters)
-    yield from (f"python {name}() takes {count} arguments" for count in range(needed, len(parameters) + 1))
+    most = max(needed, sum(each.kind != each.KEYWORD_ONLY for each in parameters))
+    yield from (f"python {name}() takes {count} arguments" for count in range(needed, most + 1))
 
 
 def python_results(address: str) -> Iterator[str]:
@@ -286,7 +286,7 @@ def report_keys() -> Iterator[str]:
     """The fields of `Report` and its parts become JSON keys, which nodes and tools of other releases read."""
     for name, found in vars(report).items():
         if is_dataclass(found):
-            yield from (f"json report: {name}.{field.name}" for field in fields(found))
+            yield from (f"report {name}.{field.name}" for field in fields(found))
 
 
 # -- the log -----------------------------------------------------------------------------------------------------------
@@ -307,9 +307,3 @@ def log_events() -> Iterator[str]:
 
 def offered(directory: Path) -> set[str]:
     return {*python_names(), *commands(), *thrift(), *answers(directory), *declared(), *report_keys(), *log_events()}
-
-
-if __name__ == "__main__":
-    with tempfile.TemporaryDirectory() as temporary:
-        lines = offered(Path(temporary)) | set(RELEASED.read_text().splitlines())
-    RELEASED.write_text("".join(f"{line}\n" for line in sorted(lines)))
