@@ -17,6 +17,7 @@ from itertools import pairwise, permutations
 from typing import NamedTuple
 
 from iotdb_cluster.types.identity import NodeId
+from iotdb_cluster.types.membership import majority_of
 
 IDENTIFIERS = range(1, 2**31)
 
@@ -66,7 +67,8 @@ def groups_of(order: Order, replica_num: int) -> list[Order]:
 
 def vital_zones(members: Sequence[str]) -> list[str]:
     """The zones without which a group with members in these zones has no majority."""
-    return sorted(zone for zone, count in Counter(members).items() if 2 * count >= len(members))
+    majority = majority_of(len(members))
+    return sorted(zone for zone, count in Counter(members).items() if len(members) - count < majority)
 
 
 def is_safe(order: Order, replica_num: int) -> bool:
@@ -272,7 +274,7 @@ def nodes_to_add(zones: Sequence[str], replica_num: int) -> tuple[Counter[str], 
     minority has of a group. A `replica_num` below `LEAST_REPLICAS` counts as that number.
     """
     replica_num = max(replica_num, LEAST_REPLICAS)
-    minority = (replica_num - 1) // 2
+    minority = replica_num - majority_of(replica_num)
     present = Counter(zones)
     largest = max(present.values())
     added, new = Counter[str](), list[int]()

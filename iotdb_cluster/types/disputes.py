@@ -5,6 +5,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from iotdb_cluster.types.identity import NodeId
+from iotdb_cluster.types.membership import majority_of
 from iotdb_cluster.types.periods import Checksum
 from iotdb_cluster.types.spans import MarkedSpan, SpanLike, joined, overlapping, overlapping_sets
 
@@ -76,7 +77,7 @@ class Verdict:
         """
         latest = {**self.differences, **{peer: each.differences for peer, each in comparisons.items()}}
         differences = {peer: tuple(latest[peer]) for peer in peers if latest.get(peer)}
-        majority = (len(peers) + 1) // 2 + 1
+        majority = majority_of(len(peers) + 1)
         # A mark must outlast the loss of a voter. Otherwise this replica could be the source of its successor.
         remaining = [span for span in self.outvoted if not majority_confirms(span, comparisons, len(peers))]
         lost = [span for span, sides in _other_sides(differences) if max(sides.values()) >= majority]
@@ -105,7 +106,7 @@ class Verdict:
 def majority_confirms(span: MarkedSpan, comparisons: Mapping[NodeId, Comparison], peer_count: int) -> bool:
     """Tell whether a replica, together with the peers that it has found equal at these times, is a majority."""
     equal_count = 1 + sum(comparison.shows_equal([span]) for comparison in comparisons.values())
-    return 2 * equal_count > 1 + peer_count
+    return equal_count >= majority_of(1 + peer_count)
 
 
 def _other_sides(differences: Mapping[NodeId, Sequence[Difference]]) -> Iterator[tuple[MarkedSpan, Counter[Checksum]]]:

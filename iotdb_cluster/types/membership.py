@@ -10,6 +10,11 @@ _COUNT = struct.Struct(">H")
 MAX_MEMBERS = 1024
 
 
+def majority_of(count: int) -> int:
+    """Return how many of `count` nodes are a majority, which is more than half: 2 of 3, but 3 of 4."""
+    return count // 2 + 1
+
+
 @dataclass(frozen=True, slots=True)
 class Membership:
     """The voters and learners of a Raft group. `outgoing` are the previous voters while a joint change runs.
@@ -49,7 +54,7 @@ class Membership:
 
     def has_quorum(self, who: frozenset[NodeId] | set[NodeId]) -> bool:
         """Tell whether `who` has a majority of the voters, and during a joint change also of the outgoing voters."""
-        return all(2 * len(half & who) > len(half) for half in (self.voters, self.outgoing) if half)
+        return all(len(half & who) >= majority_of(len(half)) for half in (self.voters, self.outgoing) if half)
 
     def encode(self) -> bytes:
         """Encode the voters, learners and outgoing voters as three sorted lists of i32, each after a u16 count.

@@ -31,7 +31,7 @@ from iotdb_cluster.errors import LeaderResumed
 from iotdb_cluster.types.entries import Entry, EntryKind, Payload
 from iotdb_cluster.types.history import NONCE_BYTES
 from iotdb_cluster.types.identity import EntryId, LogIndex, NodeId
-from iotdb_cluster.types.membership import Membership
+from iotdb_cluster.types.membership import Membership, majority_of
 
 _MEMBERSHIP = int(EntryKind.MEMBERSHIP)
 
@@ -464,7 +464,7 @@ class Leadership:
 
     def _majority_index(self, voters: frozenset[NodeId]) -> LogIndex:
         held = sorted(map(self._held_by, voters))
-        return held[(len(held) - 1) // 2]
+        return held[-majority_of(len(held))]
 
     def _held_by(self, voter: NodeId) -> LogIndex:
         return self._state.durable_index if voter == self._state.me else self.progress[voter].match_index

@@ -7,6 +7,7 @@ have the only copy.
 from collections.abc import Collection, Iterable
 
 from iotdb_cluster.types.identity import NodeId
+from iotdb_cluster.types.membership import majority_of
 from iotdb_cluster.types.status.report import GroupReport, Report, group_name
 
 
@@ -22,7 +23,8 @@ def group_that_needs(lost: Collection[NodeId], newest: Report, reports: Iterable
         is_ending = header is not None and not newest.slots[header] and _leaves(header, lost, newest)
         views = {report.node.identifier: view for report in others if (view := _replica_in(report, header))}
         for voters in _voter_sets(header, newest, views.values()):
-            if not is_ending and not voters.isdisjoint(lost) and 2 * len(voters & views.keys()) <= len(voters):
+            has_majority = len(voters & views.keys()) >= majority_of(len(voters))
+            if not is_ending and not voters.isdisjoint(lost) and not has_majority:
                 return group_name(header)
     return None
 

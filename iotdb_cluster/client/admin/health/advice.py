@@ -16,6 +16,7 @@ from iotdb_cluster.client.admin.health.survey import HealthSurvey
 from iotdb_cluster.client.admin.health.zone_verdict import is_worth_replacing, zones_in
 from iotdb_cluster.topology.ring import identifiers_from
 from iotdb_cluster.types.identity import Node, NodeId, address_text
+from iotdb_cluster.types.membership import majority_of
 from iotdb_cluster.types.status.needed_members import group_that_needs
 from iotdb_cluster.types.status.report import Report, group_name
 
@@ -219,7 +220,7 @@ def _risk_of_keeping(survey: HealthSurvey, node: Node) -> str:
     if survey.state_of(node.identifier) != "voter":
         return ""
     voters = {member.identifier for member in survey.members if survey.state_of(member.identifier) == "voter"}
-    is_one_too_many = 2 * (len(voters & survey.reports.keys()) - 1) <= len(voters)
+    is_one_too_many = len(voters & survey.reports.keys()) <= majority_of(len(voters))
     risk = "the failure of any other node stops the cluster" if is_one_too_many else "its data groups lack a replica"
     return (
         ". Do that now, because adding a node does not replace it: until it is removed, it counts as one of "
@@ -301,6 +302,6 @@ def missing_majority(survey: HealthSurvey, member: Node) -> MissingMajority | No
             if group.header in lasting and len(others) >= replica_num:
                 memberships.append(identifiers_from(others, group.header, replica_num))
         for voters in memberships:
-            if 2 * len(live.intersection(voters)) <= len(voters):
+            if len(live.intersection(voters)) < majority_of(len(voters)):
                 return MissingMajority(group_name(group.header), voters)
     return None

@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from iotdb_cluster.client.admin.health.problem import Finding, about_cluster
 from iotdb_cluster.client.admin.health.survey import HealthSurvey
 from iotdb_cluster.types.identity import address_text
+from iotdb_cluster.types.membership import majority_of
 from iotdb_cluster.types.messages.wording import counted
 
 WAY_OUT = (
@@ -31,7 +32,7 @@ def no_quorum(survey: HealthSurvey) -> Iterator[Finding]:
     responding = len(survey.reports.keys() & voters)
     if any(report.name_troubles for report in survey.reports.values()):
         remedy = "Start the nodes that are off. If all run, they may not find each other: see 'name_lookup_failing'"
-    elif 2 * responding > len(voters):
+    elif responding >= majority_of(len(voters)):
         remedy = "They agree on nothing: check the network between them, their disks and their logs"
     else:
         remedy = WAY_OUT

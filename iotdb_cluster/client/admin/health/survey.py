@@ -8,6 +8,7 @@ from functools import cached_property
 from iotdb_cluster.client.connections.failover import Address
 from iotdb_cluster.types.formats import FORMAT_2
 from iotdb_cluster.types.identity import LogIndex, Node, NodeId, Term, address_text
+from iotdb_cluster.types.membership import majority_of
 from iotdb_cluster.types.status.report import GroupReport, Report
 
 ASKED_AT_ONCE = 32
@@ -225,7 +226,7 @@ class HealthSurvey:
     def voters_without_majority(self, group: GroupSurvey) -> tuple[NodeId, ...]:
         """Return a set of the group's voters of which too few respond, or an empty tuple."""
         silent = {member.identifier for member in self.silent}
-        return next((voters for voters in group.voter_sets if 2 * len(silent & set(voters)) >= len(voters)), ())
+        return next((voters for voters in group.voter_sets if len(set(voters) - silent) < majority_of(len(voters))), ())
 
     def is_stalled(self, group: GroupSurvey) -> bool:
         return group.header in self.stalled_s or self.has_lost_majority(group)

@@ -13,6 +13,7 @@ from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.errors import NoLeader, RequestError
 from iotdb_cluster.pending import gather
 from iotdb_cluster.types.identity import Node
+from iotdb_cluster.types.membership import majority_of
 
 log = structlog.get_logger()
 
@@ -38,7 +39,7 @@ async def agreed_time_ns(context: Context, cluster: ClusterView) -> int:
     answers = await gather([_time_of(context, node) for node in others]) if others else []
     own_ns = context.clock.wall_ns()
     times = sorted([own_ns, *(time_ns for time_ns in answers if time_ns is not None)])
-    if 2 * len(times) <= len(others) + 1:
+    if len(times) < majority_of(len(others) + 1):
         raise NoAgreedTime(
             f"only {len(times)} of {len(others) + 1} nodes told the time, which TTLs and continuous queries need"
         )

@@ -10,6 +10,7 @@ from typing import NamedTuple
 
 from iotdb_cluster.cluster.controllers.leaders.pause import LeadingPause
 from iotdb_cluster.cluster.replication.sync_times import Syncs
+from iotdb_cluster.types.membership import majority_of
 from iotdb_cluster.types.status.links import DiskSpeed
 
 MINUTE_MS = 60_000
@@ -175,5 +176,5 @@ class DiskJudge:
 
 def _of_majority(others_ms: list[int], node_count: int) -> int | None:
     """Return the duration that a majority of all nodes does not exceed, or None if too few have reported one."""
-    majority = node_count // 2 + 1
+    majority = majority_of(node_count)
     return sorted(others_ms)[majority - 1] if len(others_ms) >= majority else None

@@ -23,6 +23,7 @@ from iotdb_cluster.types.disk_floors import DiskFloors
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.identity import Node, NodeId
+from iotdb_cluster.types.membership import majority_of
 from iotdb_cluster.types.status.links import DiskSpeed, Links, Reluctance
 from iotdb_cluster.types.status.report import LinkReport
 
@@ -201,7 +202,7 @@ class Reachability:
         me = self._context.me.identifier
         self._judge(partial_cuts.broken_links(me, {**recent, me: Links(answering, silent)}), now_ms)
         has_link_probes = supports(cluster_format, Feature.LINK_PROBES)
-        self._is_outnumbered = has_link_probes and self.is_cut_off and 2 * len(answering) < len(peers)
+        self._is_outnumbered = has_link_probes and self.is_cut_off and 1 + len(answering) < majority_of(1 + len(peers))
         speed = self.disk.end_round([recent[peer].disk_speed if peer in recent else None for peer in peers], now_ms)
         should_lead = not self._bad_rounds and not self.pause.is_running(now_ms)
         self._own = self._with_features(Links(answering, silent, should_lead), speed, cluster_format)

@@ -9,7 +9,7 @@ from collections.abc import Callable
 from iotdb_cluster.cluster.metagroup.membership.takeovers import Successions
 from iotdb_cluster.topology.roster import Roster
 from iotdb_cluster.types.identity import Node, NodeId
-from iotdb_cluster.types.membership import Membership
+from iotdb_cluster.types.membership import Membership, majority_of
 
 Nodes = frozenset[NodeId]
 
@@ -88,7 +88,7 @@ def _replaces_dead(roster: Roster, node: Node, silent: Nodes, relieving: Nodes) 
 
 
 def _is_majority(nodes: Nodes, voters: Nodes) -> bool:
-    return 2 * len(nodes & voters) > len(voters)
+    return len(nodes & voters) >= majority_of(len(voters))
 
 
 def next_group_membership(

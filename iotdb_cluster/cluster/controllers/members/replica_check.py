@@ -13,6 +13,7 @@ from iotdb_cluster.errors import EntriesContradicted
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.history import CommittedHistory
 from iotdb_cluster.types.identity import GroupId, NodeId
+from iotdb_cluster.types.membership import majority_of
 
 
 @dataclass(slots=True)
@@ -82,7 +83,7 @@ class ReplicaCheck:
         known = [answer for answer in answers if answer is not None]
         opposing = [answer for answer in known if own.contradicts(answer)]
         agreeing = [answer for answer in known if _agrees(answer, own, opposing)]
-        majority = _group_size(member, witnesses, has_ended=has_ended) // 2 + 1
+        majority = majority_of(_group_size(member, witnesses, has_ended=has_ended))
         if len(opposing) >= majority:
             raise EntriesContradicted(own.commit_index, group=group)
         is_over = len(answers) == current.asked

@@ -28,6 +28,7 @@ from iotdb_cluster.protocol.payloads.moves import GroupStep
 from iotdb_cluster.storage.timeseries.jobs.move_content import MoveContent
 from iotdb_cluster.topology.moves import RANK, MoveRecord, MoveStep
 from iotdb_cluster.types.identity import GroupId, NodeId, Slot
+from iotdb_cluster.types.membership import majority_of
 
 ASK_AGAIN_MS = 1_000
 """The interval at which a target's leader asks the remaining members whether they have a move's initial copy.
@@ -92,7 +93,7 @@ class CopyController:
         if progress is None or progress.replica is not member or membership is None or not progress.is_copied:
             return False
         count = len(membership.voters & {*progress.copied_at, self._context.me.identifier})
-        return 2 * count > len(membership.voters)
+        return count >= majority_of(len(membership.voters))
 
     def members_without_bulk(self, member: DataGroupMember, move: int) -> frozenset[NodeId]:
         """Return the other voters that this leader does not know to have the initial copy (the bulk) of a move."""

@@ -13,6 +13,7 @@ from iotdb_cluster.topology.moves import MoveBook
 from iotdb_cluster.topology.roster import Roster
 from iotdb_cluster.types.entries import EntryKind, Payload
 from iotdb_cluster.types.identity import GroupId, NodeId
+from iotdb_cluster.types.membership import majority_of
 
 Nodes = frozenset[NodeId]
 
@@ -106,7 +107,7 @@ def _missing_majority(before: Roster, after: Roster, book: MoveBook, live: Nodes
             affected[f"the data group of header {record.header.identifier}"] = (record.members, wanted)
     for name, memberships in affected.items():
         for members in memberships:
-            if 2 * len(members & live) <= len(members):
+            if len(members & live) < majority_of(len(members)):
                 silent = ", ".join(str(before.node(member) or member) for member in sorted(members - live))
                 return f"of the {len(members)} members of {name} too many do not answer ({silent})"
     return None
