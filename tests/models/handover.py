@@ -48,7 +48,7 @@ class State(NamedTuple):
     declined: frozenset = frozenset()
     """The followers that the leader knows to be behind."""
     candidate: int | None = None
-    successor: int | None = None
+    next_leader: int | None = None
 
 
 def _with(values, position, value):
@@ -78,10 +78,10 @@ class Model:
             yield "a write arrives", state._replace(write="waits"), None
         if state.write == "waits" and state.role == "leads" and not state.is_blocked:
             yield "append", state._replace(write="appended", last_index=1), None
-        if state.write == "waits" and state.successor is not None:
+        if state.write == "waits" and state.next_leader is not None:
             yield "forward", state._replace(write="forwarded"), None
         if state.write == "forwarded":
-            yield "the successor responds", state._replace(write="acknowledged"), None
+            yield "the next leader responds", state._replace(write="acknowledged"), None
         if state.role == "leads":
             for follower, match in enumerate(state.matches):
                 if match < state.last_index:
@@ -150,8 +150,8 @@ class Model:
                 after,
                 None if self.wins(state) else "a term rose, and nobody leads",
             )
-        if state.candidate is not None and state.role != "leads" and state.successor is None:
-            yield "the successor announces itself", state._replace(successor=state.candidate), None
+        if state.candidate is not None and state.role != "leads" and state.next_leader is None:
+            yield "the next leader announces itself", state._replace(next_leader=state.candidate), None
 
     def wins(self, state):
         """One more vote is enough, that of the leader or of the other follower."""
@@ -182,4 +182,4 @@ class Model:
         return not label.startswith("meta")
 
     def is_good(self, state):
-        return state.role == "exited" and state.successor is not None
+        return state.role == "exited" and state.next_leader is not None

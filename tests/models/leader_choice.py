@@ -50,9 +50,9 @@ class Model:
         if not state.knows_full_disks:
             yield "full disks are reported", state._replace(knows_full_disks=True), None
         earlier = state.earlier_leaders | {state.leader} if state.knows_full_disks else state.earlier_leaders
-        for reason, successor in self.hand_overs(state):
-            fault = "the group goes back and forth" if successor in state.earlier_leaders else None
-            yield f"to {successor}, because {reason}", State(state.machines, successor, False, earlier), fault
+        for reason, next_leader in self.hand_overs(state):
+            fault = "the group goes back and forth" if next_leader in state.earlier_leaders else None
+            yield f"to {next_leader}, because {reason}", State(state.machines, next_leader, False, earlier), fault
 
     def hand_overs(self, state):
         own = state.machines[state.leader]

@@ -32,5 +32,5 @@ def test_a_rule_of_hand_overs_left_out_is_found(rule: str) -> None:
     assert [FAULTS[rule]] == list(search(handover.Model(rule)).violations)
 
 
-def test_a_stopping_leader_that_does_not_insist_may_find_no_successor() -> None:
+def test_a_stopping_leader_that_does_not_insist_may_find_no_next_leader() -> None:
     assert search(handover.Model("insists")).stuck is not None

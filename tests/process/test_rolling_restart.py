@@ -49,7 +49,7 @@ def restart_each_node(cluster, rows):
         before = len(log_of(node))
         node.process.send_signal(signal.SIGTERM)
         assert 0 == node.process.wait(120)
-        # It has seen its successor, so no writer had to wait for an election time-out.
+        # It has seen the next leader, so no writer had to wait for an election time-out.
         events = [json.loads(line) for line in log_of(node)[before:].splitlines()]
         assert (str(node.identifier), "follower") in [(str(each.get("group")), each.get("role")) for each in events]
         cluster.start_node(node)

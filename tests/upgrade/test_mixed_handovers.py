@@ -44,7 +44,7 @@ def test_a_node_hands_its_group_to_nodes_of_the_other_release_and_gets_it_back(t
         wait_for(all_written(writers, 20), "rows")
         before = len(single.log().splitlines())
         single.stop()
-        # A successor has deposed it, so no writer had to wait for an election timeout.
+        # The next leader has deposed it, so no writer had to wait for an election timeout.
         assert "follower" in roles_in(single.log().splitlines()[before:], group)
         single.start(own, machines)
         wait_for(lambda: leads_its_group(single), "it leads its group again")

@@ -64,7 +64,7 @@ class CheckPlan:
         return int.from_bytes(file.digest) % self.every == self.generation % self.every
 
 
-def damaged_successors(archive: Archive, old: Sequence[str]) -> Iterator[tuple[str, Corruption]]:
+def kept_for_newer_damage(archive: Archive, old: Sequence[str]) -> Iterator[tuple[str, Corruption]]:
     """Yield the `old` generations that must be kept because a newer one is damaged, each with that damage.
 
     An old generation is kept if the next newer generation that stays has an unusable file which the old one lacks. So

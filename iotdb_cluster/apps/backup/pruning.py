@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from itertools import islice
 
 from iotdb_cluster.apps.backup.archive import GENERATIONS, Archive, number_of
-from iotdb_cluster.apps.backup.checking import damaged_successors
+from iotdb_cluster.apps.backup.checking import kept_for_newer_damage
 from iotdb_cluster.apps.backup.last_copies import last_copies
 from iotdb_cluster.apps.backup.parts import losses_in
 from iotdb_cluster.cluster.metagroup.backups import Origin
@@ -100,7 +100,7 @@ def prune(archive: Archive, keep: int, state: MetaState, on_damage: Callable[[Co
 def _reasons_of_damage(archive: Archive, old: Sequence[str]) -> dict[str, str]:
     return {
         name: f"{damage.path} of a newer generation is damaged, and this one may have the only other copy of its points"
-        for name, damage in damaged_successors(archive, old)
+        for name, damage in kept_for_newer_damage(archive, old)
     }
 
 

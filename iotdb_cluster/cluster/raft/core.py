@@ -43,7 +43,7 @@ from iotdb_cluster.cluster.raft.messages import (
 from iotdb_cluster.cluster.raft.replication import Leadership
 from iotdb_cluster.cluster.raft.settings import RaftSettings
 from iotdb_cluster.cluster.raft.state import Draw, GroupState
-from iotdb_cluster.cluster.raft.succession import Offer
+from iotdb_cluster.cluster.raft.transfer_target import Offer
 from iotdb_cluster.cluster.raft.view import RaftView
 from iotdb_cluster.types.identity import EntryId, HardState, LeftMark, LogIndex, NodeId, Term
 from iotdb_cluster.types.membership import Membership
@@ -137,7 +137,7 @@ class Raft(RaftView):
     def set_reluctant(self, nodes: Mapping[NodeId, Reluctance]) -> None:
         """Set the nodes that should lead only if no other node can, each with its degree of reluctance.
 
-        They campaign later than less reluctant voters, and a leader that must step down prefers other successors at
+        They campaign later than less reluctant voters, and a leader that must step down prefers other targets at
         first. If that leader's hand-over takes long, reluctance decides only between equally up-to-date followers.
         """
         self._state.reluctant = nodes

@@ -1,4 +1,4 @@
-"""The leader's side of a hand-over (Raft thesis, "Leadership transfer extension"). `succession` is the target's side.
+"""The leader's side of a hand-over (Raft thesis, "Leadership transfer extension"). `transfer_target` is the other side.
 
 The leader blocks proposals, commits what it has appended, and sends `TimeoutNow` once the target has the whole log.
 The target accepts or declines before any term rises. So a hand-over that is declined costs no election.
@@ -11,14 +11,14 @@ from iotdb_cluster.cluster.raft.effects import Send
 from iotdb_cluster.cluster.raft.messages import AppendRequest, Heartbeat, HeartbeatAnswer, TimeoutNow, Verdict
 from iotdb_cluster.cluster.raft.progress import Progress
 from iotdb_cluster.cluster.raft.state import GroupState
-from iotdb_cluster.cluster.raft.succession import meta_wait_ms
+from iotdb_cluster.cluster.raft.transfer_target import meta_wait_ms
 from iotdb_cluster.types.identity import LogIndex, NodeId
 
 BACKOFF_DOUBLINGS_MAX = 3
 """How often the pause after a refused hand-over may double. It begins at one maximum election timeout."""
 
 PREFERENCE_WAITS = 2
-"""How long a leader that must step down prefers successors with a current meta log, in units of `meta_wait_ms`."""
+"""How long a leader that must step down prefers targets with a current meta log, in units of `meta_wait_ms`."""
 
 
 @dataclass(slots=True)
@@ -34,7 +34,7 @@ class Handover:
     insists_at_ms: int | None = None
     """The time from which no target may decline. It is set only if the leader must step down.
 
-    Such a leader tries one successor after another.
+    Such a leader tries one target after another.
     """
     sent: TimeoutNow | None = None
     unavailable: set[NodeId] = field(default_factory=set)
@@ -75,15 +75,15 @@ class LeadershipTransfer:
     def is_under_way(self) -> bool:
         """True while the leader accepts no proposals, because it is handing over or stopping.
 
-        A stopping leader accepts none even if it has found no successor. Its followers are then down or stopping, too,
+        A stopping leader accepts none even if it has found no target. Its followers are then down or stopping, too,
         so a new entry might never be committed. Only a leader that is its group's single voter accepts proposals until
         it stops.
         """
-        return self._handover is not None or (self._stops and bool(self._successors()))
+        return self._handover is not None or (self._stops and bool(self._other_voters()))
 
     @property
-    def seeks_successor(self) -> bool:
-        """True from the beginning of a hand-over until it has failed, or the successor has deposed this leader."""
+    def seeks_next_leader(self) -> bool:
+        """True from the beginning of a hand-over until it has failed, or the target has deposed this leader."""
         return self._handover is not None
 
     def backs_off_from(self, peer: NodeId) -> bool:
@@ -103,8 +103,8 @@ class LeadershipTransfer:
         if self.is_under_way or not self._state.is_bootstrapped:
             return
         if to is None:
-            to = self._best_of(peer for peer in self._live_successors() if not self.backs_off_from(peer))
-        if to is None or to not in self._successors() or self.backs_off_from(to):
+            to = self._best_of(peer for peer in self._live_voters() if not self.backs_off_from(peer))
+        if to is None or to not in self._other_voters() or self.backs_off_from(to):
             return
         if may_decline and self._is_behind(to):
             self._ask_whether_level(to)
@@ -121,7 +121,7 @@ class LeadershipTransfer:
         """Hand over to any follower, because this node stops."""
         if not self._stops:
             self._stops = True
-            if self._state.is_bootstrapped and self._successors():
+            if self._state.is_bootstrapped and self._other_voters():
                 self._insist()
 
     def _insist(self) -> None:
@@ -160,21 +160,21 @@ class LeadershipTransfer:
         may_decline = handover.may_decline
         if handover.insists_at_ms is not None:
             handover.target, may_decline = self._next_target(handover.unavailable, handover.insists_at_ms)
-        if handover.target is None or handover.target not in self._successors():
+        if handover.target is None or handover.target not in self._other_voters():
             self._end()
         elif self._progress[handover.target].match_index == state.log.last_index:
             handover.sent = TimeoutNow(state.term, state.me, self._required_meta_index() if may_decline else None)
             state.emit(Send(handover.target, handover.sent))
 
     def _next_target(self, unavailable: set[NodeId], insists_at_ms: int) -> tuple[NodeId | None, bool]:
-        """Return the next successor to try for a leader that must step down, and whether that successor may decline.
+        """Return the next target to try for a leader that must step down, and whether that target may decline.
 
         It may decline before `insists_at_ms`, if there is another follower whose meta log may be current. After that it
         may not, because a leader whose meta log lags is better than no leader for an election timeout. Before
         `insists_at_ms`, the followers that are most willing to lead are chosen even if their logs must catch up
         first.
         """
-        available = [peer for peer in self._live_successors() if peer not in unavailable]
+        available = [peer for peer in self._live_voters() if peer not in unavailable]
         preferred = [peer for peer in available if not self._is_behind(peer)]
         if preferred and self._state.now_ms < insists_at_ms:
             return self._best_of(self._most_willing(preferred)), len(preferred) > 1
@@ -237,7 +237,7 @@ class LeadershipTransfer:
         backoff.refusals += 1
         return backoff
 
-    # ---- successors ----
+    # ---- targets ----
 
     def _deadline_ms(self) -> int:
         return self._state.now_ms + self._state.settings.transfer_timeout_ms
@@ -250,15 +250,15 @@ class LeadershipTransfer:
         backoff = self._backoffs.get(peer)
         return backoff is not None and backoff.is_behind
 
-    def _successors(self) -> frozenset[NodeId]:
+    def _other_voters(self) -> frozenset[NodeId]:
         membership = self._state.membership
         return membership.voters - {self._state.me} if membership is not None else frozenset()
 
-    def _live_successors(self) -> list[NodeId]:
+    def _live_voters(self) -> list[NodeId]:
         heard_after = self._state.now_ms - self._state.settings.election_timeout_min_ms
         return [
             peer
-            for peer in self._successors()
+            for peer in self._other_voters()
             if self._progress[peer].last_contact_ms > heard_after and not self._progress[peer].has_regressed
         ]
 

@@ -13,7 +13,7 @@ from iotdb_cluster.cluster.raft.progress import Progress
 from iotdb_cluster.cluster.raft.replication import Leadership
 from iotdb_cluster.cluster.raft.settings import RaftSettings
 from iotdb_cluster.cluster.raft.state import GroupState
-from iotdb_cluster.cluster.raft.succession import Offer
+from iotdb_cluster.cluster.raft.transfer_target import Offer
 from iotdb_cluster.types.history import CommittedHistory, history_up_to
 from iotdb_cluster.types.identity import EntryId, HardState, LeftMark, LogIndex, NodeId, Term
 from iotdb_cluster.types.membership import Membership
@@ -167,9 +167,9 @@ class RaftView:
         return self._leadership is not None and self._leadership.transfer.is_under_way
 
     @property
-    def seeks_successor(self) -> bool:
+    def seeks_next_leader(self) -> bool:
         """True for a leader whose hand-over has begun, and has not failed."""
-        return self._leadership is not None and self._leadership.transfer.seeks_successor
+        return self._leadership is not None and self._leadership.transfer.seeks_next_leader
 
     def backs_off_from(self, peer: NodeId) -> bool:
         """Return True if this leader would ignore a request to hand over to `peer`, because an attempt failed recently.

@@ -2,7 +2,7 @@
 
 from iotdb_cluster.cluster.raft.effects import Refusal, Refused
 from iotdb_cluster.cluster.raft.messages import AppendRequest, HeartbeatAnswer, TimeoutNow, Verdict, VoteRequest
-from iotdb_cluster.cluster.raft.succession import META_WAIT_MS
+from iotdb_cluster.cluster.raft.transfer_target import META_WAIT_MS
 from iotdb_cluster.types.identity import NodeId
 from tests.cluster.raft.group import Group, members, refusals, sent
 
@@ -211,7 +211,7 @@ def test_before_the_upgrade_the_leader_sends_no_meta_index() -> None:
 # ---- a leader that must go ----
 
 
-def test_a_stopping_leader_prefers_a_level_successor() -> None:
+def test_a_stopping_leader_prefers_a_level_target() -> None:
     group = with_lagging(2)
     group.stop(1)
     group.run(2 * META_WAIT_MS)
@@ -259,13 +259,13 @@ def test_a_stop_during_a_hand_over_tells_no_second_follower_to_campaign() -> Non
     assert ([(3, None)], [(3, 2)]) == (offers(group), leaders(group))
 
 
-def test_a_stopping_leader_without_a_successor_finishes_its_entries_and_appends_no_more() -> None:
+def test_a_stopping_leader_without_a_next_leader_finishes_its_entries_and_appends_no_more() -> None:
     group = led(1, 2, 3)
     group.propose(1, "a")
     for number in (3, 2, 1):
         group.stop(number)
     group.settle()
-    assert ([(1, 1)], False, ["a"]) == (leaders(group), group[1].seeks_successor, group.texts(1))
+    assert ([(1, 1)], False, ["a"]) == (leaders(group), group[1].seeks_next_leader, group.texts(1))
     assert ["NOT_LEADER"] == refusals(group.propose(1, "b"))
 
 
@@ -293,7 +293,7 @@ def test_a_candidate_that_wins_while_it_stops_hands_over_at_once() -> None:
     assert [(1, 3)] == leaders(group)
 
 
-def test_a_removed_leader_leads_until_a_successor_has_accepted() -> None:
+def test_a_removed_leader_leads_until_a_next_leader_has_accepted() -> None:
     group = with_lagging(2)
     group.change(1, members([2, 3]))
     group.run(META_WAIT_MS // 2)

@@ -202,7 +202,7 @@ def test_a_leader_that_is_removed_takes_nothing_new_while_it_hands_over() -> Non
     assert not group[1].is_leader
 
 
-def test_a_leader_that_is_removed_and_finds_no_successor_steps_down_all_the_same() -> None:
+def test_a_leader_that_is_removed_and_finds_no_next_leader_steps_down_all_the_same() -> None:
     group = led(1, 2, 3)
     group.change(1, members([2, 3]))
     group.deliver(1, 2, AppendRequest)

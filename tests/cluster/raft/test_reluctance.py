@@ -1,7 +1,7 @@
 """A reluctant member leads only if no other one can (docs/internals/consensus.md, "Leadership")."""
 
 from iotdb_cluster.cluster.raft.messages import AppendRequest
-from iotdb_cluster.cluster.raft.succession import META_WAIT_MS
+from iotdb_cluster.cluster.raft.transfer_target import META_WAIT_MS
 from iotdb_cluster.types.identity import NodeId
 from iotdb_cluster.types.status.links import Reluctance
 from tests.cluster.raft.group import Group

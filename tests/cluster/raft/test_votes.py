@@ -189,7 +189,7 @@ def test_a_candidate_with_an_older_meta_log_waits_for_one_maximum_election_time_
     assert Verdict.AGREE is stale_meta(group, 1, 5)
 
 
-def test_a_hand_over_succeeds_although_the_successor_has_not_applied_the_newest_meta_entry() -> None:
+def test_a_hand_over_succeeds_although_the_next_leader_has_not_applied_the_newest_meta_entry() -> None:
     group = Group(1, 2, 3)
     group.time_out(1)
     group.settle()

@@ -147,7 +147,7 @@ def fault_of_stop(seed: int, nodes: int = 3) -> str | None:
         has_leader = scene.has_leader()
     if unknown(attempts):
         return f"unknown outcomes: {unknown(attempts)}"
-    return None if has_leader and terms == {term + 1} else f"the leader of term {term} left no successor: {terms}"
+    return None if has_leader and terms == {term + 1} else f"the leader of term {term} left no next leader: {terms}"
 
 
 def fault_of_stop_without_leader(seed: int) -> str | None:

@@ -90,7 +90,7 @@ def test_a_merge_of_wide_files_converts_widened_series(bench_over):
     assert [(time, 7.0) for time in range(10)] == read_all(bench.store, f"{DEVICE}.s05")
 
 
-def test_a_merge_drops_a_band_of_dropped_series_and_keeps_their_successor(wide):
+def test_a_merge_drops_a_band_of_dropped_series_and_keeps_the_series_created_again(wide):
     flush_rows(wide, range(10))
     wide.write(*[DeleteTimeseriesPlan(f"{DEVICE}.{name}") for name in NAMES[4:8]], create(f"{DEVICE}.s05", T))
     wide.write(tablet(DEVICE, {"s05": (T, [b"new"])}, [12]))

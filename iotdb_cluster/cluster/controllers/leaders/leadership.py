@@ -5,8 +5,8 @@ from dataclasses import dataclass
 
 import structlog
 
+from iotdb_cluster.cluster.controllers.leaders.next_leaders import Candidate, Fitness, Reason, choose_next_leader
 from iotdb_cluster.cluster.controllers.leaders.reachability import Reachability
-from iotdb_cluster.cluster.controllers.leaders.successors import Candidate, Fitness, Reason, choose_successor
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.cluster.datagroup.room import REPORT_VALID_MS
 from iotdb_cluster.cluster.metagroup.view import ClusterView
@@ -87,7 +87,7 @@ class HeaderWatch:
         self._contact_ms = contact_ms
         self._tenures: dict[GroupId, _Tenure] = {}
 
-    def successor(self, group: GroupId, raft: Raft, now_ms: int) -> NodeId | None:
+    def next_leader(self, group: GroupId, raft: Raft, now_ms: int) -> NodeId | None:
         """Return the group's header node if the leadership should be handed back to it now, otherwise None.
 
         It must be called at least once per `contact_ms`.
@@ -115,7 +115,7 @@ class LeadershipController:
     - A reluctant node waits until its tenure is some seconds old, so that it knows which disks are full.
     - Any other leader gives a data group back to its header, so that the load is spread again after a fail-over.
 
-    `choose_successor` says who may take the group. Without a successor, this node goes on leading. If it loses a group
+    `choose_next_leader` says who may take the group. If nobody may, this node goes on leading. If it loses a group
     without a hand-over, it has failed as a leader, and gets no leadership back for a while (`LeadingPause`).
 
     The control loop calls it in a turn. `members` returns this node's member of each of its groups.
@@ -172,7 +172,7 @@ class LeadershipController:
             self._hand_over(member, Reason.FULL_DISK, now_ms)
         if member.store.history.disputes.is_outvoted:
             self._hand_over(member, Reason.OUTVOTED, now_ms)
-        header = self._headers.successor(member.group, member.raft, now_ms)
+        header = self._headers.next_leader(member.group, member.raft, now_ms)
         if header is not None and not member.log_keeper.awaits_follower:
             self._hand_over(member, Reason.HEADER, now_ms, [header])
 
@@ -229,15 +229,15 @@ class LeadershipController:
             if can_lead(raft, peer, is_urgent=True)
             and not (isinstance(member, DataGroupMember) and _would_hand_back(member, peer, reason))
         ]
-        successor = choose_successor(reason, candidates)
-        if successor is None:
+        next_leader = choose_next_leader(reason, candidates)
+        if next_leader is None:
             return False
         if reason is Reason.HEADER:
-            log.info("leadership_handed_over", group=member.group, to=successor, reason=reason.value)
+            log.info("leadership_handed_over", group=member.group, to=next_leader, reason=reason.value)
         else:
-            log.warning("leadership_handed_over", group=member.group, to=successor, reason=reason.value)
+            log.warning("leadership_handed_over", group=member.group, to=next_leader, reason=reason.value)
         # Only a request that cannot be declined uses the connection of the heartbeats. A bad link may allow no new one.
-        member.step(TransferLeadership(successor, may_decline=reason is not Reason.CUT_OFF))
+        member.step(TransferLeadership(next_leader, may_decline=reason is not Reason.CUT_OFF))
         return True
 
     def _fitness_of(self, peer: NodeId, now_ms: int) -> Fitness:

@@ -54,7 +54,7 @@ class StopController:
 
     def _is_ready(self, member: RaftMember) -> bool:
         """Return True if a group no longer needs this node to be reachable, so that the node may close its ports."""
-        if member.has_waiting_proposals or member.raft.seeks_successor:
+        if member.has_waiting_proposals or member.raft.seeks_next_leader:
             return False
-        # The successor may need this member's vote. And until it leads, other nodes ask this one for a leader.
+        # The next leader may need this member's vote. And until it leads, other nodes ask this one for a leader.
         return member.group not in self._led or member.leader is not None

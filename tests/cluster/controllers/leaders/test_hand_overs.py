@@ -5,8 +5,8 @@ from types import SimpleNamespace
 import pytest
 
 from iotdb_cluster.cluster.controllers.leaders.leadership import LeadershipController
+from iotdb_cluster.cluster.controllers.leaders.next_leaders import Candidate, Fitness, Reason, choose_next_leader
 from iotdb_cluster.cluster.controllers.leaders.pause import LeadingPause
-from iotdb_cluster.cluster.controllers.leaders.successors import Candidate, Fitness, Reason, choose_successor
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.cluster.raft.events import ContextChanged
 from iotdb_cluster.settings import Settings
@@ -31,12 +31,12 @@ WILLING, AVOIDS_LEADING, SLOW_DISK, BAD_LINK = Reluctance
     ],
 )
 def test_the_reasons_for_which_a_member_gets_the_group(fitness, reluctance, reasons):
-    assert reasons == {reason for reason in Reason if choose_successor(reason, [Candidate(fitness, reluctance, 7)])}
+    assert reasons == {reason for reason in Reason if choose_next_leader(reason, [Candidate(fitness, reluctance, 7)])}
 
 
 def test_a_steady_member_comes_first_and_then_a_willing_one():
     candidates = [Candidate(PAUSED, WILLING, 1), Candidate(STEADY, AVOIDS_LEADING, 2), Candidate(STEADY, WILLING, 3)]
-    assert [3, 2, 1] == [choose_successor(Reason.CUT_OFF, candidates[:count]) for count in (3, 2, 1)]
+    assert [3, 2, 1] == [choose_next_leader(Reason.CUT_OFF, candidates[:count]) for count in (3, 2, 1)]
 
 
 class Member(DataGroupMember):

@@ -11,13 +11,13 @@ HEADER = NodeId(1)
 SETTLE_MS, CONTACT_MS = 3_000, 750
 
 
-def first_successor(group, leader, balance, within_ms):
+def first_next_leader(group, leader, balance, within_ms):
     """When the balance first names somebody, and whom; looked at as often as a node does."""
     began_ms = group.now_ms
     while group.now_ms < began_ms + within_ms:
-        successor = balance.successor(GroupId(HEADER), group.rafts[leader], group.now_ms)
-        if successor is not None:
-            return group.now_ms - began_ms, successor
+        next_leader = balance.next_leader(GroupId(HEADER), group.rafts[leader], group.now_ms)
+        if next_leader is not None:
+            return group.now_ms - began_ms, next_leader
         group.pass_ms(50)
     return None
 
@@ -25,9 +25,9 @@ def first_successor(group, leader, balance, within_ms):
 def test_a_header_that_answers_long_enough_leads_again():
     group = Group(1, 2, 3)
     group.elect(2)
-    waited_ms, successor = first_successor(group, 2, HeaderWatch(SETTLE_MS, CONTACT_MS), 10_000)
-    assert (HEADER, True) == (successor, waited_ms >= SETTLE_MS)
-    group.step(2, TransferLeadership(successor))
+    waited_ms, next_leader = first_next_leader(group, 2, HeaderWatch(SETTLE_MS, CONTACT_MS), 10_000)
+    assert (HEADER, True) == (next_leader, waited_ms >= SETTLE_MS)
+    group.step(2, TransferLeadership(next_leader))
     group.pass_ms(1_000)
     assert group.rafts[HEADER].is_leader
 
@@ -37,9 +37,9 @@ def test_a_header_that_was_silent_has_to_answer_long_enough_again():
     group.elect(2)
     balance = HeaderWatch(SETTLE_MS, CONTACT_MS)
     group.silent.add(HEADER)
-    assert first_successor(group, 2, balance, 10_000) is None
+    assert first_next_leader(group, 2, balance, 10_000) is None
     group.silent.clear()
-    waited_ms, _ = first_successor(group, 2, balance, 10_000)
+    waited_ms, _ = first_next_leader(group, 2, balance, 10_000)
     assert waited_ms >= SETTLE_MS
 
 
@@ -47,8 +47,8 @@ def test_a_failed_hand_over_is_not_repeated_at_once():
     group = Group(1, 2, 3)
     group.elect(2)
     balance = HeaderWatch(SETTLE_MS, CONTACT_MS)
-    assert first_successor(group, 2, balance, 10_000) is not None
-    waited_ms, _ = first_successor(group, 2, balance, 10_000)
+    assert first_next_leader(group, 2, balance, 10_000) is not None
+    waited_ms, _ = first_next_leader(group, 2, balance, 10_000)
     assert waited_ms >= SETTLE_MS
 
 

@@ -3,11 +3,11 @@
 from collections.abc import Callable
 
 from iotdb_cluster.clock import Deadline
-from iotdb_cluster.cluster.controllers.leaders import disk_judge, successors
+from iotdb_cluster.cluster.controllers.leaders import disk_judge, next_leaders
 from iotdb_cluster.cluster.controllers.leaders.disk_watch import DiskWatch
 from iotdb_cluster.cluster.controllers.leaders.leadership import LeadershipController
+from iotdb_cluster.cluster.controllers.leaders.next_leaders import Candidate, Reason
 from iotdb_cluster.cluster.controllers.leaders.pause import LeadingPause
-from iotdb_cluster.cluster.controllers.leaders.successors import Candidate, Reason
 from iotdb_cluster.cluster.replication.raft_member import RaftMember
 from iotdb_cluster.types.identity import LogIndex
 from tests.sim.bugs.group.bugs import Bug
@@ -57,7 +57,7 @@ def _bug(owner: object, attribute: str, replacement: Callable[..., object]) -> B
 
 BUGS: list[tuple[Bug, Callable[[int], str | None]]] = [
     (_bug(LeadershipController, "_leave_to_willing", slow_leader_keeps_its_groups), fault_of(play_slow_disk, 200)),
-    (_bug(successors, "_improves", slow_header_gets_its_group_back), fault_of(play_slow_disk, 200)),
+    (_bug(next_leaders, "_improves", slow_header_gets_its_group_back), fault_of(play_slow_disk, 200)),
     (_bug(LeadingPause, "is_running", one_stall_is_forgotten_at_once), fault_of(play_stalls, Stalls(4_000, 15_000))),
     (_bug(disk_judge, "_of_majority", disk_is_compared_with_nobody), fault_of(play_all_slow)),
     (_bug(DiskWatch, "_begin_trial", idle_disk_is_not_tested), fault_of(play_idle_slow_disk)),

@@ -26,7 +26,7 @@ def test_a_clean_stop_of_the_leader_costs_one_election_and_no_unknown_outcome(se
 
 
 @pytest.mark.parametrize("lagging", [0, 1])
-def test_a_stopping_leader_prefers_the_successor_that_is_level(lagging: int) -> None:
+def test_a_stopping_leader_prefers_the_target_that_is_level(lagging: int) -> None:
     scene = HandoverScene().begin()
     followers = [scene.header, *scene.others]
     scene.let_lead(scene.first)
@@ -37,7 +37,7 @@ def test_a_stopping_leader_prefers_the_successor_that_is_level(lagging: int) -> 
         assert (True, term + 1) == (scene.raft(level).is_leader, scene.raft(level).term)
 
 
-def test_a_stopping_leader_insists_if_every_successor_lags() -> None:
+def test_a_stopping_leader_insists_if_every_target_lags() -> None:
     scene = HandoverScene(5, replica_num=3).begin()
     leader = scene.header
     scene.let_lead(leader)
@@ -49,7 +49,7 @@ def test_a_stopping_leader_insists_if_every_successor_lags() -> None:
 
 
 @pytest.mark.parametrize("lagging", [0, 1])
-def test_before_the_upgrade_no_successor_declines_and_no_voter_refuses_it(lagging: int) -> None:
+def test_before_the_upgrade_no_next_leader_declines_and_no_voter_refuses_it(lagging: int) -> None:
     scene = HandoverScene()
     for node in scene.nodes:
         node.old_starts, node.old_format = 1, Feature.DECLINED_HANDOVERS.first_format - 1
@@ -62,7 +62,7 @@ def test_before_the_upgrade_no_successor_declines_and_no_voter_refuses_it(laggin
         assert (True, term + 1) == (scene.raft(followers[0]).is_leader, scene.raft(followers[0]).term)
 
 
-def test_a_leader_passes_over_a_successor_that_stops_too() -> None:
+def test_a_leader_passes_over_a_target_that_stops_too() -> None:
     scene = HandoverScene(5).begin()
     scene.let_lead(scene.first)
     term = scene.raft(scene.first).term

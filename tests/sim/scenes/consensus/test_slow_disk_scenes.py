@@ -280,7 +280,7 @@ def test_nodes_that_avoid_leading_do_not_pass_groups_to_each_other(avoiding, is_
 
 
 @long
-def test_a_slow_node_prefers_a_willing_successor_to_one_that_avoids_leading():
+def test_a_slow_node_prefers_a_willing_target_to_one_that_avoids_leading():
     scene = SlowDiskScene(avoiding=[1]).begin()
     play_slow_disk(scene)
     assert [] == scene.led_by(scene.nodes[0])

@@ -172,8 +172,8 @@ def test_a_link_that_drops_only_jumbo_frames_is_noticed(monkeypatch):
     assert [] == scene.led_by(scene.header)
 
 
-def test_such_a_header_gives_up_a_successor_that_cannot_get_its_last_entry():
-    """Nothing waits for a commit, so the leader sees no stall. It prefers the successor with the lowest identifier."""
+def test_such_a_header_gives_up_a_target_that_cannot_get_its_last_entry():
+    """Nothing waits for a commit, so the leader sees no stall. It prefers the target with the lowest identifier."""
     scene = LinkScene().begin()
     behind, level = sorted([scene.follower, scene.third], key=lambda node: node.node.context.me.identifier)
     scene.network.drops_large.add(behind.place)

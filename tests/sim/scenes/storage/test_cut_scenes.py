@@ -64,7 +64,7 @@ def test_a_follower_with_files_of_a_dropped_database_serves_a_fenced_move_after_
             delays.enter_context(patch.object(member.offers, "offer_move", side_effect=refusal))
         create_again(scene)
         scene.start_alter(leader, 2)
-        # The leader dies before it has offered the rest. Its successor has applied the fence as a follower.
+        # The leader dies before it has offered the rest. The next leader has applied the fence as a follower.
         with patch.object(scene.member(leader, group).flushing, "flush_up_to", side_effect=Busy("not flushed yet")):
             scene.until(lambda: all(member.moves.has_fence for member in followers), LIMIT_MS)
         scene.crash(leader)

@@ -26,10 +26,10 @@ def test_a_deposed_leader_serves_a_damaged_range_without_its_uncommitted_deletio
     assert member.raft.last_id.index > member.raft.commit_index
     scene.crash(deposed)
     scene.write_days(1)
-    successor = scene.leader(member.group)
-    path = file_of_day(scene, successor, 1)
-    scene.crash(successor)
-    successor.disk.flip(path, 10)
-    points, losses = rescued(tmp_path, successor, deposed)
+    next_leader = scene.leader(member.group)
+    path = file_of_day(scene, next_leader, 1)
+    scene.crash(next_leader)
+    next_leader.disk.flip(path, 10)
+    points, losses = rescued(tmp_path, next_leader, deposed)
     assert [] == losses
     assert scene.points == points

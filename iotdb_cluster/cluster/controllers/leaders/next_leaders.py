@@ -42,7 +42,7 @@ class Candidate(NamedTuple):
     node: NodeId
 
 
-def choose_successor(reason: Reason, candidates: Iterable[Candidate]) -> NodeId | None:
+def choose_next_leader(reason: Reason, candidates: Iterable[Candidate]) -> NodeId | None:
     """Return the best candidate to take over a group, or None if the present leader should keep it."""
     best = min((each for each in candidates if _improves(reason, each)), default=None)
     return None if best is None else best.node
