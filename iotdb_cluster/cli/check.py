@@ -8,7 +8,7 @@ from pathlib import Path
 
 from iotdb_cluster.apps.backup.rescue.findings import rows_of_file
 from iotdb_cluster.cli.progress_bar import ProgressBar
-from iotdb_cluster.cluster.controllers.startup.format_1 import has_format_1, read_manifests
+from iotdb_cluster.cluster.controllers.startup.format_1 import has_format_1
 from iotdb_cluster.cluster.controllers.startup.group_maker import (
     bootstrap_in_log,
     last_dropped,
@@ -17,6 +17,7 @@ from iotdb_cluster.cluster.controllers.startup.group_maker import (
     stored_image,
 )
 from iotdb_cluster.cluster.controllers.startup.log_end import check_log_end
+from iotdb_cluster.cluster.controllers.startup.manifests import read_manifests
 from iotdb_cluster.errors import CommandRefused, Corruption
 from iotdb_cluster.storage.logstore.check import Finding, check_directory
 from iotdb_cluster.storage.logstore.disk import LOCK_FILE, RealDisk, is_in_use

@@ -4,13 +4,11 @@ The defaults for queries and imports follow the total. Large ones are refused wh
 otherwise the kernel would kill a process, and perhaps the node.
 """
 
-import threading
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import suppress
 from math import ceil
 from pathlib import Path
 from typing import NamedTuple
-from weakref import WeakKeyDictionary
 
 _MIB = 1024 * 1024
 _NOMINAL_STEP_MB = 512
@@ -40,24 +38,6 @@ class Memory(NamedTuple):
 
 PLENTY = Memory(1 << 30, 1 << 30)
 """A practically unlimited memory, used for a system that does not report its memory, and for a simulated node."""
-
-
-class LargeQueries:
-    """The total memory of a node's large queries, which is tracked because they may all grow at the same moment.
-
-    Any thread may use it. A query leaves the sum when it holds nothing, or when it is collected as garbage.
-    """
-
-    def __init__(self, read_memory: Callable[[], Memory] = lambda: PLENTY) -> None:
-        self.read_memory = read_memory
-        self._lock = threading.Lock()
-        self._held_mb: WeakKeyDictionary[object, int] = WeakKeyDictionary()
-
-    def note(self, query: object, held_mb: int) -> int:
-        """Record what a query holds now. Returns the sum over all queries."""
-        with self._lock:
-            self._held_mb[query] = held_mb
-            return sum(self._held_mb.values())
 
 
 class _Version(NamedTuple):

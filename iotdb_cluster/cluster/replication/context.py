@@ -12,7 +12,8 @@ from iotdb_cluster.metrics import Metrics
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.system.admission import Admission
 from iotdb_cluster.system.background_time import BackgroundTime, Work
-from iotdb_cluster.system.machine_memory import LargeQueries, Memory
+from iotdb_cluster.system.large_queries import LargeQueries
+from iotdb_cluster.system.machine_memory import Memory
 from iotdb_cluster.types.disk import Disk
 from iotdb_cluster.types.helpers.passwords import Hasher
 from iotdb_cluster.types.identity import Node, NodeId

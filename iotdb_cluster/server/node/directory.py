@@ -6,9 +6,10 @@ from functools import partial
 
 import structlog
 
-from iotdb_cluster.cluster.controllers.startup.format_1 import has_format_1, read_manifests
+from iotdb_cluster.cluster.controllers.startup.format_1 import has_format_1
 from iotdb_cluster.cluster.controllers.startup.group_maker import GroupMaker
 from iotdb_cluster.cluster.controllers.startup.log_end import check_log_end
+from iotdb_cluster.cluster.controllers.startup.manifests import read_manifests
 from iotdb_cluster.cluster.controllers.startup.options import StartOptions
 from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.errors import Corruption, StartRefused

@@ -57,7 +57,8 @@ from iotdb_cluster.storage.logstore.journal import Journal
 from iotdb_cluster.storage.logstore.settings import JournalSettings
 from iotdb_cluster.system.admission import Admission
 from iotdb_cluster.system.interruptions import print_interruption
-from iotdb_cluster.system.machine_memory import LargeQueries, read_memory
+from iotdb_cluster.system.large_queries import LargeQueries
+from iotdb_cluster.system.machine_memory import read_memory
 from iotdb_cluster.system.open_files import allow_open_files
 from iotdb_cluster.tls import Tls
 from iotdb_cluster.types.dialect import ClientProtocol

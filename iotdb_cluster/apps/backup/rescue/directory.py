@@ -5,8 +5,9 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from iotdb_cluster.apps.backup.rescue.findings import RescueFindings
-from iotdb_cluster.cluster.controllers.startup.format_1 import has_format_1, read_manifests
+from iotdb_cluster.cluster.controllers.startup.format_1 import has_format_1
 from iotdb_cluster.cluster.controllers.startup.log_end import check_log_end
+from iotdb_cluster.cluster.controllers.startup.manifests import read_manifests
 from iotdb_cluster.errors import CommandRefused, Corruption
 from iotdb_cluster.storage.logstore.disk import LOCK_FILE, RealDisk, is_in_use
 from iotdb_cluster.storage.logstore.group_log import RecoveredGroup

@@ -1,18 +1,13 @@
-"""Checks a node's directory before a start changes it: is its format too new, and can data of format 1 be converted
-safely?
-"""
+"""Checks whether a directory has data of format 1, and whether a start can convert that data safely."""
 
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 
-from iotdb_cluster.cluster.controllers.startup.group_maker import store_directory, stored_image
-from iotdb_cluster.errors import Corruption, MalformedInput, PathIllegal, StartRefused
+from iotdb_cluster.cluster.controllers.startup.group_maker import store_directory
+from iotdb_cluster.errors import MalformedInput, PathIllegal, StartRefused
 from iotdb_cluster.protocol.payloads.plans import target_of
 from iotdb_cluster.storage.logstore.group_log import RecoveredGroup
-from iotdb_cluster.storage.logstore.snapshots import MetaSnapshotFile
-from iotdb_cluster.storage.timeseries.parquet.catalog import load_root
 from iotdb_cluster.storage.timeseries.parquet.manifest import MANIFEST_VERSION, Manifest
-from iotdb_cluster.types.disk import Disk
 from iotdb_cluster.types.entries import EntryKind
 from iotdb_cluster.types.format_1 import old_nodes, old_pattern, old_split, respelled
 from iotdb_cluster.types.identity import META_GROUP, GroupId, NodeId
@@ -22,21 +17,6 @@ from iotdb_cluster.types.plans import PlanKind
 
 _SCHEMA_PLANS = (PlanKind.SET_STORAGE_GROUP, PlanKind.CREATE_TIMESERIES, PlanKind.DELETE, PlanKind.DELETE_TIMESERIES)
 _SCHEMA_BYTES = frozenset(kind.to_bytes() for kind in _SCHEMA_PLANS)
-
-
-def read_manifests(disk: Disk) -> dict[str, Manifest]:
-    """Return the manifests of all data groups, by directory.
-
-    Raises `ReleaseTooOld` if a manifest or the meta snapshot has a later format. The returned manifests may lack their
-    lists of files. Damaged manifests are left out; they are reported or repaired when their group is opened.
-    """
-    with suppress(Corruption):
-        stored_image(MetaSnapshotFile(disk))
-    manifests: dict[str, Manifest] = {}
-    for header in disk.list_directory("data"):
-        with suppress(Corruption):
-            manifests[f"data/{header}"] = load_root(disk, f"data/{header}") or Manifest()
-    return manifests
 
 
 def has_format_1(manifests: Mapping[str, Manifest], logs: Mapping[GroupId, RecoveredGroup]) -> bool:
