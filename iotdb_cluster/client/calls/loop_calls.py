@@ -8,11 +8,11 @@ import asyncio
 from collections.abc import Sequence
 from typing import Any
 
-from iotdb_cluster.client.calls.row_calls import Refused
+from iotdb_cluster.client.calls.row_calls import Refused, refusals_in
 from iotdb_cluster.client.connections.logins import Login
-from iotdb_cluster.client.connections.statuses import check, error_of_rows, typed
+from iotdb_cluster.client.connections.statuses import typed
 from iotdb_cluster.errors import OutcomeUnknown, RemoteError
-from iotdb_cluster.protocol.payloads.blocks import decode_positions, encode_block
+from iotdb_cluster.protocol.payloads.blocks import encode_block
 from iotdb_cluster.protocol.rpc.caller import ThriftClient
 from iotdb_cluster.protocol.wire import structs
 from iotdb_cluster.types.block import Block
@@ -30,9 +30,7 @@ async def try_blocks(login: Login, blocks: Sequence[Block], tag_keys_version: in
         answer = await _call(login.client, "insertBlocks", (request,), timeout_ms)
     except RemoteError as error:
         raise OutcomeUnknown(f"{login.client.name} failed on the call: {typed(error).message}") from error
-    if not answer.refused:
-        check(answer.status)
-    return {row: error_of_rows(each) for each in answer.refused for row in decode_positions(each.rows)}
+    return refusals_in(answer)
 
 
 async def _call(client: ThriftClient, method: str, arguments: Sequence[Any], timeout_ms: int) -> Any:

@@ -145,14 +145,8 @@ class _BlockCall:
             sessionId=login.session_id, blocks=self._plans, tagKeysVersion=self._tag_keys_version
         )
         answer = login.client.call("insertBlocks", (request,), timeout_ms)
-        if answer.hasOtherTagKeys:
-            raise TagKeysChanged("the tag keys have changed")
-        if not answer.refused:
-            check(answer.status)
-        refused: Refused = {}
-        for each in answer.refused:
-            error = error_of_rows(each)
-            refused |= dict.fromkeys(self._rows[decode_positions(each.rows)].tolist(), error)
+        by_position = refusals_in(answer)
+        refused = dict(zip(self._rows[list(by_position)].tolist(), by_position.values(), strict=True))
         errors = list(refused.values())
         again = [error for error in errors if _may_repeat(error, repeatable=self._repeatable)]
         is_unknown = all(isinstance(error, OutcomeUnknown) for error in errors)
@@ -171,6 +165,21 @@ class _BlockCall:
         # A repetition may have written the rows on which the last response had no effect.
         is_unknown = isinstance(failure, OutcomeUnknown)
         return {row: failure if is_unknown and had_no_effect(error) else error for row, error in self.refused.items()}
+
+
+def refusals_in(answer: structs.InsertBlocksAnswer) -> Refused:
+    """Return the rows that the response to `insertBlocks` refuses. Rows are numbered through all blocks of the call.
+
+    An error that concerns the whole call is raised, for example `TagKeysChanged`.
+    """
+    if answer.hasOtherTagKeys:
+        raise TagKeysChanged("the tag keys have changed")
+    if not answer.refused:
+        check(answer.status)
+    refused: Refused = {}
+    for rows in answer.refused:
+        refused |= dict.fromkeys(decode_positions(rows.rows), error_of_rows(rows))
+    return refused
 
 
 def _may_repeat(error: RequestError, *, repeatable: bool) -> bool:
