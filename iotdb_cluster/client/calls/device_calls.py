@@ -10,18 +10,16 @@ from numpy.typing import NDArray
 from iotdb_cluster.client.connections.logins import Login, Logins
 from iotdb_cluster.client.connections.one_thread import UNCHECKED, Turn
 from iotdb_cluster.client.connections.statuses import check
-from iotdb_cluster.errors import MalformedInput, RemoteError, RequestError, Unsupported, ValueRefused
+from iotdb_cluster.errors import MalformedInput, RequestError, Unsupported, ValueRefused
 from iotdb_cluster.protocol.payloads.device_scans import encode_scan
 from iotdb_cluster.protocol.payloads.devices import decode_devices, decode_page
-from iotdb_cluster.protocol.wire import structs
-from iotdb_cluster.protocol.wire.codec import ApplicationError
 from iotdb_cluster.storage.columns.blocks import ColumnKey
 from iotdb_cluster.storage.columns.device_pages import Devices
 from iotdb_cluster.storage.columns.frames import Column
 from iotdb_cluster.storage.columns.scan_progress import ScanProgress
 from iotdb_cluster.storage.columns.values import Times
 from iotdb_cluster.types.devices import DeviceScan, RowChoice
-from iotdb_cluster.types.formats import FIRST_RELEASES, Feature
+from iotdb_cluster.types.paths import check_device, stored_nodes, stored_path
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 
 
@@ -75,19 +73,24 @@ class DeviceCalls:
     ) -> Iterator[DeviceBlock]:
         if isinstance(measurements, str):
             raise ValueRefused(f"measurements: a list of names is needed, not the string {measurements!r}")
-        paths = self.devices(devices).paths if isinstance(devices, str) else tuple(devices)
+        written = self.devices(devices).paths if isinstance(devices, str) else tuple(devices)
+        paths = tuple(map(stored_path, written))
         if len(set(paths)) < len(paths):
             raise ValueRefused("a scan names a device twice: name each once")
+        for path in paths:
+            check_device(path)  # The request has one device per line, so a line break would make two of one.
         scan = DeviceScan(
             devices=paths,
-            measurements=None if measurements is None else frozenset(measurements),
+            measurements=None if measurements is None else frozenset(stored_nodes(list(measurements))),
             first=LEAST_TIME if first is None else first,
             last=GREATEST_TIME if last is None else last,
             rows=rows,
         )
-        for block in _blocks(scan, self._scan_page):
-            # Programs get plain columns, which they can compare, copy and pickle.
-            yield replace(block, columns={key: column.expanded() for key, column in block.columns.items()})
+        for block in self.query(scan):
+            # Programs get the devices in their own spelling, and plain columns that they can compare, copy and pickle.
+            names = tuple(map(written.__getitem__, block.positions.tolist()))
+            columns = {key: column.expanded() for key, column in block.columns.items()}
+            yield replace(block, devices=names, columns=columns)
 
     def query(
         self, scan: DeviceScan, note_version: Callable[[int | None], None] = lambda version: None
@@ -101,42 +104,20 @@ class DeviceCalls:
 
     def _query_page(self, scan: DeviceScan) -> Any:
         try:
-            return self._call("queryDevices", encode_scan(scan), Feature.SCAN_CLAUSES)
+            return self._call("queryDevices", encode_scan(scan))
         except RequestError as error:
-            if error.code != Unsupported.code:
-                raise
-            if scan.has_clauses:
+            if error.code == Unsupported.code:
                 raise Unsupported(error.message) from error
-            return self._scan_page(scan)
+            raise
 
-    def _scan_page(self, scan: DeviceScan) -> Any:
-        """Fetch one page with the older call `scanDevices`, because users' programs may be newer than the nodes."""
-        request = structs.DeviceScan(
-            devices=list(scan.devices),
-            measurements=None if scan.measurements is None else sorted(scan.measurements),
-            first=scan.first,
-            last=scan.last,
-            rows=int(scan.rows),
-            resume=scan.resume,
-        )
-        return self._call("scanDevices", request)
-
-    def _call(self, method: str, argument: object, feature: Feature = Feature.DEVICE_SCANS) -> Any:
+    def _call(self, method: str, argument: object) -> Any:
         def attempt(login: Login, timeout_ms: int) -> Any:
             answer = login.client.call(method, (login.session_id, argument), timeout_ms)
             check(answer.status)
             return answer
 
-        try:
-            with self._turn:
-                return self._logins.failover_for().run(attempt, repeatable=True, patient=True)
-        except RemoteError as error:
-            if error.type != ApplicationError.UNKNOWN_METHOD:
-                raise
-            raise Unsupported(
-                f"{feature.description} need release {FIRST_RELEASES[feature.first_format]} on all nodes: "
-                "finish the upgrade ('iotdb-cluster status')"
-            ) from error
+        with self._turn:
+            return self._logins.failover_for().run(attempt, repeatable=True, patient=True)
 
 
 def _blocks(scan: DeviceScan, ask: Callable[[DeviceScan], Any]) -> Iterator[DeviceBlock]:
