@@ -16,6 +16,7 @@ from bench.systems.cluster import Cluster
 from bench.systems.servers import QuestDb
 from bench.systems.system import Protocol, wait_for
 from bench.writers import LOOPBACK
+from tests.client.internal import internal
 
 HOUR_S = 3_600
 END_S = 1_767_344_400
@@ -166,7 +167,7 @@ class Works:
     def _create(self, table: Table) -> None:
         if isinstance(self.system, Cluster):
             self.system.leader_of("works")
-            self.system.session.tag_keys(f"root.works.{table.name}", ["hall", "unit"])
+            internal(self.system.session).tag_keys(f"root.works.{table.name}", ["hall", "unit"])
             return
         columns = "time TIMESTAMP, hall SYMBOL, unit SYMBOL, " + ", ".join(f"{field} DOUBLE" for field in table.fields)
         with self.connect() as connection:

@@ -14,6 +14,7 @@ from iotdb_cluster.client.calls.device_calls import DeviceBlock
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.client.tables.mixed_rows import DeviceColumns
 from iotdb_cluster.types.helpers.sizes import MIB
+from tests.client.internal import internal
 
 DATABASE = "root.plant"
 MINUTE_MS = 60_000
@@ -62,7 +63,7 @@ class Shape:
         for first in steps[:: self.request_steps]:
             own = np.arange(first, min(first + self.request_steps, steps.stop))
             if self.is_sparse:
-                session.insert_columns([self._tag(own, number) for number in range(self.measurements)])
+                internal(session).insert_columns([self._tag(own, number) for number in range(self.measurements)])
             else:
                 session.insert_table(self._table(own), prefix=self.path)
             yield

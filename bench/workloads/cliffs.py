@@ -14,6 +14,7 @@ from bench.answers import check_rows
 from bench.run import Run
 from bench.systems.cluster import Cluster
 from bench.writers import BEGIN_MS
+from tests.client.internal import internal
 
 ROUNDS = 5
 HOUR_MS = 3_600_000
@@ -130,7 +131,7 @@ def _load(cluster: Cluster, tables: list[Table]) -> None:
         spread = f" WITH DATA_REGION_GROUP_NUM={node_count}" if node_count > 1 else ""
         cluster.session.execute(f"CREATE DATABASE root.{database}{spread}")
     for table in tables:
-        cluster.session.tag_keys(f"root.{table.database}.{table.name}", table.tags)
+        internal(cluster.session).tag_keys(f"root.{table.database}.{table.name}", table.tags)
         for rows in _by_kind(table.rows.drop_columns(table.tags)):
             cluster.session.insert_table(rows)
     cluster.flush()

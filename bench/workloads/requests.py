@@ -18,6 +18,7 @@ from bench.systems.servers import Etcd, InfluxDb
 from bench.systems.system import Protocol, System
 from bench.workloads.writes import check_points
 from bench.writers import BEGIN_MS, STEP_MS
+from tests.client.internal import internal
 
 TURNS = 8
 """Each system writes this many times, for `--seconds` in all."""
@@ -115,7 +116,7 @@ def _measure(run: Run, case: Case) -> None:
 
 def _create_fleet(cluster: Cluster, count: int) -> None:
     cluster.leader_of(DATABASE)
-    cluster.session.tag_keys(TABLE, ["sensor"])
+    internal(cluster.session).tag_keys(TABLE, ["sensor"])
     table = {"device": list(map(sensors.name_of, range(count))), "time": np.full(count, BEGIN_MS - STEP_MS)}
     cluster.session.insert_table(table | dict.fromkeys(FIELDS, np.full(count, 0.5)), prefix=TABLE)
 

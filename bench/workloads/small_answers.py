@@ -12,6 +12,7 @@ from bench.run import Run
 from bench.systems.cluster import Cluster
 from bench.systems.system import process_cpu_s
 from bench.writers import BEGIN_MS
+from tests.client.internal import internal
 
 MINUTE_MS, DAY_MS = 60_000, 86_400_000
 SHORT_DAYS, LONG_DAYS = 6, 60
@@ -42,7 +43,7 @@ def small_answers(run: Run) -> None:
     for cluster in run.clusters:
         cluster.restart(empty=True, with_gateways=True)
         cluster.session.execute("CREATE DATABASE root.plant")
-        cluster.session.tag_keys("root.plant.pump", ["id"])
+        internal(cluster.session).tag_keys("root.plant.pump", ["id"])
         _insert(cluster, rows[:short_count])
         short_ms = _least_cpu_ms(cluster, rows[:short_count])
         _insert(cluster, rows[short_count:])

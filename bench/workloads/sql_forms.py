@@ -16,6 +16,7 @@ from bench.run import Run
 from bench.systems.cluster import Cluster
 from bench.systems.system import process_cpu_s
 from bench.writers import BEGIN_MS
+from tests.client.internal import internal
 
 STEP_MS = 20_000
 HOUR_MS = 3_600_000
@@ -165,7 +166,7 @@ def _small_tables(rows: pa.Table) -> dict[str, pa.Table]:
 
 
 def _insert(cluster: Cluster, name: str, rows: pa.Table) -> None:
-    cluster.session.tag_keys(f"root.plant.{name}", ["line"])
+    internal(cluster.session).tag_keys(f"root.plant.{name}", ["line"])
     for batch in rows.to_batches(200_000):
         cluster.session.insert_table(pa.table(batch), prefix=f"root.plant.{name}")
     cluster.flush()

@@ -14,6 +14,7 @@ from bench.run import Run
 from bench.systems.cluster import Cluster, EarlierRelease
 from bench.systems.system import process_cpu_s
 from bench.writers import BEGIN_MS, FIELDS, FLEET, NAMES
+from tests.client.internal import internal
 
 STEP_MS, HOUR_MS, DAY_MS = 10_000, 3_600_000, 86_400_000
 ROWS_OF_AN_HOUR, ROWS_OF_A_DAY = HOUR_MS // STEP_MS, DAY_MS // STEP_MS
@@ -96,7 +97,7 @@ def _insert(cluster: Cluster, table: str, values: Values, begin_ms: int, step_ms
         "time": np.tile(begin_ms + step_ms * np.arange(rows), devices),
         **{name: values[:, :, number].ravel() for number, name in enumerate(NAMES)},
     }
-    cluster.session.tag_keys(f"root.plant.{table}", ["id"])
+    internal(cluster.session).tag_keys(f"root.plant.{table}", ["id"])
     cluster.session.insert_table(pa.table(columns), prefix=f"root.plant.{table}")
 
 

@@ -10,6 +10,7 @@ from bench.run import Run
 from bench.systems.cluster import Cluster
 from bench.systems.system import process_cpu_s
 from bench.writers import BEGIN_MS
+from tests.client.internal import internal
 
 DEVICES, STEP_MS = 20, 10_000
 STATES = ("idle", "run")
@@ -49,7 +50,7 @@ def strings(run: Run) -> None:
 
 def _insert_presses(cluster: Cluster, fields: dict[str, np.ndarray]) -> None:
     cluster.session.execute("CREATE DATABASE root.plant")
-    cluster.session.tag_keys("root.plant.press", ["line"])
+    internal(cluster.session).tag_keys("root.plant.press", ["line"])
     for device in range(DEVICES):
         columns = {name: pa.array(values[device]) for name, values in fields.items()}
         count = len(columns["power"])

@@ -43,7 +43,6 @@ def export(
     guard: Annotated[bool, typer.Option(help="Write =1+1 as '=1+1 in CSV, so that spreadsheets keep it.")] = True,
     time_zone: ZoneOption = None,
     dialect: DialectOption = None,
-    todays_sql: Annotated[bool, typer.Option("--todays-sql", hidden=True)] = False,
     no_replace: Annotated[bool, typer.Option("--no-replace", help="Fail if the file exists.")] = False,
 ) -> None:
     """Write series as CSV, JSON, Parquet or line protocol.
@@ -71,7 +70,6 @@ def export(
             timeout_ms=60_000,
             time_zone=zone,
             dialect=dialect,
-            todays_sql=todays_sql,
             transfers=True,
         ) as session,
         ProgressBar() as bar,

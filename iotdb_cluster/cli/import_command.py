@@ -24,7 +24,7 @@ from iotdb_cluster.types.messages.wording import counted
 if TYPE_CHECKING:
     from iotdb_cluster.apps.import_export.importer.loader import ImportResult
     from iotdb_cluster.apps.import_export.importer.verification import Verdict
-    from iotdb_cluster.client.session import Session
+    from iotdb_cluster.client.internal_session import InternalSession
 
 Texts = list[str] | None
 
@@ -40,7 +40,7 @@ class _Login:
     password: str = field(repr=False)
     zone: str
 
-    def session(self, opened: ExitStack, *, is_needed: bool) -> "Session | None":
+    def session(self, opened: ExitStack, *, is_needed: bool) -> "InternalSession | None":
         """Log in. If no node responds, return None unless the session `is_needed`."""
         from iotdb_cluster.cli.target import logged_in
 
@@ -56,12 +56,14 @@ class _Login:
             complain("no node answers, so this assumes that no series exists and that times are milliseconds")
             return None
 
-    def unit_session(self, opened: ExitStack) -> "Session":
+    def unit_session(self, opened: ExitStack) -> "InternalSession":
         """Create the session that stores units of measurement. It logs in only if a file states a unit."""
         from iotdb_cluster.cli.target import client_nodes
-        from iotdb_cluster.client.session import Session
+        from iotdb_cluster.client.internal_session import InternalSession
 
-        session = Session(client_nodes(self.node), self.user, self.password, dialect="current", time_zone=self.zone)
+        session = InternalSession(
+            client_nodes(self.node), self.user, self.password, dialect="current", time_zone=self.zone
+        )
         return opened.enter_context(closing(session))
 
 

@@ -34,7 +34,6 @@ from iotdb_cluster.types.identity import address_text
 if TYPE_CHECKING:
     from iotdb_cluster.cli.local.cluster import LocalNode
     from iotdb_cluster.client.internal_session import InternalSession
-    from iotdb_cluster.client.session import Session
 
 CONF_DIRECTORIES = (Path("/etc/iotdb-cluster"), CONFIGURED)
 """Where this machine's node may have its configuration. The systemd unit uses the first one."""
@@ -58,7 +57,7 @@ def logged_in(
     dialect: str | None = "2020",
     transfers: bool = False,
     **more: Any,
-) -> "Session":
+) -> "InternalSession":
     """Log in and return the session, or raise `CommandRefused` quickly if no node is serving.
 
     At a terminal, this prints the node's address. Reads with weak consistency work without a quorum, so once the

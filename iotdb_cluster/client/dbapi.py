@@ -5,6 +5,7 @@ from contextlib import suppress
 from itertools import islice
 from typing import Any, Self
 
+from iotdb_cluster.client.base_session import first_words
 from iotdb_cluster.client.calls.row_calls import Refused, check_all_written
 from iotdb_cluster.client.connections.failover import Address
 from iotdb_cluster.client.data_warnings import WarningIssuer, as_warning_lines
@@ -39,7 +40,7 @@ from iotdb_cluster.client.dbapi_types import (
     TypeObject,
 )
 from iotdb_cluster.client.result import TIME, Result
-from iotdb_cluster.client.session import Session, first_words
+from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import RowsRefused
 from iotdb_cluster.sql.rules import RULES
 from iotdb_cluster.sql.tokens import pieces

@@ -6,14 +6,16 @@ from typing import Any
 
 import numpy as np
 
+from iotdb_cluster.client.base_session import first_words
 from iotdb_cluster.client.encoding.literals import with_parameters
 from iotdb_cluster.client.encoding.plain_values import plain_time
-from iotdb_cluster.client.session import Session, first_words
+from iotdb_cluster.client.session import Session
 from iotdb_cluster.client.tables.missing_values import is_missing
 from iotdb_cluster.client.tables.write_checks import check_single_rows, warnings_about
 from iotdb_cluster.errors import ValueRefused
 from iotdb_cluster.sql.rules import RULES
 from iotdb_cluster.types.dates.time_zones import normalised, zone_of
+from iotdb_cluster.types.dialect import SqlDialect
 
 
 def bind_parameters(session: Session, operation: str, sets: Iterable[Sequence[object]]) -> tuple[list[str], list[str]]:
@@ -48,7 +50,9 @@ def bind_parameters(session: Session, operation: str, sets: Iterable[Sequence[ob
         number, row = rows[position]
         cells[number][row.time] = int(checked.times.values[position])
         statements[number] = with_parameters(operation, cells[number], rules)
-    return statements, warnings_about(checked, zone, session.precision, refuses_late_times=session.todays_sql)
+    return statements, warnings_about(
+        checked, zone, session.precision, refuses_late_times=session.dialect == SqlDialect.CURRENT
+    )
 
 
 def _as_time(value: object) -> object:

@@ -4,14 +4,22 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from types import MappingProxyType
 from typing import Any
 
+import numpy as np
+
+from iotdb_cluster.client.base_session import BaseSession
 from iotdb_cluster.client.calls.device_calls import DeviceBlock
+from iotdb_cluster.client.calls.job_calls import report_job
+from iotdb_cluster.client.calls.row_calls import check_all_written
 from iotdb_cluster.client.connections.failover import Failover
 from iotdb_cluster.client.connections.logins import Login
-from iotdb_cluster.client.session import Session
+from iotdb_cluster.client.tables.mixed_rows import DeviceColumns, MixedRows, rows_of_columns
 from iotdb_cluster.errors import RequestError, StatusCode
+from iotdb_cluster.protocol.wire import structs
 from iotdb_cluster.tls import Tls
 from iotdb_cluster.types.devices import STRONG_READS, DeviceScan
+from iotdb_cluster.types.paths import ROOT
 from iotdb_cluster.types.precision import Precision
+from iotdb_cluster.types.status.jobs import JobStatus
 from iotdb_cluster.types.status.refused_writes import CAUSE_MAX_CHARACTERS, ONLY_WRITES, REPORTS_REFUSALS
 
 Route = Failover[Login]
@@ -20,17 +28,17 @@ Route = Failover[Login]
 _NOT_FORWARDED: Mapping[str, str] = MappingProxyType({})
 
 
-class InternalSession(Session):
+class InternalSession(BaseSession):
     """A session with the login options and calls that users' programs do not get.
 
-    Each public method of `Session` must keep working in all later releases. So a new internal call belongs here.
+    We promise programs only what the manual shows, and it does not show this class. So its methods may change with any
+    release, and a new internal call belongs here.
 
-    It issues no `DataWarning`, suggests no names, and neither refuses timestamps after the year 2286 nor checks for
-    other threads. The programs that use it check their input by the rules of their own protocols, and a restore must
-    write any time.
+    Unlike `Session`, it issues no `DataWarning`, suggests no names, and neither refuses timestamps after the year 2286
+    nor checks for other threads. The programs that use it check their input by the rules of their own protocols, and a
+    restore must write any time.
     """
 
-    _is_for_users = False
     _forwarded = _NOT_FORWARDED
 
     def __init__(self, *arguments: Any, is_guarded: bool = False, **options: Any) -> None:
@@ -99,6 +107,63 @@ class InternalSession(Session):
         return routes
 
     # -- calls ---------------------------------------------------------------------------------------------------------
+
+    def tag_keys(self, path: str = ROOT, keys: Sequence[str] = ()) -> dict[str, list[tuple[str, ...]]]:
+        """Return the tag keys that name the levels of device paths, by the path above those devices.
+
+        After a collector has written `press,line=a,site=ulm`, `root.plant.press` has the keys `line` and `site`. `keys`
+        are proposed for the devices below `path`. They are ignored if `path` has a list of that length already.
+        """
+        found: dict[str, list[tuple[str, ...]]] = {}
+        for each in self._call("tagKeys", lambda session_id: (session_id, path, list(keys))).found:
+            found.setdefault(each.path, []).append(tuple(each.keys))
+        return found
+
+    def claim_tag_keys(
+        self,
+        database: str,
+        claims: Sequence[tuple[str, Sequence[str]]],
+        known_version: int,
+        *,
+        takes_additions: bool = False,
+    ) -> structs.ClaimedTagKeys:
+        """Propose and fetch the tag keys of many paths of a database in one call, as `tag_keys` does for one path.
+
+        Writers of line protocol use this. See `claimTagKeys` in the IDL.
+        """
+        wanted = [structs.PathKeys(path=path, keys=keys) for path, keys in claims]
+        arguments = database, wanted, known_version, takes_additions
+        answer: structs.ClaimedTagKeys = self._call("claimTagKeys", lambda session_id: (session_id, *arguments))
+        return answer
+
+    def insert_columns(
+        self, groups: Sequence[DeviceColumns] | MixedRows, *, tag_keys_version: int | None = None
+    ) -> None:
+        """Write rows of many devices that are in columns already, in as few calls as possible.
+
+        For each series and time, the last row counts. Raises `RowsRefused` with the rows that were not written, or were
+        written only in part. Rows are numbered across all groups.
+
+        `tag_keys_version` is for writers of line protocol, whose devices follow from a response to `claim_tag_keys`.
+        Unless a node confirms that version, it writes nothing, and `TagKeysChanged` is raised.
+        """
+        if not len(groups):
+            return
+        rows = groups if isinstance(groups, MixedRows) else rows_of_columns(groups)
+        if rows.shapes.widths.all():
+            refused = self._insert_mixed(rows, tag_keys_version)
+        else:
+            sent = np.flatnonzero(rows.shapes.widths[rows.shape_of] > 0)
+            errors = self._insert_mixed(rows.take(sent), tag_keys_version)
+            refused = {int(sent[place]): error for place, error in errors.items()}
+        check_all_written(refused, len(rows))
+
+    def report_job(self, status: JobStatus, *, within_ms: int | None = None) -> None:
+        """Enter or renew a job in the cluster's list. `client.jobs.JobReporter` calls this at the right times.
+
+        `within_ms` replaces `timeout_ms`.
+        """
+        report_job(self._logins, status, within_ms)
 
     def query_devices(
         self, scan: DeviceScan, note_version: Callable[[int | None], None] = lambda version: None

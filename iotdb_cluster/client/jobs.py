@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 import structlog
 
-from iotdb_cluster.client.session import Session
+from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.errors import RequestError, Unsupported
 from iotdb_cluster.types.messages.wording import printable
 from iotdb_cluster.types.status.jobs import NAME_MAX_CHARACTERS, Incident, JobState, JobStatus
@@ -57,7 +57,7 @@ class JobReporter:
 
     def __init__(
         self,
-        session: Session,
+        session: InternalSession,
         kind: str,
         name: str,
         *,

@@ -1,107 +1,27 @@
-"""Reads and writes data through the client port of a cluster."""
+"""The session of users' programs, which warns of doubtful writes and suggests names for paths without a match."""
 
-import os
-import re
-from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass, replace
-from datetime import date, datetime, tzinfo
-from functools import partial, wraps
-from typing import TYPE_CHECKING, Any, Self, TypeVar, cast, overload
+from collections.abc import Callable, Sequence
+from functools import cached_property, partial
 
 import numpy as np
-from numpy.typing import ArrayLike
 
-from iotdb_cluster.client.calls.device_calls import DeviceBlock, DeviceCalls
-from iotdb_cluster.client.calls.job_calls import report_job
-from iotdb_cluster.client.calls.row_calls import Refused, RowCalls, TextRow, check_all_written
-from iotdb_cluster.client.calls.sql_calls import SqlCalls
-from iotdb_cluster.client.connections.cluster_secrets import tls_for
-from iotdb_cluster.client.connections.failover import Address, parse_addresses
-from iotdb_cluster.client.connections.logins import Account, Login, Logins
-from iotdb_cluster.client.connections.one_thread import UNCHECKED, OneThreadAtATime
-from iotdb_cluster.client.connections.statuses import check, check_tablet
+from iotdb_cluster.client.base_session import FETCH_ROWS, BaseSession, warning_in
+from iotdb_cluster.client.calls.row_calls import Refused
+from iotdb_cluster.client.connections.one_thread import OneThreadAtATime, Turn
 from iotdb_cluster.client.data_warnings import WarningIssuer, as_warning_lines
-from iotdb_cluster.client.encoding.local_time import local_time_zone
-from iotdb_cluster.client.encoding.plain_values import plain_time
-from iotdb_cluster.client.encoding.values import time_of, type_of
 from iotdb_cluster.client.result import QueryHandle, Result
-from iotdb_cluster.client.tables.blocks import TableRows, read_table, read_tablet
-from iotdb_cluster.client.tables.frames import Table, is_table
-from iotdb_cluster.client.tables.mixed_rows import DeviceColumns, MixedRows, calls_of, rows_of_columns
-from iotdb_cluster.client.tables.single_rows import as_mixed_rows, read_row, rows_with_illegal_devices
-from iotdb_cluster.client.tables.typed_columns import TypedColumns, read_typed_columns
 from iotdb_cluster.client.tables.write_checks import (
     CheckedRows,
-    check_single_rows,
-    may_be_misplaced,
-    warning_about_deletion,
     warnings_about,
 )
-from iotdb_cluster.errors import WARNING, DataWarning, RemoteError, RowsRefused, StatusError, ValueRefused
-from iotdb_cluster.protocol.wire import structs
-from iotdb_cluster.protocol.wire.codec import ApplicationError
-from iotdb_cluster.storage.columns.device_pages import Devices
-from iotdb_cluster.storage.columns.values import PACKED_TIME
-from iotdb_cluster.tls import File
-from iotdb_cluster.types.dates.time_zones import normalised, zone_of
-from iotdb_cluster.types.devices import RowChoice
-from iotdb_cluster.types.dialect import DIALECT_VARIABLE, SqlDialect
-from iotdb_cluster.types.paths import ROOT
-from iotdb_cluster.types.precision import Precision
-from iotdb_cluster.types.schema import DEFAULT_ENCODING, Compression, DataType, Encoding
-from iotdb_cluster.types.status.jobs import JobStatus
-
-if TYPE_CHECKING:
-    from iotdb_cluster.types.status.report import Report
-
-FETCH_ROWS = 10_000
-
-READING = frozenset({"SELECT", "SHOW", "COUNT", "LIST", "EXPLAIN"})
-"""Statements that begin with these words are queries."""
-
-_SESSION_SETTINGS = frozenset({("SET", "TIME_ZONE"), ("SET", "CONSISTENCY")})
-
-MAY_WRITE = re.compile(r"\bINTO\b", re.IGNORECASE)
-"""A query with this word may be a SELECT INTO. No other query changes anything."""
+from iotdb_cluster.errors import DataWarning, StatusError
+from iotdb_cluster.types.dialect import SqlDialect
 
 _NO_MATCH = "matches no time series"
 """The words with which the 2020 dialect refuses a path without a match. That error has no code of its own."""
 
-_FIRST_WORDS = re.compile(2 * r"(?:\s++|--[^\n]*+|/\*.*?\*/)*+(\w*)", re.DOTALL)
 
-Time = int | datetime | date | np.datetime64
-"""A number since 1970 UTC in the unit of the cluster, usually milliseconds, or a datetime, or a date for its midnight.
-
-A time without a zone is in the session's zone.
-"""
-
-Row = tuple[str, Time, Sequence[str], Sequence[object]]
-"""Device, time, measurements, and a value or None for each of them."""
-
-_Method = TypeVar("_Method", bound=Callable[..., Any])
-
-
-@dataclass(frozen=True, slots=True)
-class ServerProperties:
-    """The properties that a node reports about itself. `version` is the version of its client interface."""
-
-    version: str
-    time_aggregations: tuple[str, ...]
-    timestamp_precision: str
-
-
-def _takes_turn(method: _Method) -> _Method:
-    """Make a method of `Session` raise `SessionInUse` while another thread is in a call of that session."""
-
-    @wraps(method)
-    def guarded(self: "Session", *arguments: Any, **options: Any) -> Any:
-        with self._turn:
-            return method(self, *arguments, **options)
-
-    return cast(_Method, guarded)
-
-
-class Session:
+class Session(BaseSession):
     """Reads and writes through any node of a cluster. A context manager, for one thread at a time.
 
     - `nodes` are `host:client_port`, in a list or between commas. If one fails, the session continues at the next one.
@@ -113,9 +33,9 @@ class Session:
     - `direct`: send rows to the leaders of their data groups, so that no node has to forward them. A large table is
       divided, and its leaders are called in parallel. Leaders need not be among `nodes`; these take the rows of one
       that cannot be reached. `insert_rows` always goes to one node, as all calls do without `direct`.
-    - `dialect` of SQL: `"current"`, that of Apache IoTDB 2, or `"2020"`. `todays_sql=True` means `dialect="current"`.
-      Without either, the variable `IOTDB_DIALECT` counts. Without that, the 2020 dialect applies, and `warning` says
-      if a statement would mean something else in the current one. docs/compatibility.md lists the differences.
+    - `dialect` of SQL: `"current"`, that of Apache IoTDB 2, or `"2020"`. Without it, the variable `IOTDB_DIALECT`
+      counts. Without that, the 2020 dialect applies, and `warning` says if a statement would mean something else in
+      the current one. docs/compatibility.md lists the differences.
     - `ca_file` turns TLS on: each node needs a certificate for its address from this authority. `tls=True` alone trusts
       the system's authorities. `cert_file` and `key_file` are a client certificate. Without any of these, the variables
       `IOTDB_CA_FILE`, `IOTDB_CERT_FILE` and `IOTDB_KEY_FILE` count, unless `tls=False`.
@@ -129,356 +49,22 @@ class Session:
     `nodes` is empty or has a malformed address.
     """
 
-    _limits_only_silence = False
-    _is_for_users = True
+    _suggested: str | None = None
+    """The lines of `warning` that suggest names for the last query's unmatched paths.
 
-    def __init__(
-        self,
-        nodes: Sequence[str | Address] | str,
-        user: str = "root",
-        password: str = "root",
-        *,
-        timeout_ms: int = 20_000,
-        repeatable: bool = False,
-        time_zone: str | None = None,
-        direct: bool = False,
-        dialect: str | None = None,
-        todays_sql: bool = False,
-        tls: bool | None = None,
-        ca_file: File | None = None,
-        cert_file: File | None = None,
-        key_file: File | None = None,
-    ) -> None:
-        given = [nodes] if isinstance(nodes, str) else nodes
-        addresses = [each for node in given for each in (parse_addresses([node]) if isinstance(node, str) else [node])]
-        self._account = Account(user, password, time_zone or local_time_zone(), _dialect_of(dialect, todays_sql))
-        mode = None
-        if tls is not None:
-            mode = "require" if tls else "off"
-        self._account.tls = tls_for(addresses[0], mode, ca_file, cert_file, key_file) if addresses else None
-        self._logins = Logins(
-            addresses, self._account, timeout_ms, direct=direct, limits_only_silence=self._limits_only_silence
-        )
-        self._rows = RowCalls(self._logins, repeatable=repeatable)
-        self.warning: str | None = None
-        """The warnings about the last statement, batch or write, if any: a line for each."""
-        self._suggested: str | None = None
-        """The lines of `warning` that suggest names for the last query's unmatched paths.
+    They stay if a later page has other warnings.
+    """
+    _unmatched: Sequence[Sequence[str]] = ()
+    """The names of the last query that match no series, as the node has reported them."""
 
-        They stay if a later page has other warnings.
-        """
-        self._unmatched: Sequence[Sequence[str]] = ()
-        """The names of the last query that match no series, as the node has reported them."""
-        self._warnings = WarningIssuer()
-        self._turn = OneThreadAtATime() if self._is_for_users else UNCHECKED
-        self._sql = SqlCalls(self._logins, timeout_ms)
-        self._devices = DeviceCalls(self._logins, self._turn)
-        self._repeatable = repeatable
+    def _new_turn(self) -> Turn:
+        return OneThreadAtATime()
 
-    # -- login ---------------------------------------------------------------------------------------------------------
+    @cached_property
+    def _warnings(self) -> WarningIssuer:
+        return WarningIssuer()
 
-    @_takes_turn
-    def open(self, *, within_ms: int | None = None) -> Self:
-        """Log in now instead of with the first call; raises `StatusError` (600) for a wrong name or password.
-
-        `within_ms` replaces `timeout_ms` for the login: people at a terminal should not wait for long.
-        """
-        self._logins.failover_for().run(lambda login, timeout_ms: None, repeatable=True, timeout_ms=within_ms)
-        return self
-
-    @property
-    def node(self) -> Address:
-        """The address of the client port that the session uses now, or will try next."""
-        return self._logins.address
-
-    def close(self) -> None:
-        """Log out. If the node does not answer, it ends the session when the connection closes."""
-        self._logins.close()
-
-    def cancel(self) -> None:
-        """Try to cancel the queries of this session on the node. Can be called from any thread.
-
-        If the node can be reached, a call that waits for a query raises `StatusError`, and the next call logs in again.
-        Writes are not undone.
-        """
-        self._logins.cancel()
-
-    def drop(self) -> None:
-        """Close all connections at once, such as after an interrupted call. The next call logs in again."""
-        self._logins.drop()
-
-    def __enter__(self) -> Self:
-        return self.open()
-
-    def __exit__(self, *_: object) -> None:
-        self.close()
-
-    # -- schema --------------------------------------------------------------------------------------------------------
-
-    def set_storage_group(self, path: str) -> None:
-        """Create a database, unless it exists."""
-        self._call("setStorageGroup", lambda session_id: (session_id, path))
-
-    def create_timeseries(
-        self,
-        path: str,
-        data_type: DataType | str,
-        encoding: Encoding | None = None,
-        compression: Compression = Compression.SNAPPY,
-    ) -> None:
-        """Create a series; raises `StatusError` (300) if it exists."""
-        kind = type_of(data_type)
-        request = _request(
-            structs.TSCreateTimeseriesReq,
-            path=path,
-            dataType=int(kind),
-            encoding=int(DEFAULT_ENCODING[kind] if encoding is None else encoding),
-            compressor=int(compression),
-        )
-        self._call("createTimeseries", request)
-
-    def tag_keys(self, path: str = ROOT, keys: Sequence[str] = ()) -> dict[str, list[tuple[str, ...]]]:
-        """Return the tag keys that name the levels of device paths, by the path above those devices.
-
-        After a collector has written `press,line=a,site=ulm`, `root.plant.press` has the keys `line` and `site`. `keys`
-        are proposed for the devices below `path`. They are ignored if `path` has a list of that length already.
-        """
-        found: dict[str, list[tuple[str, ...]]] = {}
-        for each in self._call("tagKeys", lambda session_id: (session_id, path, list(keys))).found:
-            found.setdefault(each.path, []).append(tuple(each.keys))
-        return found
-
-    def claim_tag_keys(
-        self,
-        database: str,
-        claims: Sequence[tuple[str, Sequence[str]]],
-        known_version: int,
-        *,
-        takes_additions: bool = False,
-    ) -> structs.ClaimedTagKeys:
-        """Propose and fetch the tag keys of many paths of a database in one call, as `tag_keys` does for one path.
-
-        Writers of line protocol use this. See `claimTagKeys` in the IDL. With an older node that lacks this call,
-        nothing is proposed, and the result has what `tag_keys` finds for the database, with version 0.
-        """
-        wanted = [structs.PathKeys(path=path, keys=keys) for path, keys in claims]
-        answer: structs.ClaimedTagKeys
-        try:
-            arguments = database, wanted, known_version, takes_additions
-            answer = self._call("claimTagKeys", lambda session_id: (session_id, *arguments))
-        except RemoteError as error:
-            if error.type != ApplicationError.UNKNOWN_METHOD:
-                raise
-            old = self._call("tagKeys", lambda session_id: (session_id, database, []))
-            answer = structs.ClaimedTagKeys(status=old.status, version=0, found=old.found, separatesPolicies=False)
-        return answer
-
-    # -- data ----------------------------------------------------------------------------------------------------------
-
-    @_takes_turn
-    def insert_row(self, device: str, time: Time, measurements: Sequence[str], values: Sequence[object]) -> None:
-        """Write values at one time: booleans, numbers, strings, dates and datetimes.
-
-        None, `pandas.NA` and masked values are gaps.
-        """
-        names, _, texts, has_dates = read_row(measurements, values)
-        if has_dates:
-            if refused := self._insert_rows([(device, time, measurements, values)]):
-                raise refused[0]
-            return
-        zone, precision = self._zone, self.precision
-        at = time_of(time, zone, precision)
-        if may_be_misplaced(plain_time(time), at, zone, precision):
-            self._check(lambda: check_single_rows([device], [time], lambda _: (), zone, precision), is_atomic=True)
-        else:
-            self._warn()
-        request = _request(structs.TSInsertReq, deviceId=device, measurements=names, values=texts, timestamp=at)
-        self._call("insert", request, device=device)
-
-    @_takes_turn
-    def insert_rows(self, rows: Sequence[Row]) -> None:
-        """Write rows of any devices. Raises `RowsRefused` with the rows that were not written."""
-        if not rows:
-            self._warn()
-            return
-        check_all_written(self._insert_rows(rows), len(rows))
-
-    def _insert_rows(self, rows: Sequence[Row]) -> Refused:
-        zone, precision = self._zone, self.precision
-        cells = [read_row(names, values) for _, _, names, values in rows]
-        devices, given = [device for device, *_ in rows], [time for _, time, *_ in rows]
-        checked = check_single_rows(
-            devices, given, lambda row: zip(cells[row].names, cells[row].texts, strict=True), zone, precision
-        )
-        typed = as_mixed_rows(cells, checked, zone, precision) if any(row.has_dates for row in cells) else None
-        refused = self._check(lambda: checked)
-        if typed is not None:
-            refused |= rows_with_illegal_devices(devices)
-        sent = [row for row in range(len(rows)) if row not in refused]
-        if typed is None:
-            times = checked.times.values.tolist()
-            texts = [TextRow(devices[row], times[row], cells[row].names, cells[row].texts) for row in sent]
-            errors = self._rows.insert_rows(texts)
-        else:
-            errors = self._insert_mixed(typed.take(np.array(sent, np.intp)), None)
-        return refused | {sent[place]: error for place, error in errors.items()}
-
-    @overload
-    def insert_tablet(
-        self,
-        device: str,
-        measurements: Sequence[str],
-        data_types: Sequence[DataType | str],
-        times: ArrayLike,
-        columns: Sequence[ArrayLike | Sequence[str]],
-    ) -> int: ...
-
-    @overload
-    def insert_tablet(
-        self, device: str, table: Table, /, *, time: str | None = None, rows_max: int | None = None
-    ) -> int: ...
-
-    @_takes_turn
-    def insert_tablet(
-        self,
-        device: str,
-        measurements: Any,
-        data_types: Sequence[DataType | str] | None = None,
-        times: ArrayLike | None = None,
-        columns: Sequence[ArrayLike | Sequence[str]] | None = None,
-        *,
-        time: str | None = None,
-        rows_max: int | None = None,
-    ) -> int:
-        """Write many rows of one device from columns or a table. Returns the number of points.
-
-        With columns: `times` are numbers or timestamps. Each of `measurements` has a type, which must be that of its
-        series, and a value for each time. Masked values, nulls, None, and `NA` or NaN in pandas are gaps. Columns with
-        gaps are written as a table is, so their numbers are converted if they fit their series.
-
-        With a table: `time` names the column of times. Without it, this is the column `Time` or `time`, or the index of
-        a DataFrame. Times are timestamps or such numbers. All other columns are measurements. Nulls are gaps, and so is
-        NaN in a DataFrame. A pandas Series is one measurement with the name of that Series. Parts, conversions and
-        errors are those of `insert_table`.
-
-        Unknown series are created with these types if the cluster allows it. Dates and timestamps in a table create
-        DATE and TIMESTAMP series. Raises `ValueRefused` for other input (docs/clients.md, "Accepted values").
-        """
-        if data_types is None and times is None and columns is None:
-            return self._insert_table(read_tablet(device, measurements, time, self._zone, self.precision), rows_max)
-        if data_types is None or times is None or columns is None:
-            raise ValueRefused("a tablet of columns takes measurements, data_types, times and columns")
-        if time is not None or is_table(measurements):
-            raise ValueRefused("a table brings its own types, times and columns: give it alone, or with time=")
-        typed = read_typed_columns(device, measurements, data_types, times, columns, self._zone, self.precision)
-        if typed.has_gaps:
-            return self._insert_table(typed.as_table(), is_atomic=True)
-        return self._insert_typed(typed)
-
-    def _insert_typed(self, typed: TypedColumns) -> int:
-        size = len(typed.times.values)
-        if size == 0:
-            self._warn()
-            return 0
-        request = _request(
-            structs.TSBatchInsertionReq,
-            deviceId=typed.device,
-            measurements=typed.measurements,
-            values=typed.packed_values(),
-            timestamps=typed.times.values.astype(PACKED_TIME).tobytes(),
-            types=list(map(int, typed.kinds)),
-            size=size,
-        )
-        self._check(typed.checked, is_atomic=True)
-        self._call("insertBatch", request, device=typed.device, check_answer=check_tablet)
-        return size * len(typed.kinds)
-
-    @_takes_turn
-    def insert_table(
-        self,
-        table: Table,
-        *,
-        device: str = "device",
-        prefix: str | None = None,
-        time: str | None = None,
-        on_progress: Callable[[int], None] | None = None,
-        rows_max: int | None = None,
-    ) -> int:
-        """Write rows of many devices from a table or a dict of numpy columns. Returns the number of points.
-
-        `device` is the column with the device of each row: a name below `prefix`, or a whole path if there is no
-        prefix. The other columns are as for `insert_tablet`. The table may be of any length. It is sent in parts of up
-        to about 8 MB and `rows_max` rows; after each, `on_progress` gets the number of rows that are done.
-
-        Numbers are converted to the type of their series if they fit. Unknown series are created with the types of the
-        columns if the cluster allows it. Raises `ValueRefused` for columns that can't be written, and `RowsRefused` at
-        the end if some rows were not written; the others are. An error of a whole part, such as a timeout, ends the
-        call.
-        """
-        rows = read_table(table, device, prefix, time, self._zone, self.precision)
-        return self._insert_table(rows, rows_max, on_progress)
-
-    def _insert_table(
-        self,
-        rows: TableRows,
-        rows_max: int | None = None,
-        on_progress: Callable[[int], None] | None = None,
-        *,
-        is_atomic: bool = False,
-    ) -> int:
-        if rows_max is not None and rows_max < 1:
-            raise ValueRefused(f"rows_max is at least 1, not {rows_max}")
-        refused = self._check(rows.checked, rows.warning, is_atomic=is_atomic)
-        points, done = 0, len(refused)
-        for part in rows.blocks(rows_max, left_out=list(refused)):
-            refused |= self._rows.insert_blocks([part])
-            points += part.points
-            done += part.block.rows
-            if on_progress is not None:
-                on_progress(done)
-        check_all_written(refused, done)
-        return points
-
-    @_takes_turn
-    def insert_columns(
-        self, groups: Sequence[DeviceColumns] | MixedRows, *, tag_keys_version: int | None = None
-    ) -> None:
-        """Write rows of many devices that are in columns already, in as few calls as possible.
-
-        For each series and time, the last row counts. Raises `RowsRefused` with the rows that were not written, or were
-        written only in part. Rows are numbered across all groups.
-
-        `tag_keys_version` is for writers of line protocol, whose devices follow from a response to `claim_tag_keys`.
-        Unless a node confirms that version, it writes nothing, and `TagKeysChanged` is raised.
-        """
-        if not len(groups):
-            self._warn()
-            return
-        rows = groups if isinstance(groups, MixedRows) else rows_of_columns(groups)
-        refused = self._check(rows.checked)
-        if refused or not rows.shapes.widths.all():
-            is_sent = rows.shapes.widths[rows.shape_of] > 0
-            is_sent[list(refused)] = False
-            sent = np.flatnonzero(is_sent)
-            errors = self._insert_mixed(rows.take(sent), tag_keys_version)
-            refused |= {int(sent[place]): error for place, error in errors.items()}
-        else:
-            refused = self._insert_mixed(rows, tag_keys_version)
-        check_all_written(refused, len(rows))
-
-    def _insert_mixed(self, rows: MixedRows, tag_keys_version: int | None) -> Refused:
-        refused: Refused = {}
-        for parts in calls_of(rows):
-            refused |= self._rows.insert_blocks(parts, tag_keys_version)
-        return refused
-
-    @_takes_turn
-    def delete_data(self, paths: Sequence[str] | str, time: Time) -> None:
-        """Delete the points up to `time`, included, of all series that the paths or patterns match."""
-        given = [paths] if isinstance(paths, str) else list(paths)
-        last = time_of(time, self._zone, self.precision)
-        self._warn(None if isinstance(plain_time(time), datetime) else warning_about_deletion(last, self.precision))
-        self._call("deleteData", _request(structs.TSDeleteDataReq, paths=given, timestamp=last))
+    # -- writes --------------------------------------------------------------------------------------------------------
 
     def _check(
         self, describe: Callable[[], CheckedRows], warning: str | None = None, *, is_atomic: bool = False
@@ -486,96 +72,45 @@ class Session:
         """Warn of the rows that a write would lose or misplace, and return the rows that must not be sent.
 
         In the current dialect, rows after the year 2286 must not be sent. Raises `ValueRefused` if that applies to all
-        rows, or if it applies to any and the write `is_atomic`. An `InternalSession` checks nothing.
+        rows, or if it applies to any and the write `is_atomic`.
         """
-        if not self._is_for_users:
-            return {}
         self.warning = None
         rows, precision = describe(), self.precision
-        times = rows.times.values
-        late = np.flatnonzero(times > precision.latest).tolist() if self.todays_sql else []
+        times, is_current = rows.times.values, self.dialect == SqlDialect.CURRENT
+        late = np.flatnonzero(times > precision.latest).tolist() if is_current else []
         if late and (is_atomic or len(late) == len(times)):
             raise precision.refusal(int(times[late[0]]))
-        self._warn(warning, *warnings_about(rows, self._zone, precision, refuses_late_times=self.todays_sql))
+        self._warn(warning, *warnings_about(rows, self._zone, precision, refuses_late_times=is_current))
         return {row: precision.refusal(int(times[row])) for row in late}
 
     def _warn(self, *messages: str | None) -> None:
-        """Replace `warning` by the messages that are not None, and issue each as a `DataWarning`.
+        """Replace `warning` by the messages that are not None, and issue each as a `DataWarning`."""
+        self.warning = as_warning_lines(filter(None, messages))
+        for message in filter(None, messages):
+            self._warnings.issue(message)
 
-        An `InternalSession` does neither.
-        """
-        if self._is_for_users:
-            self.warning = as_warning_lines(filter(None, messages))
-            for message in filter(None, messages):
-                self._warnings.issue(message)
-
-    # -- many devices --------------------------------------------------------------------------------------------------
-
-    def devices(self, pattern: str = "root.**") -> Devices:
-        """List the devices that have matching series which the user may read, with these series and their tags.
-
-        The pattern matches whole paths of series, as in the current dialect: `root.plant.**`.
-        """
-        return self._devices.devices(pattern)
-
-    def schema_version(self, pattern: str = "root.**") -> int:
-        """Return a number that changes whenever the series or databases that `pattern` covers change.
-
-        The aliases and tags of series do not count. The number also changes with the tag keys and with the user's read
-        grants, and may change for other reasons. The call is cheap, and the number is the same on all nodes.
-        """
-        return self._devices.schema_version(pattern)
-
-    def scan(
-        self,
-        devices: Sequence[str] | str,
-        measurements: Sequence[str] | None = None,
-        first: Time | None = None,
-        last: Time | None = None,
-        *,
-        all_rows: bool = False,
-    ) -> Iterator[DeviceBlock]:
-        """Read the rows of many devices from `first` to `last`, both included, in blocks of about a million cells.
-
-        `devices` are distinct paths, or one pattern as for `devices`. Without `measurements`, all are read. A row has a
-        value in at least one of them; with `all_rows`, in any series of its device. Unknown devices, and series that
-        the user may not read, are left out. Each block is one request, so the blocks are not one snapshot.
-        """
-        rows = RowChoice.ALL if all_rows else RowChoice.WITH_VALUES
-        return self._devices.scan(devices, measurements, self._bound(first), self._bound(last), rows)
-
-    def newest_rows(
-        self,
-        devices: Sequence[str] | str,
-        measurements: Sequence[str] | None = None,
-        first: Time | None = None,
-        last: Time | None = None,
-    ) -> Iterator[DeviceBlock]:
-        """Read only the last row of each device. Otherwise this is the same as `scan` with `all_rows`."""
-        return self._devices.scan(devices, measurements, self._bound(first), self._bound(last), RowChoice.NEWEST)
-
-    def _bound(self, time: Time | None) -> int | None:
-        return None if time is None else time_of(time, self._zone, self.precision)
-
-    # -- SQL -----------------------------------------------------------------------------------------------------------
-
-    def query(self, sql: str, *, fetch_size: int = FETCH_ROWS) -> Result:
-        """Run a query. Its rows arrive in pages of `fetch_size`. Raises `StatusError`."""
-        with self._turn:
-            return self._query(sql, fetch_size)
+    # -- queries -------------------------------------------------------------------------------------------------------
 
     def _query(self, sql: str, fetch_size: int) -> Result:
-        repeatable = MAY_WRITE.search(sql) is None
-        ask = partial(self._start, sql, fetch_size, is_query=True, repeatable=repeatable)
         try:
-            result = self._result(sql, fetch_size, ask, repeatable=repeatable)
+            result = super()._query(sql, fetch_size)
         except StatusError as error:
-            if self._is_for_users and _NO_MATCH in error.message:
+            if _NO_MATCH in error.message:
                 self._add_suggestions(error, sql)
             raise
-        if self._is_for_users and self._unmatched:
+        if self._unmatched:
             self._warn_of_unmatched(result)
         return result
+
+    def _start(self, sql: str, fetch_size: int, *, is_query: bool, repeatable: bool) -> QueryHandle:
+        self._suggested = None
+        started = super()._start(sql, fetch_size, is_query=is_query, repeatable=repeatable)
+        self._unmatched = started.first.unmatched or ()
+        return started
+
+    def _note_warning(self, message: str | None) -> None:
+        if warning := warning_in(message):
+            self.warning = "\n".join(filter(None, [warning, self._suggested]))
 
     def _add_suggestions(self, refusal: StatusError, sql: str) -> None:
         """Append suggestions of similar names, if there are any, to the error about a path that matches no series."""
@@ -609,201 +144,3 @@ class Session:
             return Result(sql, FETCH_ROWS, partial(self._sql.start, sql, FETCH_ROWS, is_query=True, repeatable=True))
 
         return NameLookup(query, self.dialect).hints(paths)
-
-    def _result(self, sql: str, fetch_size: int, ask: Callable[[], QueryHandle], *, repeatable: bool) -> Result:
-        warn = self._warn if self._is_for_users else None
-        return Result(
-            sql, fetch_size, ask, self._zone, repeatable=repeatable, dialect=self.dialect, turn=self._turn, warn=warn
-        )
-
-    @_takes_turn
-    def execute(self, sql: str, *, fetch_size: int = FETCH_ROWS) -> Result | None:
-        """Run any statement. Returns the result of a query, and None for other statements.
-
-        A statement that may have had an effect is never retried, not even with `repeatable`: `INSERT ... VALUES(now(),
-        ...)` would write a second row.
-        """
-        if first_words(sql)[0] in READING:
-            return self.query(sql, fetch_size=fetch_size)
-        started = self._start(sql, fetch_size, is_query=False, repeatable=False)
-        if started.first.answer.columns is None:
-            self._keep_settings([sql])
-            return None
-        return self._result(sql, fetch_size, lambda: started, repeatable=False)
-
-    @_takes_turn
-    def execute_batch(self, statements: Sequence[str]) -> None:
-        """Run all statements in order, even if some fail. Raises `RowsRefused` with the statements that failed."""
-        self.warning = None
-        if not statements:
-            return
-        try:
-            self.warning = _warning_in(self._sql.batch(statements))
-        except RowsRefused as refused:
-            self._keep_settings([sql for number, sql in enumerate(statements) if number not in refused.errors])
-            raise
-        self._keep_settings(statements)
-
-    def _keep_settings(self, statements: Sequence[str]) -> None:
-        """Remember the time zone and the consistency level that these successful statements have set.
-
-        The settings must also hold after a login at another node.
-        """
-        for sql in statements:
-            if first_words(sql) in _SESSION_SETTINGS:
-                # Most programs never need the parser, which takes a while to import.
-                from iotdb_cluster.client.session_settings import keep_setting
-
-                keep_setting(self._account, sql)
-
-    def paths(self, pattern: str = "root") -> list[str]:
-        """Return the paths of all series that a prefix or pattern matches."""
-        request = _request(structs.TSFetchMetadataReq, type="ALL_COLUMNS", columnPath=pattern)
-        return list(self._call("fetchMetadata", request).columnsList or ())
-
-    # -- the session ---------------------------------------------------------------------------------------------------
-
-    @property
-    def dialect(self) -> str:
-        """The dialect of SQL: `2020` or `current`. Setting it logs in again, which ends the open queries.
-
-        Setting it to None undoes the choice, as if the session had been made without one.
-        """
-        return (self._account.dialect or SqlDialect.V2020).value
-
-    @dialect.setter
-    def dialect(self, name: str | None) -> None:
-        with self._turn:
-            self._account.dialect = _dialect_of(name)
-            self._logins.close()
-
-    @property
-    def has_chosen_dialect(self) -> bool:
-        """True if an argument or the environment has chosen the dialect, and False if 2020 applies as the default."""
-        return self._account.dialect is not None
-
-    @property
-    def todays_sql(self) -> bool:
-        """True if the dialect is `current`."""
-        return self._account.dialect is SqlDialect.CURRENT
-
-    @property
-    def time_zone(self) -> str:
-        """The zone of times without an offset, as `+08:00` or a name."""
-        return self._account.time_zone
-
-    @property
-    def precision(self) -> Precision:
-        """The unit of the cluster's times: `ms`, `us` or `ns`. Logs in if the session has not yet."""
-        if self._logins.knows_precision:
-            return self._logins.precision
-        with self._turn:
-            return self._logins.precision
-
-    @property
-    def _zone(self) -> tzinfo:
-        return zone_of(normalised(self._account.time_zone))
-
-    def get_time_zone(self) -> str:
-        """Ask the node for the time zone of the session."""
-        return str(self._call("getTimeZone", lambda session_id: (session_id,)).timeZone)
-
-    def set_time_zone(self, zone: str) -> None:
-        """Change the time zone of the session; raises `StatusError` (403) for an unknown one."""
-        self._call("setTimeZone", _request(structs.TSSetTimeZoneReq, timeZone=zone))
-        self._account.time_zone = zone
-
-    def properties(self) -> ServerProperties:
-        """Ask the node for its properties."""
-        answer = self._call("getProperties", lambda session_id: (), check_answer=lambda answer: None)
-        aggregations = tuple(answer.supportedTimeAggregationOperations)
-        return ServerProperties(answer.version, aggregations, answer.timestampPrecision)
-
-    def report(self) -> "Report":
-        """Return the state of the node and its cluster, with the databases that the user may see."""
-        from iotdb_cluster.types.status.report import Report
-
-        return Report.from_json(self._call("report", lambda at: (at,), check_answer=lambda answer: None).json)
-
-    @_takes_turn
-    def report_job(self, status: JobStatus, *, within_ms: int | None = None) -> None:
-        """Enter or renew a job in the cluster's list. `client.jobs.JobReporter` calls this at the right times.
-
-        `within_ms` replaces `timeout_ms`. Raises `Unsupported` if the cluster is too old to have the list.
-        """
-        report_job(self._logins, status, within_ms)
-
-    # -- inside --------------------------------------------------------------------------------------------------------
-
-    def _start(self, sql: str, fetch_size: int, *, is_query: bool, repeatable: bool) -> QueryHandle:
-        self.warning = None
-        self._suggested = None
-        started = self._sql.start(sql, fetch_size, is_query=is_query, repeatable=repeatable)
-        self._note_warning(started.first.answer.status.statusType.message)
-        self._unmatched = started.first.unmatched or ()
-        return replace(started, on_message=self._note_warning)
-
-    def _note_warning(self, message: str | None) -> None:
-        if warning := _warning_in(message):
-            self.warning = "\n".join(filter(None, [warning, self._suggested]))
-
-    def _call(
-        self,
-        method: str,
-        args: Callable[[int], tuple[Any, ...]],
-        *,
-        device: str | None = None,
-        check_answer: Callable[[Any], None] = lambda answer: check(getattr(answer, "status", answer)),
-    ) -> Any:
-        """Call a Thrift method, check the status of the response, and return the response.
-
-        `args` builds the arguments from the session id. `device` is the device of the written rows, whose leader gets
-        the call with `direct`.
-        """
-
-        def attempt(login: Login, timeout_ms: int) -> Any:
-            answer = login.client.call(method, args(login.session_id), timeout_ms)
-            check_answer(answer)
-            return answer
-
-        with self._turn:
-            return self._logins.failover_for(device).run(attempt, repeatable=self._repeatable)
-
-
-def first_words(sql: str) -> tuple[str, str]:
-    """Return the first two words of a statement in capitals, skipping comments.
-
-    A word is empty if the statement ends before it, or has a symbol in its place.
-    """
-    found = _FIRST_WORDS.match(sql)
-    assert found is not None, "all its parts are optional"
-    return found[1].upper(), found[2].upper()
-
-
-def _warning_in(message: str | None) -> str | None:
-    return message if message and message.startswith(WARNING) else None
-
-
-def _dialect_of_environment() -> SqlDialect | None:
-    name = os.environ.get(DIALECT_VARIABLE)
-    if not name:
-        return None
-    if name not in tuple(SqlDialect):
-        raise ValueRefused(f"{DIALECT_VARIABLE} is {name!r}, but there is no such dialect: choose 'current' or '2020'")
-    return SqlDialect(name)
-
-
-def _dialect_of(name: str | None, todays_sql: bool = False) -> SqlDialect | None:
-    """Return the SQL dialect that the arguments or the environment choose, or None."""
-    if name is None:
-        return SqlDialect.CURRENT if todays_sql else _dialect_of_environment()
-    if name not in tuple(SqlDialect):
-        raise ValueRefused(f"there is no dialect {name!r}: choose 'current' or '2020'")
-    if todays_sql and name != SqlDialect.CURRENT:
-        raise ValueRefused(f"todays_sql means the dialect 'current', not '{name}': give only one of them")
-    return SqlDialect(name)
-
-
-def _request(struct: Callable[..., Any], **fields: object) -> Callable[[int], tuple[Any]]:
-    """Return a function that builds the arguments of a call from a session id: one struct with these fields."""
-    return lambda session_id: (struct(sessionId=session_id, **fields),)

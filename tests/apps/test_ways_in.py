@@ -85,7 +85,7 @@ def at_steps(*values):
 
 T = ms(2025, 3, 5, 8)
 HALF_HOUR = 1_800_000
-ONLY_NUMBERS = "insert_columns rest"
+ONLY_NUMBERS = "rest"
 NO_LOCAL_TIMES = f"{ONLY_NUMBERS} line_protocol"
 LAST_WINS = "a series has one value for each time, and the last one counts"
 FIRST_HOUR = "a local time that exists twice is the first one, as for Python's datetimes and in IoTDB's SQL"

@@ -26,7 +26,6 @@ from iotdb_cluster.apps.mqtt.session import SubscriberSession
 from iotdb_cluster.apps.mqtt.sinks import ClusterSink
 from iotdb_cluster.client.admin.status import ask_cluster
 from iotdb_cluster.client.internal_session import TransferSession
-from iotdb_cluster.client.tables.mixed_rows import DeviceColumns
 from iotdb_cluster.errors import ValueRefused
 from iotdb_cluster.types.precision import Precision
 from tests.apps.gateway.rig import Http
@@ -132,12 +131,6 @@ def dict_of_lists(session, device, rows):
 
 
 @_python_warnings
-def insert_columns(session, device, rows):
-    values = _values(rows, None) if _type_name(rows) == "TEXT" else _masked(rows)
-    session.insert_columns([DeviceColumns([device] * len(rows), np.array(_times(rows)), {"v": values})])
-
-
-@_python_warnings
 def dbapi(session, device, rows):
     parameters = zip(_times(rows), _values(rows, pd.NA), strict=True)
     Connection(session).cursor().executemany(f"INSERT INTO {device}(time, v, beside) VALUES (?, ?, 0)", parameters)
@@ -216,7 +209,6 @@ WAYS = {
         *("insert_row", "insert_rows", "typed_lists", "typed_arrays", "data_frame", "series", "arrow_table"),
         *(
             "dict_of_lists",
-            "insert_columns",
             "dbapi",
             "insert_statement",
             "line_protocol",

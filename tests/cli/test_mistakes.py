@@ -14,6 +14,7 @@ from iotdb_cluster import Session
 from iotdb_cluster.cli import main
 from iotdb_cluster.cli.local.running_clusters import check_ports, note_cluster
 from iotdb_cluster.client.connections.failover import parse_address
+from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.errors import CommandRefused
 from iotdb_cluster.storage.logstore.disk import LOCK_FILE
 from iotdb_cluster.types.identity import address_text
@@ -65,13 +66,13 @@ def test_a_port_where_nobody_listens(
 ) -> None:
     Path("x.csv").write_text("time,root.a.b\n1,1\n")
     logins = []
-    log_in = Session.open
+    log_in = InternalSession.open
 
     def noting(session: Session, *, within_ms: int) -> Session:
         logins.append(within_ms)
         return log_in(session, within_ms=1_000)
 
-    monkeypatch.setattr(Session, "open", noting)
+    monkeypatch.setattr(InternalSession, "open", noting)
     monkeypatch.setattr("iotdb_cluster.client.connections.failover.FIRST_CONTACT_S", 0.1)
     said = complaint(*command, "--node", nobody)
     # That is one attempt, and a longer one in case the link is slow. Other calls go on trying for 20 to 60 seconds.

@@ -20,6 +20,7 @@ from iotdb_cluster.cli.shell.statements import HELP
 from iotdb_cluster.cli.shell.table import lines_of_label, show_table
 from iotdb_cluster.cli.text import short_names
 from iotdb_cluster.client.interactive.script import first_of, is_complete
+from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import ClusterError, NoLeader, OutcomeUnknown
 from iotdb_cluster.sql.rules import CURRENT, V2020
@@ -109,9 +110,8 @@ def test_so_is_a_statement_of_the_current_dialect(text: str, complete: bool) -> 
     assert complete == is_complete(text, CURRENT)
 
 
-@pytest.mark.parametrize("option", ["--todays-sql", "--dialect=current"])
-def test_the_dialect_is_an_option(run: Callable[..., Result], option: str) -> None:
-    answer = run("sql", option, "--format", "csv", "-e", "SELECT max_value(n) * 2 AS twice FROM root.s.**")
+def test_the_dialect_is_an_option(run: Callable[..., Result]) -> None:
+    answer = run("sql", "--dialect=current", "--format", "csv", "-e", "SELECT max_value(n) * 2 AS twice FROM root.s.**")
     assert '"twice"\n46\n' == answer.stdout
 
 
@@ -379,7 +379,7 @@ def test_an_import_that_ended_early_goes_on_where_it_was(
     file = tmp_path / "long.csv"
     file.write_text("time,root.long.d.x\n" + "".join(f"{n},{n}\n" for n in range(3_500)))
     written: list[int] = []
-    insert = Session.insert_table
+    insert = InternalSession.insert_table
 
     def loses_the_third(self, rows, **names):
         if len(written) == 2:
@@ -389,7 +389,7 @@ def test_an_import_that_ended_early_goes_on_where_it_was(
         return insert(self, rows, **names)
 
     monkeypatch.setattr(csv_table, "PIECE_BYTES", 10_000)
-    monkeypatch.setattr(Session, "insert_table", loses_the_third)
+    monkeypatch.setattr(InternalSession, "insert_table", loses_the_third)
     assert 1 == run("import", str(file)).exit_code
     state = file.with_name(file.name + loader.STATE_SUFFIX)
     assert sum(written) == json.loads(state.read_text())["rows"] < 3_500

@@ -11,6 +11,7 @@ import pytest
 from iotdb_cluster import Connection, Error, Session
 from iotdb_cluster.client.tables.mixed_rows import DeviceColumns
 from iotdb_cluster.errors import RequestError, RowsRefused, ValueRefused
+from tests.client.internal import internal
 from tests.client.random_columns import State
 
 pytestmark = pytest.mark.filterwarnings("error::iotdb_cluster.DataWarning")
@@ -171,7 +172,7 @@ def test_a_member_of_an_enum_is_stored_as_its_value(session, device, way):
 
 def test_columns_of_many_devices_take_strings_in_arrays_and_refuse_what_they_do_not_know(current, device):
     def write(values, times=(1, 2)):
-        current.insert_columns([DeviceColumns([device] * 2, np.array(times), {"v": values})])
+        internal(current).insert_columns([DeviceColumns([device] * 2, np.array(times), {"v": values})])
 
     write(np.array(["1", "0"], object))
     assert [(1, "1"), (2, "0")] == content(current, device, "v")[1]

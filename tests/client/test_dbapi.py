@@ -206,7 +206,7 @@ def test_a_connection_has_the_dialect_that_it_asks_for(node):
         assert "Version" == cursor.execute("SHOW VERSION").description[0][0]
         connection.session.dialect = "2020"
         assert "version" == cursor.execute("SHOW VERSION").description[0][0].strip()
-        assert ("2020", False) == (connection.session.dialect, connection.session.todays_sql)
+        assert "2020" == connection.session.dialect
     with pytest.raises(iotdb_cluster.Error, match="there is no dialect 'today': choose 'current' or '2020'"):
         iotdb_cluster.connect([node.client_address], dialect="today")
 

@@ -22,6 +22,7 @@ from iotdb_cluster.protocol.wire.idl import STRUCTS
 from iotdb_cluster.types.buckets import BUCKETS, bucket_of
 from iotdb_cluster.types.identity import Node, NodeId
 from iotdb_cluster.types.status.report import GroupReport, Report
+from tests.client.internal import internal
 from tests.client.rig import ClientPort, client_ports, lost, status
 from tests.protocol.rpc.rig import serving
 
@@ -218,7 +219,7 @@ def test_a_small_table_for_several_leaders_goes_whole_to_the_given_node(plant) -
 def test_the_rows_of_a_device_keep_their_order_in_several_blocks_and_parts(plant) -> None:
     ports, session = plant
     devices, times = np.resize(DEVICES, ROWS).tolist(), np.arange(ROWS)
-    session.insert_columns(
+    internal(session).insert_columns(
         [DeviceColumns(devices, times, {"s": np.ones(ROWS)}), DeviceColumns(devices, ROWS + times, {"t": ["x"] * ROWS})]
     )
     session.insert_table(table(2 * ROWS).set_column(0, "time", [np.arange(2 * ROWS, 4 * ROWS)]), rows_max=ROWS)

@@ -2,7 +2,7 @@
 
 import pytest
 
-from iotdb_cluster.client.session import first_words
+from iotdb_cluster.client.base_session import first_words
 
 
 @pytest.mark.parametrize("sql", ["set time_zone", "/* a */ SET /* b */ TIME_ZONE", "SET -- b\nTIME_ZONE='UTC'"])

@@ -14,6 +14,7 @@ from iotdb_cluster.client.tables.mixed_rows import DeviceColumns
 from iotdb_cluster.client.tables.time_units import find_other_unit
 from iotdb_cluster.errors import RowsRefused, ValueRefused
 from iotdb_cluster.types.precision import Precision
+from tests.client.internal import internal
 from tests.client.rig import client_ports
 
 pytestmark = pytest.mark.filterwarnings("error::iotdb_cluster.DataWarning")
@@ -168,9 +169,6 @@ def test_the_current_dialect_refuses_a_late_row_and_writes_the_others(session, d
     writes = {
         "rows": lambda at: session.insert_rows([(at, t, ["v"], [v]) for t, v in zip(times, values, strict=True)]),
         "table": lambda at: session.insert_tablet(at, {"time": times, "v": values}, rows_max=1),
-        "columns": lambda at: session.insert_columns(
-            [DeviceColumns([at] * 3, np.array(times), {"v": np.array(values)})]
-        ),
     }
     for name, write in writes.items():
         with pytest.raises(RowsRefused, match="1 of 3 rows, the first is row 0: .* looks like nanoseconds"):
@@ -215,7 +213,7 @@ def test_a_masked_time_is_refused(session, device):
     with pytest.raises(ValueRefused, match="times: 1 row without a value"):
         session.insert_tablet(device, ["v"], ["INT32"], times, [[1, 2]])
     with pytest.raises(ValueRefused, match="times: 1 row without a value"):
-        session.insert_columns([DeviceColumns([device] * 2, times, {"v": np.array([1, 2])})])
+        internal(session).insert_columns([DeviceColumns([device] * 2, times, {"v": np.array([1, 2])})])
 
 
 def test_a_local_time_beside_one_with_a_zone_stays_local(session, device):

@@ -13,6 +13,7 @@ from iotdb_cluster.cluster.metagroup.peers import introductions
 from iotdb_cluster.errors import RequestError, Unsupported
 from iotdb_cluster.types.formats import FORMAT_5
 from iotdb_cluster.types.status.jobs import JobStatus
+from tests.client.internal import internal
 from tests.nodes.rig import new_nodes, running, wait_for
 
 PASSWORD = "a secret"
@@ -52,7 +53,7 @@ def job_problems(report):
 
 def test_a_user_without_privileges_reports_and_the_problems_follow(node, root, new_user):
     user, session = new_user()
-    reporter = JobReporter(session, "mqtt", "plant-1")
+    reporter = JobReporter(internal(session), "mqtt", "plant-1")
     reporter.counts, reporter.progress = {"points": 7, "messages": 3}, 1_000
     reporter.note_fault("reconnected")
     assert reporter.report_now()
@@ -80,7 +81,7 @@ def test_a_user_without_privileges_reports_and_the_problems_follow(node, root, n
 
 @pytest.mark.parametrize("dialect", ["current", "2020"])
 def test_the_warning_of_a_silent_job_has_the_statement_that_ends_it(node, root, dialect):
-    JobReporter(root, "mqtt", 'it\'s `a` "name"\\', interval_s=0.001).report_stop("by a signal")
+    JobReporter(internal(root), "mqtt", 'it\'s `a` "name"\\', interval_s=0.001).report_stop("by a signal")
     problem = wait_for(lambda: job_problems(node.report()).get("job_silent"), "the warning")
     assert "stopped 0 s ago. Its last report said: by a signal." in problem.message
     with Session([node.client_address], dialect=dialect) as session:
@@ -91,7 +92,7 @@ def test_the_warning_of_a_silent_job_has_the_statement_that_ends_it(node, root, 
 def test_users_see_and_drop_only_their_own_jobs_unless_they_maintain(root, new_user):
     (anna, hers), (bert, his), (_, operator) = new_user(), new_user(), new_user("MAINTAIN")
     for user, session in ((anna, hers), (bert, his)):
-        session.report_job(JobStatus("mqtt", "plant", 60_000, reason=f"of {user}"))
+        internal(session).report_job(JobStatus("mqtt", "plant", 60_000, reason=f"of {user}"))
     assert [f"of {anna}"] == [job["Reason"] for job in listed(hers)]
     assert {f"of {anna}", f"of {bert}"} == {job["Reason"] for job in listed(root)}
     assert 2 * ["(needs READ_DATA on root.**)"] == [job["Reason"] for job in listed(operator)]
@@ -107,7 +108,7 @@ def test_users_see_and_drop_only_their_own_jobs_unless_they_maintain(root, new_u
 
 def test_a_report_beyond_the_limits_is_refused_with_its_cause(root):
     with pytest.raises(RequestError, match="1 to 128 characters, not 129"):
-        root.report_job(JobStatus("mqtt", "n" * 129, 60_000))
+        internal(root).report_job(JobStatus("mqtt", "n" * 129, 60_000))
     assert [] == listed(root)
 
 
@@ -116,8 +117,8 @@ def test_a_cluster_of_format_5_lists_no_jobs_and_the_reporter_goes_on(tmp_path, 
     monkeypatch.setattr(introductions, "NEWEST_FORMAT", FORMAT_5)
     with running(new_nodes(tmp_path, 1)) as (old,), Session([old.client_address]) as session:
         with pytest.raises(Unsupported, match=r"release 0\.5\.0"):
-            session.report_job(JobStatus("mqtt", "plant", 60_000))
-        assert (False, []) == (JobReporter(session, "mqtt", "plant").report_now(), listed(session))
+            internal(session).report_job(JobStatus("mqtt", "plant", 60_000))
+        assert (False, []) == (JobReporter(internal(session), "mqtt", "plant").report_now(), listed(session))
 
 
 @pytest.mark.slow
@@ -125,21 +126,21 @@ def test_the_list_and_its_reports_survive_the_loss_of_the_leader(tmp_path):
     with running(new_nodes(tmp_path, 3)) as nodes:
         nodes = sorted(nodes, key=lambda node: node.group(None).role != "leader")
         with Session([node.client_address for node in nodes]) as session:
-            reporter = JobReporter(session, "copy", "ulm", timeout_ms=20_000)
+            reporter = JobReporter(internal(session), "copy", "ulm", timeout_ms=20_000)
             reporter.progress = 5
             assert reporter.report_now()
             nodes[0].stop()
-            JobReporter(session, "copy", "ulm", timeout_ms=20_000).report_finish()
+            JobReporter(internal(session), "copy", "ulm", timeout_ms=20_000).report_finish()
             assert [("FINISHED", True)] == [(job["State"], job["Progress"] is not None) for job in listed(session)]
 
 
 def test_the_job_of_another_user_is_no_earlier_run(root, new_user):
     user, session = new_user()
-    earlier = JobReporter(session, "mqtt", "plant")
+    earlier = JobReporter(internal(session), "mqtt", "plant")
     earlier.progress = 1_000
     assert earlier.report_now()
     for reporting in (root, session):
-        reporter = JobReporter(reporting, "mqtt", "plant")
+        reporter = JobReporter(internal(reporting), "mqtt", "plant")
         reporter.note_drop_if_restarted("lost")
         assert reporter.report_now()
     assert {"root": None, user: "lost"} == {job["User"]: job["LastDrop"] for job in listed(root)}

@@ -134,7 +134,9 @@ class Reader:
         return output.getvalue()
 
     def _sql(self, code: str, *, is_current: bool) -> list[list[str]] | None:
-        with Session(self.actual[NODE], time_zone=ZONE, todays_sql=is_current, **self.login) as session:
+        with Session(
+            self.actual[NODE], time_zone=ZONE, dialect="current" if is_current else None, **self.login
+        ) as session:
             for text in code.splitlines():
                 result = session.execute(text)
                 rows = None if result is None else list(cells(result))

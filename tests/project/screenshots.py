@@ -22,6 +22,7 @@ from iotdb_cluster.client.jobs import JobReporter
 from tests.apps.backup.conftest import Server
 from tests.apps.gateway.rig import Http
 from tests.apps.gateway.test_console import CHROMIUM, QUIET
+from tests.client.internal import internal
 from tests.project.installing import local_cluster
 from tests.project.pages import PROJECT, ZONE
 
@@ -100,7 +101,7 @@ def take_admin_page(browser: Browser, http: Http, session: Session, now_ms: int)
     )
     for database, line in refused_lines:
         http.post("/write", line, headers={}, db=database, precision="ms", u="telegraf", p="a long secret")
-    subscriber = JobReporter(session, "mqtt", "hall")
+    subscriber = JobReporter(internal(session), "mqtt", "hall")
     subscriber.counts = {"messages": 86_400}
     subscriber.progress = now_ms
     subscriber.report_now()

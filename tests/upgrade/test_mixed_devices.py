@@ -8,6 +8,7 @@ from iotdb_cluster import Session
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.server.query.scan.series_runs import FEW_SERIES
 from iotdb_cluster.types.formats import FORMAT_7, NEWEST_FORMAT, Feature
+from tests.client.internal import internal
 from tests.process.conftest import wait_for
 from tests.upgrade.releases import PROJECT, Machine, Release, free_ports, kill_all, wait_until_settled
 
@@ -91,7 +92,7 @@ def test_devices_are_listed_in_the_same_order_before_and_after_they_travel_as_co
         wait_until_settled(machines, replicas=1)
         write_fleet(old, "root.fleet.truck")
         with Session(old.address) as session:
-            session.tag_keys("root.fleet.truck", ["id"])
+            internal(session).tag_keys("root.fleet.truck", ["id"])
         expected = of_classes(old)
         assert [DEVICES, 1, DEVICES] == list(map(len, expected[1]))
         assert expected == of_classes(new)

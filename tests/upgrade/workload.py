@@ -346,12 +346,14 @@ def files_of_format_12(session, turn):
 if __name__ == "__main__":
     number, turn, address, kept = int(sys.argv[1]), int(sys.argv[2]), *sys.argv[3:]
     connect = SessionBeforeFormat4 if number < 4 else Session
+    if number >= 13:  # From this format on, only the internal session has calls such as `tag_keys`.
+        from iotdb_cluster.client.internal_session import InternalSession as connect
     with connect(address) as session:
         every_format(session, turn)
         if number == 1 and kept != "log":
             twins_of_format_1(session, turn)
     if number >= 2:
-        with connect(address, todays_sql=True) as session:
+        with connect(address, **({"todays_sql": True} if number == 2 else {"dialect": "current"})) as session:
             from_format_2(session, turn)
             if number >= 4:
                 from_format_4(session, turn)

@@ -17,7 +17,7 @@ from starlette.responses import Response
 
 from iotdb_cluster.apps.gateway.names import sql_nodes
 from iotdb_cluster.apps.gateway.requests import Call, HttpRefused
-from iotdb_cluster.client.session import Session
+from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.types import second_series
 from iotdb_cluster.types.paths import ROOT, name_of, nodes_of, split_series, stored_path
 
@@ -95,7 +95,7 @@ def _check_count(count: int) -> None:
         )
 
 
-def _with_second_series(session: Session, pattern: str) -> dict[tuple[str, str], _Series]:
+def _with_second_series(session: InternalSession, pattern: str) -> dict[tuple[str, str], _Series]:
     """Return the matching series by device and measurement, each merged with its second series.
 
     A second series holds the values that do not fit the type of the original series. For example, an alarm rule for
@@ -131,7 +131,7 @@ def _merged(first: _Series, second: _Series) -> _Series:
     return _Series(first.labels, max(with_values, key=_TIME, default=None), max(ahead, key=_TIME, default=None))
 
 
-def _readable_series(session: Session, pattern: str, labels: dict[str, dict[str, str]]) -> dict[str, _Series]:
+def _readable_series(session: InternalSession, pattern: str, labels: dict[str, dict[str, str]]) -> dict[str, _Series]:
     """Return the newest points and the Prometheus labels of the matching series that the user may read, by path.
 
     `labels` has the labels of the series that SHOW TIMESERIES has listed.
@@ -155,7 +155,7 @@ def _readable_series(session: Session, pattern: str, labels: dict[str, dict[str,
     return {path: _Series(labels[path], present.get(path), future.get(path)) for path in sorted(paths)}
 
 
-def _readable_among(session: Session, paths: set[str]) -> set[str]:
+def _readable_among(session: InternalSession, paths: set[str]) -> set[str]:
     """Return those of the paths that the user may read.
 
     SHOW also lists series that the user may not read, but a query without rows has a column only for each readable
@@ -170,7 +170,7 @@ def _readable_among(session: Session, paths: set[str]) -> set[str]:
     return readable & paths
 
 
-def _last_points(session: Session, statement: str) -> dict[str, _Point]:
+def _last_points(session: InternalSession, statement: str) -> dict[str, _Point]:
     with session.query(statement) as result:
         rows = list(islice(result, SERIES_MAX_COUNT + 1))
     _check_count(len(rows))
@@ -178,7 +178,7 @@ def _last_points(session: Session, statement: str) -> dict[str, _Point]:
     return {path: _Point(at / per_second, _number_of(text, type_name)) for at, path, text, type_name in rows}
 
 
-def _labels_by_series(session: Session, pattern: str) -> dict[str, dict[str, str]]:
+def _labels_by_series(session: InternalSession, pattern: str) -> dict[str, dict[str, str]]:
     labels, written = {}, ".".join([ROOT, *sql_nodes(pattern)])
     with session.query(f"SHOW TIMESERIES {written} LIMIT {SERIES_MAX_COUNT + 1}") as listed:
         path_at, database_at, tags_at = map(listed.columns.index, ("Timeseries", "Database", "Tags"))

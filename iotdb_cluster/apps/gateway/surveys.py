@@ -11,7 +11,7 @@ from iotdb_cluster.client.admin.calls import ask_health
 from iotdb_cluster.client.admin.health.progress import ProgressWatch
 from iotdb_cluster.client.admin.health.survey import HealthSurvey, take_survey
 from iotdb_cluster.client.connections.failover import Address
-from iotdb_cluster.client.session import Session
+from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.errors import NoLeader, RequestError
 from iotdb_cluster.types.identity import address_text
 from iotdb_cluster.types.status.report import Report
@@ -36,7 +36,7 @@ class Surveyor:
         self._nodes = nodes
         self._watch = ProgressWatch()
 
-    def survey(self, session: Session) -> HealthSurvey:
+    def survey(self, session: InternalSession) -> HealthSurvey:
         """Collect the reports of all nodes, each of which tells whether its node reaches a majority.
 
         Raises `NoLeader` if no node responds.

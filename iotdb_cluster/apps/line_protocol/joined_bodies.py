@@ -18,7 +18,7 @@ from iotdb_cluster.apps.line_protocol.parser import PRECISIONS, Batch, parse
 from iotdb_cluster.apps.line_protocol.recordings import Recordings
 from iotdb_cluster.apps.line_protocol.values import INT64
 from iotdb_cluster.apps.line_protocol.writer import LineWriter, Outcome, check_permitted
-from iotdb_cluster.client.session import Session
+from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.types.precision import Precision
 
@@ -54,7 +54,7 @@ def is_joinable(data: bytes) -> bool:
 
 
 def write_joined(
-    writer: LineWriter, session: Session, database: str, bodies: Sequence[Body], precision: str, policy: str
+    writer: LineWriter, session: InternalSession, database: str, bodies: Sequence[Body], precision: str, policy: str
 ) -> list[Outcome | RequestError | None]:
     """Write several request bodies together, and return for each what `LineWriter.write` would return or raise.
 

@@ -18,7 +18,7 @@ import structlog
 
 from iotdb_cluster.apps.line_protocol.parser import Head, head_of
 from iotdb_cluster.client.connections.statuses import is_transient
-from iotdb_cluster.client.session import Session
+from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.errors import RequestError, StatusCode
 from iotdb_cluster.storage.columns.blocks import Positions
 from iotdb_cluster.types.helpers.bounded_cache import BoundedCache
@@ -91,7 +91,7 @@ class DevicePaths:
         self._devices: BoundedCache[tuple[object, str], str] = BoundedCache(_CACHE_BYTES)
         self._warned: BoundedCache[tuple[str, str], bool] = BoundedCache(_CACHE_BYTES // 64)
 
-    def database_path(self, session: Session, database: str, policy: str = "") -> str:
+    def database_path(self, session: InternalSession, database: str, policy: str = "") -> str:
         """Return the path of the database that gets the lines of a retention policy.
 
         Raises `PathIllegal` for a name that no database can have.
@@ -109,7 +109,7 @@ class DevicePaths:
             log.warning("retention_policy_ignored", database=database, policy=policy, reason=advice)
         return path
 
-    def may_write(self, session: Session, path: str) -> bool | None:
+    def may_write(self, session: InternalSession, path: str) -> bool | None:
         """Ask whether the user may write anywhere in the database at `path`.
 
         Returns None if the node is too old to tell.
@@ -129,7 +129,9 @@ class DevicePaths:
             else None
         )
 
-    def devices(self, session: Session, path: str, heads: Sequence[str]) -> tuple[list[str], dict[str, RequestError]]:
+    def devices(
+        self, session: InternalSession, path: str, heads: Sequence[str]
+    ) -> tuple[list[str], dict[str, RequestError]]:
         """Return the device path for each of `heads`, the measurement and tags of some lines, in the database `path`.
 
         A head that cannot get a device has an empty string. The second result has the errors of these heads.
@@ -186,7 +188,7 @@ class DevicePaths:
         )
 
     def _refreshed(
-        self, session: Session, known: DatabaseKeys, claims: Sequence[tuple[str, Sequence[str]]]
+        self, session: InternalSession, known: DatabaseKeys, claims: Sequence[tuple[str, Sequence[str]]]
     ) -> DatabaseKeys:
         answer = session.claim_tag_keys(known.path, claims, known.version, takes_additions=True)
         listed = answer.found if answer.added is None else answer.added
@@ -204,7 +206,7 @@ class DevicePaths:
         return self._databases.put(known.path, found, found.owners_bytes + known.path.__sizeof__() + _BYTES_PER_ENTRY)
 
     def _claimed(
-        self, session: Session, database: DatabaseKeys, heads: Iterable[Head]
+        self, session: InternalSession, database: DatabaseKeys, heads: Iterable[Head]
     ) -> tuple[DatabaseKeys, dict[tuple[str, tuple[str, ...]], RequestError]]:
         """Register the tag keys of these lines in the cluster, unless their measurement has as many keys already.
 
@@ -239,7 +241,9 @@ class GivenPaths(DevicePaths):
     def cached_devices(self, path: str, heads: Sequence[str]) -> CachedDevices | None:
         return None
 
-    def devices(self, session: Session, path: str, heads: Sequence[str]) -> tuple[list[str], dict[str, RequestError]]:
+    def devices(
+        self, session: InternalSession, path: str, heads: Sequence[str]
+    ) -> tuple[list[str], dict[str, RequestError]]:
         return list(heads), {}
 
     def next_device(self, path: str, head: str, device: str) -> str | None:

@@ -15,7 +15,7 @@ from iotdb_cluster.apps.line_protocol.paths import DevicePaths
 from iotdb_cluster.apps.line_protocol.values import add_reason
 from iotdb_cluster.client.calls.row_calls import TagKeysChanged
 from iotdb_cluster.client.connections.statuses import is_transient
-from iotdb_cluster.client.session import Session
+from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.client.tables.mixed_rows import MixedRows
 from iotdb_cluster.errors import PathIllegal, RequestError, RowsRefused, StatusCode
 from iotdb_cluster.storage.columns.blocks import Positions
@@ -127,7 +127,7 @@ class LineWriter:
 
     def write(
         self,
-        session: Session,
+        session: InternalSession,
         database: str,
         data: bytes,
         precision: str = "ns",
@@ -164,7 +164,9 @@ class LineWriter:
         outcome.overwrites = find_overwrites(stored, session.precision).get(0)
         return outcome
 
-    def write_batch(self, session: Session, path: str, batch: Batch, outcome: Outcome) -> dict[int, RequestError]:
+    def write_batch(
+        self, session: InternalSession, path: str, batch: Batch, outcome: Outcome
+    ) -> dict[int, RequestError]:
         """Write a batch of parsed lines to the database at `path`, and add its points and refusals to `outcome`.
 
         The parser's refusals in `batch.refused` are left to the caller. Returns the errors of the rows that were
@@ -196,7 +198,7 @@ class LineWriter:
             outcome.codes[batch.line_numbers[row]] = error.code
         return errors
 
-    def _send(self, session: Session, path: str, batch: Batch, outcome: Outcome) -> _Sent:
+    def _send(self, session: InternalSession, path: str, batch: Batch, outcome: Outcome) -> _Sent:
         """Find the device path for each row's measurement and tags, and send the rows that got one."""
         heads = batch.rows.devices
         places = np.arange(len(heads))
@@ -221,7 +223,13 @@ class LineWriter:
         return _Sent(rows, places, errors, dict(sorted(refused.items())))
 
     def _write_values(
-        self, session: Session, path: str, values: MixedRows, origins: Sequence[int], batch: Batch, outcome: Outcome
+        self,
+        session: InternalSession,
+        path: str,
+        values: MixedRows,
+        origins: Sequence[int],
+        batch: Batch,
+        outcome: Outcome,
     ) -> None:
         """Write rows that each have a single value, so that a refused value does not affect the rest of its line.
 
@@ -250,7 +258,7 @@ class LineWriter:
             self._write_values(session, path, values, [origins[row] for row in moved], batch, outcome)
 
 
-def _refused(session: Session, rows: MixedRows, tag_keys_version: int | None = None) -> dict[int, RequestError]:
+def _refused(session: InternalSession, rows: MixedRows, tag_keys_version: int | None = None) -> dict[int, RequestError]:
     """Write rows, and return the errors of the refused ones by position, in ascending order."""
     try:
         session.insert_columns(rows, tag_keys_version=tag_keys_version)

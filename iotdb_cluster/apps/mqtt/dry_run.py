@@ -18,7 +18,7 @@ from iotdb_cluster.apps.mqtt.remarks import series_text
 from iotdb_cluster.apps.mqtt.sinks import Stored
 from iotdb_cluster.apps.mqtt.values import Point, points_of, type_of
 from iotdb_cluster.client.encoding.time_texts import format_timestamp
-from iotdb_cluster.client.session import Session
+from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.errors import ClusterError, PathExists, RequestError, StatusCode
 from iotdb_cluster.sql.names import path_text
 from iotdb_cluster.storage.columns.values import fitting, rounding_error
@@ -35,7 +35,9 @@ SERIES_MAX_COUNT = 200_000
 LOGIN_TIMEOUT_MS = 2_000
 
 
-def printing_sink(new_session: Callable[[], Session], mapping: Mapping, say: Callable[[str], None]) -> "PrintingSink":
+def printing_sink(
+    new_session: Callable[[], InternalSession], mapping: Mapping, say: Callable[[str], None]
+) -> "PrintingSink":
     """Create the sink that prints the points of a dry run. It knows the existing series if it can list them."""
     try:
         with closing(new_session()) as session:
@@ -47,7 +49,7 @@ def printing_sink(new_session: Callable[[], Session], mapping: Mapping, say: Cal
         return PrintingSink(mapping, say)
 
 
-def _existing_series(session: Session, prefix: str) -> dict[str, DataType]:
+def _existing_series(session: InternalSession, prefix: str) -> dict[str, DataType]:
     """Return the types of up to `SERIES_MAX_COUNT` series below `prefix` that the user may see, by path.
 
     The session must use the 2020 dialect. Raises `RequestError`.

@@ -25,7 +25,7 @@ from iotdb_cluster.client.admin.health.survey import HealthSurvey
 from iotdb_cluster.client.admin.health.zone_verdict import ZonePlan
 from iotdb_cluster.client.admin.node_changes import survey_from
 from iotdb_cluster.client.connections.cluster_secrets import remember_configuration
-from iotdb_cluster.client.session import Session
+from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.errors import CommandRefused, NotAuthenticated, RequestError, StatusCode
 from iotdb_cluster.protocol.network.local_node import known_members
 from iotdb_cluster.server.node.configuration.config import Configuration, load
@@ -391,7 +391,7 @@ def _running_report(existing: Configuration) -> Report | None:
 
 
 def _accepts_default_password(settings: Settings) -> bool:
-    session = Session([(settings.local_ip, settings.local_client_port)], "root", "root", dialect="2020")
+    session = InternalSession([(settings.local_ip, settings.local_client_port)], "root", "root", dialect="2020")
     try:
         session.open(within_ms=LOGIN_MS)
     except RequestError as error:

@@ -32,7 +32,6 @@ def sql(
     time_zone: ZoneOption = None,
     timeout: Annotated[float, typer.Option(help="Seconds that a call for rows may take.")] = 60,
     dialect: DialectOption = None,
-    todays_sql: Annotated[bool, typer.Option("--todays-sql", hidden=True)] = False,
 ) -> None:
     """Run SQL from a prompt, from -e, or from standard input.
 
@@ -52,9 +51,7 @@ def sql(
         password = typer.prompt("password", hide_input=True, err=True)
     zone, console = zone_named(time_zone), Console(soft_wrap=False)
     with (
-        logged_in(
-            node, user, password, timeout_ms=int(timeout * 1000), time_zone=zone, dialect=dialect, todays_sql=todays_sql
-        ) as session,
+        logged_in(node, user, password, timeout_ms=int(timeout * 1000), time_zone=zone, dialect=dialect) as session,
         suppress(Quit),
     ):
         statements = partial(Statements, session, console, shape=shape, output=output, guard=guard and shape == "csv")

@@ -12,8 +12,9 @@ from rich.console import Console
 
 from iotdb_cluster.cli.shell.completion import SqlCompleter
 from iotdb_cluster.cli.shell.statements import Quit, Statements
+from iotdb_cluster.client.base_session import READING, first_words
 from iotdb_cluster.client.interactive.script import is_complete
-from iotdb_cluster.client.session import READING, Session, first_words
+from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.errors import ClusterError
 from iotdb_cluster.sql.rules import RULES
 
@@ -37,7 +38,7 @@ class _PrivateHistory(FileHistory):
             super().append_string(string)
 
 
-def run_prompt(session: Session, statements: Statements, console: Console) -> None:
+def run_prompt(session: InternalSession, statements: Statements, console: Console) -> None:
     statements.begin_prompt()
     completer = SqlCompleter(session.paths)
     keys = KeyBindings()

@@ -15,8 +15,8 @@ from iotdb_cluster.client.interactive.advice import hints_for, notes_for
 from iotdb_cluster.client.interactive.confirmations import confirmation_for
 from iotdb_cluster.client.interactive.schema_lookup import parsed
 from iotdb_cluster.client.interactive.script import COMMAND, first_of
+from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.client.result import Result
-from iotdb_cluster.client.session import Session
 from iotdb_cluster.client.tables.arrow import with_blob_texts
 from iotdb_cluster.errors import CommandRefused, StatusError
 from iotdb_cluster.sql.rules import RULES
@@ -63,7 +63,7 @@ class Statements:
 
     def __init__(
         self,
-        session: Session,
+        session: InternalSession,
         console: Console,
         *,
         shape: str = TABLE,

@@ -9,7 +9,7 @@ from itertools import islice
 from typing import NamedTuple
 
 from iotdb_cluster.client.interactive.schema_lookup import SchemaLookup, parsed
-from iotdb_cluster.client.session import Session
+from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.client.suggestions import MOST_CHECKED
 from iotdb_cluster.errors import StatusError
 from iotdb_cluster.sql import statements as sql
@@ -20,14 +20,14 @@ from iotdb_cluster.sql.tree import Query
 from iotdb_cluster.types.paths import WILDCARD
 
 
-def notes_for(session: Session, text: str, *, found_nothing: bool, columns: int | None = None) -> list[str]:
+def notes_for(session: InternalSession, text: str, *, found_nothing: bool, columns: int | None = None) -> list[str]:
     """Return the node's warnings about the statement that has just succeeded, and the hints that add to them."""
     warning = session.warning or ""  # The queries of the hints replace it.
     hints = hints_for(session, text, found_nothing=found_nothing, columns=columns)
     return [*warning.splitlines(), *[hint for hint in hints if hint.removesuffix(".") not in warning]]
 
 
-def hints_for(session: Session, text: str, *, found_nothing: bool, columns: int | None = None) -> list[str]:
+def hints_for(session: InternalSession, text: str, *, found_nothing: bool, columns: int | None = None) -> list[str]:
     """Return hints about a statement that has run or failed, such as a similar name for a path without a match.
 
     `found_nothing` is True if it gave no rows or failed. `columns` is the number of columns of its result.

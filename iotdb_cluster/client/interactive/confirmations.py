@@ -6,7 +6,7 @@ from time import time_ns
 from typing import NamedTuple
 
 from iotdb_cluster.client.interactive.schema_lookup import SchemaLookup, parsed
-from iotdb_cluster.client.session import Session
+from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.errors import RequestError, StatusCode
 from iotdb_cluster.sql import statements as sql
 from iotdb_cluster.sql.tree import Query
@@ -57,7 +57,7 @@ class _Count(NamedTuple):
     """A sentence about the points that are not counted."""
 
 
-def confirmation_for(session: Session, text: str) -> Confirmation | None:
+def confirmation_for(session: InternalSession, text: str) -> Confirmation | None:
     """Return what to tell the user before a statement that may destroy points, series or tag keys runs.
 
     A change of a data type also gets a `Confirmation` if it may affect continuous queries or pipes. Returns None for
@@ -98,7 +98,7 @@ def confirmation_for(session: Session, text: str) -> Confirmation | None:
     return None
 
 
-def _effects_of(session: Session, text: str) -> list[str]:
+def _effects_of(session: InternalSession, text: str) -> list[str]:
     """Ask the node how a statement would affect continuous queries and pipes. Returns whole sentences for the user."""
     try:
         with session.query(f"EXPLAIN CHANGES {text}") as result:
@@ -111,7 +111,7 @@ def _effects_of(session: Session, text: str) -> list[str]:
         return [f"It is unknown whether continuous queries or pipes follow this: {cause}."]
 
 
-def _of_into(session: Session, text: str) -> Confirmation | None:
+def _of_into(session: InternalSession, text: str) -> Confirmation | None:
     """Count the points that a SELECT INTO would replace by other values.
 
     Returns None if the count shows that the INTO only adds points, or writes the same values again.
@@ -142,7 +142,7 @@ def _confirmation(count: _Count, message: str, effects: Sequence[str] = ()) -> C
     return Confirmation(count.series, " ".join(filter(None, [message, count.remark, *effects])))
 
 
-def _of_ttl(session: Session, schema: SchemaLookup, path: str, ttl_ms: int | None) -> Confirmation | None:
+def _of_ttl(session: InternalSession, schema: SchemaLookup, path: str, ttl_ms: int | None) -> Confirmation | None:
     """Count the points that setting the TTL of a path would delete now.
 
     Without `ttl_ms`, the path's rule is removed. That deletes points if a shorter rule above it takes over.
@@ -170,7 +170,7 @@ def _of_ttl(session: Session, schema: SchemaLookup, path: str, ttl_ms: int | Non
     )
 
 
-def _of_accepted_clock(session: Session, schema: SchemaLookup, time: int) -> Confirmation:
+def _of_accepted_clock(session: InternalSession, schema: SchemaLookup, time: int) -> Confirmation:
     """Count the points that expire if the cluster accepts a new time.
 
     The message has a sentence for each TTL that applies to some series.

@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from time import time_ns
 
-from iotdb_cluster.client.session import Session
+from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.client.suggestions import NameLookup
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.sql import statements as sql
@@ -18,7 +18,7 @@ from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.ttl_rules import rule_for
 
 
-def parsed(text: str, rules: Rules, session: Session) -> sql.Statement | None:
+def parsed(text: str, rules: Rules, session: InternalSession) -> sql.Statement | None:
     """Parse a statement as the node would now. Returns None if the parser refuses it."""
     precision, zone = session.precision, zone_of(normalised(session.time_zone))
     try:
@@ -33,7 +33,7 @@ class SchemaLookup(NameLookup):
     Patterns are in stored form, which is how the nodes keep paths, and not as SQL quotes them.
     """
 
-    def __init__(self, session: Session) -> None:
+    def __init__(self, session: InternalSession) -> None:
         super().__init__(session.query, session.dialect)
         self._session = session
 

@@ -18,6 +18,7 @@ from iotdb_cluster.errors import RequestError
 from iotdb_cluster.storage.logstore import disk
 from tests.apps.backup.conftest import Server, command, fill_plant
 from tests.apps.backup.faults import flip_a_bit, power_cut
+from tests.client.internal import internal
 from tests.nodes.rig import one_node, wait_for
 
 pytestmark = pytest.mark.slow
@@ -49,7 +50,7 @@ def test_another_cluster_gets_points_schema_settings_and_accounts(server, other,
         "GRANT ROLE readers TO anna",
     )
     with server.session() as session:
-        keys = session.tag_keys("root.plant.cpu", ["host"])
+        keys = internal(session).tag_keys("root.plant.cpu", ["host"])
     other.sql("CREATE USER bert 'own-word'")
 
     assert "2 databases" in server.run("backup", dest)
@@ -59,7 +60,7 @@ def test_another_cluster_gets_points_schema_settings_and_accounts(server, other,
     assert server.sql("SHOW ALL TTL") == other.sql("SHOW ALL TTL")
     with other.session("anna", "first-word") as anna, other.session("bert", "own-word"), other.session() as root:
         assert [(3,)] == list(anna.query("SELECT count(force) FROM root.plant.press"))
-        assert keys == root.tag_keys("root.plant.cpu")
+        assert keys == internal(root).tag_keys("root.plant.cpu")
     assert tag_keys_of(server) == tag_keys_of(other)
     assert 0o700 == dest.stat().st_mode & 0o777
 

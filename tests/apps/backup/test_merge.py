@@ -18,6 +18,7 @@ from iotdb_cluster.server.services.devices import DeviceService
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from tests.apps.backup.conftest import Server, command, fill_plant
 from tests.apps.backup.faults import power_cut
+from tests.client.internal import internal
 from tests.nodes.rig import one_node, wait_for
 from tests.project.followers import quick_queries
 
@@ -57,7 +58,7 @@ def merge(server, dest):
 def test_a_mistake_is_undone_with_all_properties_and_a_repetition_changes_nothing(server, dest, merge, mistake):
     fill_plant(server)
     with server.session() as session:
-        keys = session.tag_keys("root.plant.cpu", ["host"])
+        keys = internal(session).tag_keys("root.plant.cpu", ["host"])
         before = server.content("root.plant")
         server.run("backup", dest)
         server.sql(mistake)
@@ -67,7 +68,7 @@ def test_a_mistake_is_undone_with_all_properties_and_a_repetition_changes_nothin
         assert after == (server.content("root.plant"), server.sql("SHOW DATABASES"))
         assert "root.plant: 13 points written" == merge()[0]
         assert before == server.content("root.plant")
-        assert keys == session.tag_keys("root.plant.cpu")
+        assert keys == internal(session).tag_keys("root.plant.cpu")
     assert ["root.plant: 0 points written", "13 points there already"] == merge("--overwrite")
     assert [] == list(dest.glob("generations/*restore*"))
 
@@ -300,7 +301,7 @@ def test_a_delete_before_a_merge_mends_none_of_its_ranges_however_late_it_is_rep
 def test_a_merge_stops_if_its_tag_keys_do_not_fit_the_limit_on_series(server, dest, monkeypatch):
     fill_plant(server)
     with server.session() as session:
-        session.tag_keys("root.plant.cpu", ["host"])
+        internal(session).tag_keys("root.plant.cpu", ["host"])
     server.run("backup", dest)
     server.sql("DROP DATABASE root.plant")
     monkeypatch.setattr(Databases, "claim_tag_keys", AsyncMock(side_effect=too_many_series("another node")))

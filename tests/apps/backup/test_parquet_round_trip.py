@@ -14,6 +14,7 @@ from iotdb_cluster.apps.line_protocol.writer import LineWriter
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import ValueRefused
 from tests.apps.backup.published import DAY
+from tests.client.internal import internal
 
 pytestmark = pytest.mark.slow
 
@@ -32,7 +33,7 @@ def directory(tmp_path, monkeypatch):
 def collect(server, *lines, database="p"):
     with server.session() as session:
         for line in lines:
-            assert {} == LineWriter().write(session, database, f"{line} {NOW}".encode(), "ms").refused
+            assert {} == LineWriter().write(internal(session), database, f"{line} {NOW}".encode(), "ms").refused
 
 
 def add_series(server, device, name, kind, value=None, time=NOW):
@@ -106,11 +107,11 @@ def test_a_collector_that_claims_other_keys_while_the_files_are_read_stops_the_i
 
     with (
         Session(server.address) as session,
-        open_import({"p": tmp_path / "p.parquet"}, ImportOptions(), "UTC", session) as job,
+        open_import({"p": tmp_path / "p.parquet"}, ImportOptions(), "UTC", internal(session)) as job,
     ):
         collect(server, "press,site=a force=2")
         with pytest.raises(ValueRefused, match="wrong tags"):
-            load(job, session)
+            load(job, internal(session))
 
 
 def test_an_archive_keeps_the_types_of_deleted_series_and_rounds_none(server):

@@ -14,6 +14,7 @@ from iotdb_cluster.apps.backup import day_files, publishing
 from iotdb_cluster.apps.backup.places import Place
 from tests.apps.backup.conftest import command, fill_plant
 from tests.apps.backup.published import DAY, in_duckdb, inodes
+from tests.client.internal import internal
 
 pytestmark = pytest.mark.slow
 
@@ -132,7 +133,7 @@ def test_a_dropped_database_is_removed_but_never_the_copy_of_another_cluster(ser
 
 def test_tags_are_columns(server, dest):
     with server.session() as session:
-        session.tag_keys("root.a.press", ["line", "V"])
+        internal(session).tag_keys("root.a.press", ["line", "V"])
     server.sql(
         "CREATE TIMESERIES root.a.oven.v DOUBLE TAGS(line=c, unit=K)",
         "CREATE TIMESERIES root.a.oven.w DOUBLE TAGS(line=c, unit=kN)",

@@ -5,6 +5,7 @@ import pytest
 from iotdb_cluster.apps.backup.live_database import LiveDatabase
 from iotdb_cluster.apps.line_protocol.writer import LineWriter
 from iotdb_cluster.errors import RequestError
+from tests.client.internal import internal
 from tests.nodes.rig import wait_for
 from tests.project.followers import quick_queries
 
@@ -18,7 +19,7 @@ DROP_KEYS = "DROP UNUSED TAG KEYS root.a.**"
 
 def write(server, lines, *login):
     with server.session(*login) as session:
-        assert {} == LineWriter().write(session, "a", lines.encode(), "ms").refused
+        assert {} == LineWriter().write(internal(session), "a", lines.encode(), "ms").refused
 
 
 def sums(server, database="root.a"):
@@ -59,7 +60,7 @@ def test_a_merge_into_other_keys_changes_no_database_and_its_advice_works(server
 
 def test_a_merge_compares_the_keys_of_a_target_with_another_name(server, backup):
     with server.session() as session:
-        session.tag_keys("root.b.energy", ["hall"])
+        internal(session).tag_keys("root.b.energy", ["hall"])
     refusal = server.refusal("restore", backup, "--merge", "--database", "root.a", "--as", "root.b")
     assert "root.b.energy has the tag keys (line)" in refusal
 

@@ -14,6 +14,7 @@ from iotdb_cluster.types.plans import SetTtlPlan
 from iotdb_cluster.types.processes.gateway_proof import forwarded_for
 from tests.apps.backup.conftest import Server
 from tests.apps.gateway.rig import gateway
+from tests.client.internal import internal
 from tests.nodes.current_client import DOUBLE, IDL, connected, current_session, open_session, packed
 from tests.nodes.rig import CLUSTER, RPC, code, logged_in, one_node, refused, stock
 
@@ -213,7 +214,7 @@ def test_a_user_can_only_choose_tag_keys_that_fit_a_grant(new_user, database):
     user = new_user(f"WRITE_DATA ON root.{database}.truck.ulm.t1.v")
     for path, keys in (("truck", ["id"]), ("crane", ["site", "id"])):
         with pytest.raises(StatusError, match="No permissions"):
-            user.own.tag_keys(f"root.{database}.{path}", keys)
+            internal(user.own).tag_keys(f"root.{database}.{path}", keys)
 
 
 def test_a_grant_with_a_wildcard_that_would_cover_nothing_is_refused(root, new_user):
@@ -267,7 +268,7 @@ def seen_schema(http, user, database):
         user.run_2020("SHOW TIMESERIES"),
         user.run_2020("SELECT * FROM root"),
         *[user.plain.client.fetchMetadata(RPC.TSFetchMetadataReq(user.plain.id, *each)) for each in metadata],
-        user.own.tag_keys(),
+        internal(user.own).tag_keys(),
         http.post("/query", headers=headers, q="SHOW TAG KEYS; SHOW DATABASES", db=database).body,
         http.post("/grafana/v1/node", ["root", "*", "*"], headers=headers).body,
         http.get("/api/search", headers=headers).body,
@@ -291,7 +292,7 @@ def test_without_read_schema_no_door_shows_a_name(node, http, new_user, database
     assert [] == [each for each in seen_schema(http, user, database) if fleet[5:] + "'" in each or fleet in each]
     assert not any("truck" in each or "plate" in each for each in seen_schema(http, user, database))
     assert [0] == column(user.own, "COUNT TIMESERIES") == column(user.own, "COUNT DATABASES")
-    assert user.own.claim_tag_keys(fleet, (), 0).found is None
+    assert internal(user.own).claim_tag_keys(fleet, (), 0).found is None
     request = RPC.TSFetchMetadataReq(user.plain.id, "COLUMN", f"{fleet}.truck.mine.v")
     assert 303 == code(user.plain.client.fetchMetadata(request).status)
     with stock("ClientExtension", node.client_address) as client:
@@ -304,7 +305,7 @@ def test_a_user_sees_the_granted_series_and_the_way_to_them(http, new_user, data
     assert not any("theirs" in each or "crane" in each for each in seen_schema(http, user, database))
     assert [fleet] == column(user.own, "SHOW DATABASES")
     assert [f"{fleet}.truck.mine.v"] == column(user.own, "SHOW TIMESERIES") == user.own.paths()
-    assert {f"{fleet}.truck": [("plate",)]} == user.own.tag_keys()
+    assert {f"{fleet}.truck": [("plate",)]} == internal(user.own).tag_keys()
 
 
 def test_a_hidden_series_gets_the_response_of_a_missing_one(new_user, fleet):

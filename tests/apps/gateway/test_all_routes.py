@@ -16,6 +16,7 @@ from iotdb_cluster.cluster.replication.group_client import GroupClient
 from iotdb_cluster.errors import OutcomeUnknown, RequestError, RowsRefused
 from iotdb_cluster.types.paths import name_of, node_of, nodes_of, stored_path
 from iotdb_cluster.types.schema import DataType
+from tests.client.internal import internal
 from tests.nodes.current_client import IDL, current_session, packed, packed_value
 from tests.nodes.rig import code, logged_in
 
@@ -171,7 +172,7 @@ def test_groups_of_columns_keep_their_order_also_in_several_calls(session, datab
         DeviceColumns(devices[1:2], times[:1], {"s": np.array([7], np.int32)}),
     ]
     with pytest.raises(RowsRefused) as refusal:
-        session.insert_columns(groups)
+        internal(session).insert_columns(groups)
     assert [4] == list(refusal.value.errors)
     found = {key[1:]: value for key, value in points_of(session, database).items()}
     of_b = {("b", "f", 1): 4.5, ("b", "s", 1): "x", ("b", "b", 1): True, ("b", "f", 2): 3, ("b", "s", 2): "z"}

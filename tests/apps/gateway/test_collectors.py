@@ -16,6 +16,7 @@ from iotdb_cluster.sql.names import quoted
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.paths import stored_path
 from tests.apps.gateway.rig import ROOT, Http, gateway
+from tests.client.internal import internal
 from tests.client.rig import client_ports, lost
 from tests.nodes.rig import RunningNode, free_ports
 
@@ -172,7 +173,7 @@ def test_show_tag_keys_lists_them_and_they_are_not_series(http: Http, session: S
     for lines in ("m,host=a v=1 1\nm,host=a,zone=b v=3 1\nn,site=a v=1 1", "m,zone=a v=2 1"):
         assert 204 == http.post("/write", lines, db=database, precision="ms").status
     assert {f"root.{database}.m": [("host",), ("host", "zone")], f"root.{database}.n": [("site",)]} == (
-        session.tag_keys(f"root.{database}")
+        internal(session).tag_keys(f"root.{database}")
     )
     keys = {"name": "m", "columns": ["tagKey"], "values": [["host"], ["zone"]]}
     for statement in ("SHOW TAG KEYS FROM m", f'show tag keys on "{database}" from "m"'):
@@ -180,13 +181,13 @@ def test_show_tag_keys_lists_them_and_they_are_not_series(http: Http, session: S
     assert 2 == len(http.get("/query", db=database, q="SHOW TAG KEYS").json["results"][0]["series"])
     assert 4 == len(session.paths(f"root.{database}"))
     session.execute(f"DELETE STORAGE GROUP root.{database}")
-    assert {} == session.tag_keys(f"root.{database}")
+    assert {} == internal(session).tag_keys(f"root.{database}")
 
 
 def test_after_drop_database_other_tag_keys_can_own_the_plain_path(http: Http, session: Session, database: str) -> None:
     for key in ("host", "zone"):
         assert 204 == http.post("/write", f"m,{key}=a v=1 1", db=database).status
-        assert {f"root.{database}.m": [(key,)]} == session.tag_keys(f"root.{database}")
+        assert {f"root.{database}.m": [(key,)]} == internal(session).tag_keys(f"root.{database}")
         assert {"results": [{"statement_id": 0}]} == http.post("/query", q=f"DROP DATABASE {database}").json
 
 

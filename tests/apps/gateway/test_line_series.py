@@ -11,11 +11,10 @@ from iotdb_cluster.apps.gateway.names import path_of
 from iotdb_cluster.apps.line_protocol.writer import LineWriter
 from iotdb_cluster.client.admin.calls import ask_report
 from iotdb_cluster.client.session import Session
-from iotdb_cluster.errors import RemoteError
-from iotdb_cluster.protocol.wire.codec import ApplicationError
 from iotdb_cluster.server.requests import databases
 from iotdb_cluster.types.paths import stored_path
 from tests.apps.gateway.rig import ROOT, Http
+from tests.client.internal import internal
 
 
 def write(http: Http, database: str, lines: str, **more: str) -> str:
@@ -122,7 +121,7 @@ def test_a_comma_in_a_measurement_does_not_reach_the_path_of_other_tag_keys(http
 
 
 def test_a_measurement_with_a_comma_keeps_the_path_that_an_earlier_release_gave_it(http, session, database):
-    session.tag_keys(path_of(database, "m,zone"), ["host"])
+    internal(session).tag_keys(path_of(database, "m,zone"), ["host"])
     assert "" == write(http, database, "m,host=a v=1 1\nm,zone=a v=2 1\nm\\,zone,host=a v=3 1")
     assert {"m.a.v": [1], "m,zone\\\\.a.v": [2], "m,zone.a.v": [3]} == stored(session, database)
 
@@ -131,7 +130,7 @@ def test_a_database_that_sql_dropped_gets_new_owners(http, session, database):
     assert "" == write(http, database, "m,host=a v=1 1")
     session.execute(f"DELETE STORAGE GROUP root.{database}")
     assert "" == write(http, database, "m,host=a v=1 1")
-    LineWriter().write(session, database, b"m,zone=a v=2 1", "ms")
+    LineWriter().write(internal(session), database, b"m,zone=a v=2 1", "ms")
     assert {"m.a.v": [1], "m,zone.a.v": [2]} == stored(session, database)
 
 
@@ -142,25 +141,11 @@ def test_known_measurements_cost_no_entry_in_the_meta_log(node, session, databas
         return next(group.last_index for group in ask_report(node.meta_address).groups if group.header is None)
 
     body = "\n".join(f"metric_{number},host=a gauge=1 1" for number in range(100)).encode()
-    assert 100 == LineWriter().write(session, database, body).points
+    assert 100 == LineWriter().write(internal(session), database, body).points
     before = entries()
-    assert 100 == LineWriter().write(session, database, body).points
-    session.tag_keys(path_of(database, "metric_1"), ["host"])
+    assert 100 == LineWriter().write(internal(session), database, body).points
+    internal(session).tag_keys(path_of(database, "metric_1"), ["host"])
     assert before == entries()
-
-
-def test_a_node_of_an_earlier_release_gives_the_same_paths(node, database, monkeypatch):
-    with Session([node.client_address]) as old:
-        call = old._call
-
-        def without_claims(method, args):
-            if method == "claimTagKeys":
-                raise RemoteError("no such method", type=ApplicationError.UNKNOWN_METHOD)
-            return call(method, args)
-
-        monkeypatch.setattr(old, "_call", without_claims)
-        assert {} == LineWriter().write(old, database, b"m,host=a v=1 1\nm,zone=a v=2 1").refused
-        assert {"m.a.v": [1], "m,zone.a.v": [2]} == stored(old, database)
 
 
 def test_tags_of_lines_are_tags_of_their_series(http, database):
@@ -201,7 +186,7 @@ def test_a_database_of_an_earlier_release_keeps_its_policies_together_and_warns(
     writer = LineWriter()
     with capture_logs() as logged:
         for time in (1, 2):
-            writer.write(session, database, b"m v=1 %d" % time, "ms", policy="raw")
+            writer.write(internal(session), database, b"m v=1 %d" % time, "ms", policy="raw")
     assert {"m.v": [1, 1]} == stored(session, database)
     assert ["raw"] == [entry["policy"] for entry in logged if entry["event"] == "retention_policy_ignored"]
 
@@ -232,7 +217,7 @@ def test_errors_have_the_fields_of_each_version(http, database):
 def test_a_claim_is_answered_with_its_additions_unless_another_writer_has_changed_the_keys(session, database):
     def claim(name, version, key="area"):
         claims = [(f"root.{database}.{name}", [key])]
-        return session.claim_tag_keys(f"root.{database}", claims, version, takes_additions=True)
+        return internal(session).claim_tag_keys(f"root.{database}", claims, version, takes_additions=True)
 
     def names(listed):
         return listed and [(each.path.rpartition(".")[2], *each.keys) for each in listed]

@@ -11,6 +11,7 @@ from iotdb_cluster.apps.import_export.exporter.exporter import export_query
 from iotdb_cluster.cli import main
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import CommandRefused
+from tests.client.internal import internal
 from tests.nodes.rig import one_node
 
 FORMULAS = ["=1+1", "+49 30", "-5", "@home", "'=1", "it's"]
@@ -113,8 +114,8 @@ def test_numbers_of_different_types_keep_their_types(run, session):
 
 def test_a_path_means_the_same_in_both_dialects(run, session):
     session.insert_tablet("root.both.d", ["x"], ["INT32"], [1], [[5]])
-    run("export", "root.both", "path.json", "--todays-sql")
-    run("export", "SELECT x + 1 AS y FROM root.both.**", "query.json", "--todays-sql")
+    run("export", "root.both", "path.json", "--dialect=current")
+    run("export", "SELECT x + 1 AS y FROM root.both.**", "query.json", "--dialect=current")
     assert [[5], [6]] == [
         list(json.loads(Path(file).read_text())[0].values())[1:] for file in ("path.json", "query.json")
     ]
@@ -126,7 +127,7 @@ def test_an_export_without_values_keeps_each_earlier_file_that_has_rows(session,
     file = tmp_path / name
 
     def export():
-        return export_query(session, select.format(f"{database}.d"), file, None, lambda _: None).kept
+        return export_query(internal(session), select.format(f"{database}.d"), file, None, lambda _: None).kept
 
     for number in (1, 2):
         session.execute(f"INSERT INTO {database}.d(time, v) VALUES (1, {number})")
@@ -145,10 +146,10 @@ def test_the_counts_and_ends_of_empty_windows_are_no_values(session, database, t
     file = tmp_path / "old.csv"
     select = f"SELECT {columns} FROM {database}.d GROUP BY ([0, 4), 2ms)"
     session.execute(f"INSERT INTO {database}.d(time, v) VALUES (1, 7)")
-    export_query(session, select, file, None, lambda _: None)
+    export_query(internal(session), select, file, None, lambda _: None)
     only_copy = file.read_bytes()
     session.execute(f"DELETE FROM {database}.d.v")
-    kept = export_query(session, select, file, None, lambda _: None).kept
+    kept = export_query(internal(session), select, file, None, lambda _: None).kept
     assert kept is not None
     assert only_copy == kept.read_bytes()
 
@@ -157,7 +158,9 @@ def test_a_stored_zero_is_a_value(session, database, tmp_path):
     session.execute(f"CREATE TIMESERIES {database}.d.v INT64")
     for value in (7, 0):
         session.execute(f"INSERT INTO {database}.d(time, v) VALUES (1, {value})")
-        assert export_query(session, f"{database}.d.v", tmp_path / "old.csv", None, lambda _: None).kept is None
+        assert (
+            export_query(internal(session), f"{database}.d.v", tmp_path / "old.csv", None, lambda _: None).kept is None
+        )
 
 
 @pytest.mark.parametrize("name", ["none.csv", "none.json", "none.parquet"])
@@ -175,5 +178,7 @@ def test_no_replace_keeps_a_file_that_appears_during_the_export(session, tmp_pat
     session.execute("INSERT INTO root.race.d(time, v) VALUES (1, 1)")
     file = tmp_path / "race.csv"
     with pytest.raises(CommandRefused, match="exists"):
-        export_query(session, "SELECT v FROM root.race.d", file, None, lambda _: file.touch(), may_replace=False)
+        export_query(
+            internal(session), "SELECT v FROM root.race.d", file, None, lambda _: file.touch(), may_replace=False
+        )
     assert {file: b""} == {path: path.read_bytes() for path in tmp_path.iterdir()}

@@ -24,6 +24,7 @@ from iotdb_cluster.apps.import_export.importer.sources import csv_table
 from iotdb_cluster.apps.import_export.tool_form import quoted, unquoted
 from iotdb_cluster.cli import main
 from iotdb_cluster.client import result as results
+from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import CommandRefused, OutcomeUnknown, RequestError
 from iotdb_cluster.types.precision import Precision
@@ -168,14 +169,14 @@ def test_bad_lines_that_come_again_are_in_the_file_once(
     file.write_text(
         "time,root.twice.d.x(INT32)\n" + "".join(f"{n},{'x' if n % 700 == 3 else n}\n" for n in range(2_500))
     )
-    insert, written = Session.insert_table, itertools.count(1)
+    insert, written = InternalSession.insert_table, itertools.count(1)
 
     def loses_the_second(self: Session, rows: pa.Table, **names: str) -> int:
         if next(written) == 2:
             raise OutcomeUnknown("the node is gone")
         return insert(self, rows, **names)
 
-    monkeypatch.setattr(Session, "insert_table", loses_the_second)
+    monkeypatch.setattr(InternalSession, "insert_table", loses_the_second)
     ended = run("import", file, "--bad-rows", bad)
     assert 1 == ended.exit_code
     assert "import --resume goes on where this one ended" in ended.stderr
@@ -258,14 +259,14 @@ def test_an_import_does_not_go_on_in_a_cluster_without_its_series(
     file = tmp_path / "some.csv"
     heading = "time,machine,x" if names else "time,root.gone.d.t,root.gone.d.x"
     file.write_text(f"{heading}\n" + "".join(f"{1_700_000_000 + n},d,{n}\n" for n in range(2_500)))
-    insert, written = Session.insert_table, itertools.count(1)
+    insert, written = InternalSession.insert_table, itertools.count(1)
 
     def loses_some(self: Session, rows: pa.Table, **columns: str) -> int:
         if next(written) in (2, 3):
             raise OutcomeUnknown("the node is gone")
         return insert(self, rows, **columns)
 
-    monkeypatch.setattr(Session, "insert_table", loses_some)
+    monkeypatch.setattr(InternalSession, "insert_table", loses_some)
     assert 1 == run("import", file, *names).exit_code
     assert "the node is gone" in str(run("import", file, *names, "--resume").exception)
     run("sql", "-e", "DELETE STORAGE GROUP root.gone")
@@ -280,14 +281,14 @@ def test_ctrl_c_says_how_to_go_on(
 ) -> None:
     file = tmp_path / "some.csv"
     file.write_text("time,root.int.d.x\n" + "".join(f"{n},{n}\n" for n in range(2_000)))
-    insert, written = Session.insert_table, itertools.count(1)
+    insert, written = InternalSession.insert_table, itertools.count(1)
 
     def interrupted(self: Session, rows: pa.Table, **names: str) -> int:
         if next(written) == 2:
             raise KeyboardInterrupt
         return insert(self, rows, **names)
 
-    monkeypatch.setattr(Session, "insert_table", interrupted)
+    monkeypatch.setattr(InternalSession, "insert_table", interrupted)
     ended = run("import", file)
     assert (130, "") == (ended.exit_code, ended.stdout)
     assert "import --resume goes on where this one ended" in ended.stderr
@@ -300,7 +301,7 @@ def test_ctrl_c_says_how_to_go_on(
 def small_parts(monkeypatch: pytest.MonkeyPatch) -> None:
     """Parts of 20 rows out of pages of 10."""
     monkeypatch.setattr(formats, "PART_ROWS", 20)
-    monkeypatch.setattr(Session.query, "__kwdefaults__", {"fetch_size": 10})
+    monkeypatch.setattr(InternalSession.query, "__kwdefaults__", {"fetch_size": 10})
 
 
 def ends_after(pages: int, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -335,8 +336,10 @@ def test_an_export_that_ended_early_goes_on_where_it_was(
     assert 40 == State(**json.loads((parts / "state.json").read_text())).rows
     assert not file.exists()
     asked: list[str] = []
-    query = Session.query
-    monkeypatch.setattr(Session, "query", lambda self, sql, **more: asked.append(sql) or query(self, sql, **more))
+    query = InternalSession.query
+    monkeypatch.setattr(
+        InternalSession, "query", lambda self, sql, **more: asked.append(sql) or query(self, sql, **more)
+    )
     assert f"{ROWS} rows\n" == run("export", source, file, "--resume").stdout
     behind = " WHERE time >= 40" if source == "root.out.d" else ""
     assert [f"SELECT d FROM root.out{behind}" if behind else source] == asked
@@ -357,7 +360,7 @@ def further(node: RunningNode) -> Iterator[Callable[[str], dict[str, Any]]]:
     """Returns the types of a device's series, and all rows with the bytes of their texts."""
 
     def found(device: str) -> dict[str, Any]:
-        with Session([node.client_address], todays_sql=True) as session:
+        with Session([node.client_address], dialect="current") as session:
             types = {row[0].split(".")[-1]: row[3] for row in session.query(f"SHOW TIMESERIES {device}.*")}
             result = session.query(f"SELECT {', '.join(types)} FROM {device}")
             result.keeps_bytes = True
@@ -365,7 +368,7 @@ def further(node: RunningNode) -> Iterator[Callable[[str], dict[str, Any]]]:
                     for name, column in zip(result.columns, result.to_arrow().columns[1:], strict=True)]  # fmt: skip
             return {"types": types, **{name: column.to_pylist() for name, column in zip(types, rows, strict=True)}}
 
-    with Session([node.client_address], todays_sql=True) as session:
+    with Session([node.client_address], dialect="current") as session:
         for name, kind in FURTHER.items():
             session.execute(f"CREATE TIMESERIES root.further.d.{name} {kind}")
         for name, values in (("raw", RAW), ("note", NOTE)):

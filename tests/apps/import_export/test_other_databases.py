@@ -13,6 +13,7 @@ from iotdb_cluster.apps.line_protocol.writer import LineWriter
 from iotdb_cluster.cli import main
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import CommandRefused
+from tests.client.internal import internal
 from tests.nodes.rig import one_node
 
 MS = 1_710_410_400_000
@@ -58,7 +59,7 @@ def exported(source, name, *options):
 def collect(session, texts):
     writer = LineWriter()
     for text in texts:
-        assert {} == writer.write(session, "p", text.encode()).refused
+        assert {} == writer.write(internal(session), "p", text.encode()).refused
 
 
 def fill_all_types(session):
@@ -112,7 +113,7 @@ def point(device="root.p.d", name="v", kind="DOUBLE", value=1.0, time=MS):
 
 def assert_refused(session, source, name, reason, **options):
     with pytest.raises(CommandRefused, match=re.escape(reason)):
-        export_query(session, source, Path(name), None, lambda _: None, **options)
+        export_query(internal(session), source, Path(name), None, lambda _: None, **options)
     assert [] == list(Path().iterdir())
 
 

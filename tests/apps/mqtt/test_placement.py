@@ -13,6 +13,7 @@ from iotdb_cluster.apps.mqtt.dry_run import printing_sink
 from iotdb_cluster.apps.mqtt.mapping import Mapping
 from iotdb_cluster.apps.mqtt.topics import Template
 from iotdb_cluster.client.connections.logins import Logins
+from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import RequestError, StatusCode, StatusError
 from iotdb_cluster.types.messages.old_wording import BEING_RESTORED
@@ -115,7 +116,7 @@ def test_a_restore_at_a_node_of_0_4_0_makes_the_subscriber_wait(root, collector,
     def refuse(*_, **__):
         raise StatusError(f"the database root.p {BEING_RESTORED}", StatusCode.METADATA_ERROR)
 
-    monkeypatch.setattr(Session, "insert_columns", refuse)
+    monkeypatch.setattr(InternalSession, "insert_columns", refuse)
     plant = Plant(root, collector)
     with pytest.raises(RequestError, match="restored"):
         plant.store(plant.arrived(("t", "1")))

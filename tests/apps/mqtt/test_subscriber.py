@@ -19,6 +19,7 @@ from iotdb_cluster.apps.mqtt.session import SubscriberSession
 from iotdb_cluster.apps.mqtt.sinks import ClusterSink
 from iotdb_cluster.apps.mqtt.subscriber import BAD_MESSAGES_LOGGED, Subscriber
 from iotdb_cluster.client import jobs
+from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import CommandRefused, DiskNearlyFull, StatusError, Unsupported
 from tests.apps.mqtt.mosquitto import Mosquitto
@@ -151,7 +152,7 @@ def test_a_full_disk_holds_few_messages_and_acknowledges_none(root, mosquitto, s
 
     with monkeypatch.context() as full:
         full.setattr(broker_module, "HELD_MAX_BYTES", 200)
-        full.setattr(Session, "insert_columns", refuse)
+        full.setattr(InternalSession, "insert_columns", refuse)
         with subscribe() as subscriber:
             mosquitto.publish(*[("d", reading(number)) for number in range(100)])
             wait_for(lambda: subscriber._broker._is_full and events("mqtt_waits_for_cluster"), "it waits")
@@ -164,14 +165,14 @@ def test_a_full_disk_holds_few_messages_and_acknowledges_none(root, mosquitto, s
 def test_a_request_that_is_refused_as_a_whole_costs_only_the_row_that_causes_it(
     root, mosquitto, subscribe, monkeypatch
 ):
-    insert = Session.insert_columns
+    insert = InternalSession.insert_columns
 
     def refuse_one(session, sent, **options):
         if "root.p.odd" in sent.devices:
             raise StatusError("the request is refused", 400)
         insert(session, sent, **options)
 
-    monkeypatch.setattr(Session, "insert_columns", refuse_one)
+    monkeypatch.setattr(InternalSession, "insert_columns", refuse_one)
     with subscribe():
         pass
     mosquitto.publish(*[("odd" if number == 5 else "d", reading(number)) for number in range(20)])
@@ -269,7 +270,7 @@ def test_a_cluster_without_jobs_gets_the_points(root, mosquitto, subscribe, even
     def refuse(*_, **__):
         raise Unsupported("the cluster is too old")
 
-    monkeypatch.setattr(Session, "report_job", refuse)
+    monkeypatch.setattr(InternalSession, "report_job", refuse)
     with subscribe(is_job=True) as subscriber:
         mosquitto.publish(("d", reading(1)))
         wait_for_messages(subscriber, 1)

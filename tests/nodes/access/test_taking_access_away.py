@@ -6,6 +6,7 @@ import pytest
 
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import RequestError
+from tests.client.internal import internal
 from tests.nodes.rig import one_node
 
 NUMBERS = count()
@@ -99,11 +100,11 @@ def test_a_session_that_knows_the_password_goes_on(node, root, name, user):
 
 
 def test_the_tag_keys_of_hidden_devices_are_hidden(root, name, user):
-    root.tag_keys("root.works.oven", ["line"])
-    root.tag_keys("root.works.oven", ["line", "recipe"])
+    internal(root).tag_keys("root.works.oven", ["line"])
+    internal(root).tag_keys("root.works.oven", ["line", "recipe"])
     root.execute("INSERT INTO root.works.oven.a(time, s) VALUES (1, 1)")
     root.execute("INSERT INTO root.works.oven.b.secret(time, s) VALUES (1, 1)")
     root.execute(f"GRANT READ ON root.works.oven.a.** TO USER {name}")
-    assert {"root.works.oven": [("line",)]} == user.tag_keys("root.works")
+    assert {"root.works.oven": [("line",)]} == internal(user).tag_keys("root.works")
     root.execute(f"GRANT READ ON root.works.oven.b.secret.s TO USER {name}")
-    assert {"root.works.oven": [("line",), ("line", "recipe")]} == user.tag_keys("root.works")
+    assert {"root.works.oven": [("line",), ("line", "recipe")]} == internal(user).tag_keys("root.works")

@@ -19,6 +19,7 @@ from iotdb_cluster.server.query.plan.class_binder import ClassBinder
 from iotdb_cluster.server.query.scan import devices as device_scans
 from iotdb_cluster.server.query.scan import whole_devices
 from iotdb_cluster.server.query.scan.sources import Sources
+from tests.client.internal import internal
 from tests.nodes.asking import rows
 
 HOUR = 3_600_000
@@ -54,7 +55,7 @@ PASSWORD = "viewer-secret"
 def write_fleet(session, db, random):
     """Devices of a few kinds, with late points, deletions, later series, aliases, tags, and one below another."""
     session.execute(f"CREATE DATABASE {db}" + random.choice(["", " WITH DATA_REGION_GROUP_NUM=3"]))
-    session.tag_keys(f"{db}.m", ["hall", "id"])
+    internal(session).tag_keys(f"{db}.m", ["hall", "id"])
     devices = [f"{db}.m.h{random.randrange(4)}.d{number}" for number in random.sample(range(99), 36)]
     devices += [f"{db}.m.h1.`x.y`", *random.choice([[], [f"{db}.m.h0", f"{devices[0]}.inner"]])]
     kinds = {device: random.choice(KINDS) for device in devices}

@@ -21,6 +21,7 @@ from iotdb_cluster.types.devices import DeviceKind, DeviceScan, MeasurementTest,
 from iotdb_cluster.types.formats import FORMAT_4, FORMAT_6
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.schema import DataType, LogicalType
+from tests.client.internal import internal
 from tests.nodes.asking import rows
 from tests.storage.timeseries.scan_oracle import check_answer, rows_in, with_random_clauses
 
@@ -137,7 +138,7 @@ def test_devices_come_with_their_kinds_and_tags(sessions, new_name):
     for path in ("press.a.ulm.day", "press.b.ulm.day"):
         session.execute(f"CREATE TIMESERIES {db}.{path} DATE")
     session.execute(f"CREATE TIMESERIES {db}.probe.t FLOAT")
-    session.tag_keys(f"{db}.press", ["line", "site"])
+    internal(session).tag_keys(f"{db}.press", ["line", "site"])
     for each in sessions:
         found = each.devices(f"{db}.**")
         assert (f"{db}.press.a.ulm", f"{db}.press.b.ulm", f"{db}.probe") == found.paths
@@ -161,7 +162,7 @@ def test_the_schema_version_is_equal_on_all_nodes_and_changes_only_with_the_sche
         seen.append(version())
     session.execute(f"INSERT INTO {db}.d(time, a) VALUES (1, 1)")
     assert seen[-1] == version()
-    session.tag_keys(f"{db}.press", ["line"])
+    internal(session).tag_keys(f"{db}.press", ["line"])
     assert len(changes) + 1 == len({*seen, version()})
 
 
@@ -283,7 +284,7 @@ def test_show_timeseries_has_the_same_rows_by_column(trio, sessions, fleet, new_
     for device in ("press.a", "press.b", "press.`c.d`", "probe"):
         session.execute(f"INSERT INTO {db}.{device}(time, t, `u.v`) VALUES (1, 1.5, true)")
     session.execute(f"ALTER TIMESERIES {db}.press.b.t UPSERT ALIAS=heat TAGS(unit=K) ATTRIBUTES(maker=x)")
-    session.tag_keys(f"{db}.press", ["line"])
+    internal(session).tag_keys(f"{db}.press", ["line"])
     for dialect in ("current", "2020"):
         with Session([trio[1].client_address], dialect=dialect) as each:
             for pattern in (f"{db}.**", f"{db}.press.*.heat", "root.fleet.**"):

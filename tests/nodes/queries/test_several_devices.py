@@ -6,6 +6,7 @@ import pytest
 
 from iotdb_cluster import Session
 from iotdb_cluster.errors import StatusError
+from tests.client.internal import internal
 from tests.nodes.rig import one_node
 
 pytestmark = pytest.mark.slow
@@ -22,7 +23,7 @@ def node(tmp_path_factory):
         Session([node.client_address], dialect="current") as session,
     ):
         session.execute("CREATE DATABASE root.w")
-        session.tag_keys("root.w.oven", ["hall", "id"])
+        internal(session).tag_keys("root.w.oven", ["hall", "id"])
         for number, (device, heats) in enumerate(READINGS.items()):
             for time, heat, load in zip((1, 2, 10 + number), heats, (1, 0, 2), strict=True):
                 session.execute(f"INSERT INTO root.w.oven.{device}(time, t, u) VALUES ({time}, {heat}, {load})")

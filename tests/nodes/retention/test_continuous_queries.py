@@ -10,6 +10,7 @@ from iotdb_cluster.cluster.controllers.retention import continuous_queries
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.server.query.plan import scope_binder
 from iotdb_cluster.server.requests.continuous import guarded_expiry, parts, reads
+from tests.client.internal import internal
 from tests.nodes.asking import becomes, rows
 from tests.nodes.current_client import current_session
 from tests.nodes.recorded_sql import answer_of
@@ -476,7 +477,7 @@ def test_fill_gives_what_select_gives_between_the_first_and_the_newest_point(db)
 
 
 def test_results_inherit_the_tags_of_their_source(db):
-    db.tag_keys("root.a.room", ["site"])
+    internal(db).tag_keys("root.a.room", ["site"])
     run(
         db,
         "CREATE TIMESERIES root.a.room.ulm.t DOUBLE TAGS(unit=K)",

@@ -110,7 +110,9 @@ def test_show_regions_and_details_tell_where_a_database_is(trio, session, path):
     assert {(row["Database"], row["Status"], row["SeriesSlotNum"]) for row in rows} == {(path, "Running", 60)}
     assert {row["RegionId"] for row in rows if row["SizeBytes"]} == {report.header_of(f"{path}.d")}
     assert {row["RpcPort"] for row in rows} == {node.client_address[1] for node in trio}
-    details = session.query("SHOW DATABASES DETAILS root.groups*" if session.todays_sql else "SHOW DATABASES DETAILS")
+    details = session.query(
+        "SHOW DATABASES DETAILS root.groups*" if session.dialect == "current" else "SHOW DATABASES DETAILS"
+    )
     numbers = {row[0]: row[-3:] for row in details}
     assert (numbers[path], numbers[f"{path}_other"]) == ((2, 1, 2), (3, 1, 120))
 

@@ -9,6 +9,7 @@ from iotdb_cluster.client.tables.mixed_rows import DeviceColumns
 from iotdb_cluster.errors import RowsRefused
 from iotdb_cluster.server.requests.clients import Clients
 from iotdb_cluster.types.formats import FORMAT_1
+from tests.client.internal import internal
 
 WEEKS_MS = 30 * 7 * 86_400_000
 
@@ -19,7 +20,7 @@ def write(session, *rows):
     for device, time, values in rows:
         columns = {name: [value] if isinstance(value, str) else np.array([value]) for name, value in values.items()}
         groups.append(DeviceColumns([device], np.array([time]), columns))
-    session.insert_columns(groups)
+    internal(session).insert_columns(groups)
 
 
 def rows_before_and_after_flush(session, sql):

@@ -8,6 +8,7 @@ import pytest
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.client.tables.mixed_rows import DeviceColumns
 from iotdb_cluster.errors import RowsRefused
+from tests.client.internal import internal
 from tests.nodes.rig import one_node
 
 KINDS = 5
@@ -42,7 +43,7 @@ def node(tmp_path_factory: pytest.TempPathFactory) -> Any:
 def written(request: Any, node: Any, new_name: Any) -> Any:
     databases = [new_name() for _ in range(request.param)]
     with Session([node.client_address]) as session:
-        session.insert_columns(kinds_for(databases, FUTURE))
+        internal(session).insert_columns(kinds_for(databases, FUTURE))
         yield session, databases
 
 
@@ -50,7 +51,7 @@ def test_known_series_of_many_kinds_take_one_entry(node: Any, written: Any) -> N
     session, databases = written
     kinds, before = kinds_for(databases, 5), entries(node)
     kinds[2].columns["v2"] = kinds[2].columns["v2"].astype(np.int64)  # The leader converts these.
-    session.insert_columns(kinds)
+    internal(session).insert_columns(kinds)
     assert before + 1 == entries(node)
     for path in databases:
         found = session.query(f"SELECT k0.d0.v0, k2.d1.v2, k3.d1.v3 FROM {path} WHERE time = 5")
@@ -60,10 +61,10 @@ def test_known_series_of_many_kinds_take_one_entry(node: Any, written: Any) -> N
 def test_a_new_series_and_a_wrong_value_affect_only_their_rows(written: Any) -> None:
     session, databases = written
     new = DeviceColumns([f"{databases[0]}.new"], np.array([1]), {"w": np.array([True])})
-    session.insert_columns([*kinds_for(databases, 1), new])
+    internal(session).insert_columns([*kinds_for(databases, 1), new])
     wrong = DeviceColumns([f"{databases[0]}.new"], np.array([2]), {"w": ["text"]})
     with pytest.raises(RowsRefused) as refusal:
-        session.insert_columns([wrong, *kinds_for(databases, 2)])
+        internal(session).insert_columns([wrong, *kinds_for(databases, 2)])
     assert [0] == list(refusal.value.errors)
     assert 3 * 2 * KINDS + 1 == points(session, databases[0])
 
@@ -74,7 +75,7 @@ def test_expired_rows_are_refused_alone(written: Any) -> None:
     kinds = kinds_for(databases, FUTURE + 1)
     kinds[-1].times[0] = 1
     with pytest.raises(RowsRefused) as refusal:
-        session.insert_columns(kinds)
+        internal(session).insert_columns(kinds)
     assert [(KINDS - 1) * 2 * len(databases)] == list(refusal.value.errors)
     assert 2 * 2 * KINDS - 1 == points(session, databases[0])
 

@@ -23,8 +23,7 @@ from iotdb_cluster.apps.import_export.importer.layout import ImportOptions
 from iotdb_cluster.apps.import_export.importer.loader import load
 from iotdb_cluster.apps.import_export.importer.parts import Progress
 from iotdb_cluster.client.connections.cluster_secrets import tls_flags
-from iotdb_cluster.client.internal_session import TransferSession
-from iotdb_cluster.client.session import Session
+from iotdb_cluster.client.internal_session import InternalSession, TransferSession
 from iotdb_cluster.errors import ClusterError
 
 NICENESS = 5
@@ -37,7 +36,7 @@ When the machine runs out of memory, the kernel kills the process with the highe
 PROGRESS_S = 0.1
 
 
-def _session_of(task: ImportTask, dialect: str) -> Session:
+def _session_of(task: ImportTask, dialect: str) -> InternalSession:
     session = TransferSession(
         task.nodes,
         task.user,

@@ -16,11 +16,12 @@ from iotdb_cluster.apps.gateway.requests import Call, HttpRefused
 from iotdb_cluster.apps.gateway.result_formats import JSON_MAX_BYTES, shown_bytes
 from iotdb_cluster.apps.standard_sql.errors import PgError
 from iotdb_cluster.apps.standard_sql.protocol.tokens import split_statements
+from iotdb_cluster.client.base_session import FETCH_ROWS
 from iotdb_cluster.client.connections.statuses import is_transient
 from iotdb_cluster.client.interactive.advice import hints_for, notes_for
 from iotdb_cluster.client.interactive.confirmations import confirmation_for
 from iotdb_cluster.client.interactive.script import statements_in
-from iotdb_cluster.client.session import FETCH_ROWS, Session
+from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.types.dialect import SqlDialect
 
@@ -86,7 +87,7 @@ def _text_of(call: Call) -> str:
         raise HttpRefused(HTTPStatus.BAD_REQUEST, f"the statement is not UTF-8: {error}") from None
 
 
-def _advised(session: Session, sql: str, limit: int, *, is_confirmed: bool) -> dict[str, Any]:
+def _advised(session: InternalSession, sql: str, limit: int, *, is_confirmed: bool) -> dict[str, Any]:
     question = None if is_confirmed else confirmation_for(session, sql)
     if question is not None and question.series:
         return {"confirm": question.message}
@@ -102,7 +103,7 @@ def _advised(session: Session, sql: str, limit: int, *, is_confirmed: bool) -> d
     return {**found, "hints": hints}
 
 
-def _execute(session: Session, sql: str, limit: int) -> dict[str, Any]:
+def _execute(session: InternalSession, sql: str, limit: int) -> dict[str, Any]:
     """Run a statement, and return its result by column, limited to `limit` rows and about `JSON_MAX_BYTES`.
 
     The key `is_cut` tells whether the result has more rows.

@@ -10,7 +10,7 @@ from starlette.responses import JSONResponse, Response
 
 from iotdb_cluster.apps.gateway.names import sql_path
 from iotdb_cluster.apps.gateway.requests import Call
-from iotdb_cluster.client.session import Session
+from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.types.paths import ROOT, name_of, nodes_of
 
 PAGE_ROWS = 100
@@ -73,7 +73,7 @@ def search(call: Call) -> Response:
     return JSONResponse({"rows": page, "total": len(paths)})
 
 
-def _labelled_series(session: Session) -> Iterator[tuple[str, list[str]]]:
+def _labelled_series(session: InternalSession) -> Iterator[tuple[str, list[str]]]:
     # Similar devices have the same labels, so their JSON is parsed once.
     labels_of = lru_cache(_CACHED_LABELS)(_labels_of)
     with session.query("SHOW TIMESERIES") as listed:

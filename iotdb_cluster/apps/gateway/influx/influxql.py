@@ -9,7 +9,7 @@ from iotdb_cluster.apps.gateway.names import last_name, path_of, sql_path
 from iotdb_cluster.apps.gateway.requests import HttpRefused
 from iotdb_cluster.apps.line_protocol.paths import DEFAULT_POLICIES, POLICY_SIGN, DevicePaths
 from iotdb_cluster.client.connections.statuses import is_transient
-from iotdb_cluster.client.session import Session
+from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.errors import RequestError, StatusCode
 
 STATEMENTS_MAX_COUNT = 1_000
@@ -35,7 +35,7 @@ Series = list[dict[str, Any]]
 class InfluxQL:
     """Runs the InfluxQL statements of one request. `database` is the request's parameter `db`."""
 
-    def __init__(self, session: Session, database: str, paths: DevicePaths) -> None:
+    def __init__(self, session: InternalSession, database: str, paths: DevicePaths) -> None:
         self._session = session
         self._database = database
         self._paths = paths

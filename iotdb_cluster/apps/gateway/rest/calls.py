@@ -19,9 +19,10 @@ from iotdb_cluster.apps.gateway.requests import Call, ErrorResponse, HttpRefused
 from iotdb_cluster.apps.gateway.rest.bodies import field_of, json_of, list_of, query_of
 from iotdb_cluster.apps.gateway.rest.rows import JsonRows, kind_of
 from iotdb_cluster.apps.gateway.result_formats import ARROW, CSV, TooManyRows, arrow_parts, csv_parts, json_columns
+from iotdb_cluster.client.base_session import first_words
 from iotdb_cluster.client.connections.statuses import is_transient
+from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.client.result import Result
-from iotdb_cluster.client.session import Session, first_words
 from iotdb_cluster.errors import MalformedInput, OutcomeUnknown, RequestError, RowsRefused, StatusCode
 from iotdb_cluster.types.messages.remedies import NO_TABLE_MODEL
 from iotdb_cluster.types.paths import stored_node
@@ -173,7 +174,7 @@ class Rest:
                 raise RequestError(text, code=refusals[0].code)
         return JSONResponse(SUCCESS)
 
-    def _no_rows(self, session: Session, body: Mapping[str, Any]) -> JsonRows:
+    def _no_rows(self, session: InternalSession, body: Mapping[str, Any]) -> JsonRows:
         return JsonRows(session.precision, is_aligned=body.get(self._key("is_aligned")) in (True, "true"))
 
     def _records(self, body: Mapping[str, Any]) -> Iterator[tuple[Any, ...]]:
@@ -214,7 +215,7 @@ class Rest:
         return "{" + ",".join(f'"{name}":{text}' for name, text in parts.items()) + "}"
 
 
-def _insert(session: Session, rows: JsonRows) -> None:
+def _insert(session: InternalSession, rows: JsonRows) -> None:
     try:
         session.insert_columns(rows.rows() if rows else ())
     except RowsRefused as error:
@@ -239,7 +240,7 @@ def _streamed(call: Call, sql: str, write: Callable[[Result], Iterator[bytes]], 
     return response
 
 
-def _warning_header(session: Session) -> dict[str, str]:
+def _warning_header(session: InternalSession) -> dict[str, str]:
     """Return the header `Sql-Warning` with the session's warning, if there is one.
 
     The warning cannot go into the body, because clients that are generated from OpenAPI may refuse an unknown key.

@@ -38,8 +38,8 @@ from iotdb_cluster.apps.import_export.exporter.target_file import TargetFile
 from iotdb_cluster.apps.import_export.guard import guarded_tables
 from iotdb_cluster.apps.import_export.importer.layout import IOTDB, PLAIN, TOOL
 from iotdb_cluster.apps.import_export.tool_form import write_tool_csv
+from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.client.result import TIME
-from iotdb_cluster.client.session import Session
 from iotdb_cluster.cluster.metagroup.databases.tag_keys import TagKeys
 from iotdb_cluster.errors import CommandRefused
 from iotdb_cluster.sql.names import name_text, path_text
@@ -126,7 +126,7 @@ class Parts:
 
 
 def export_query(
-    session: Session,
+    session: InternalSession,
     source: str,
     target: Path,
     shape: str | None,
@@ -217,7 +217,7 @@ def _read_part(path: Path) -> pa.Table:
         return file.read()
 
 
-def _writer_of(session: Session, kind: str, form: str, on_note: Callable[[str], None]) -> Writer:
+def _writer_of(session: InternalSession, kind: str, form: str, on_note: Callable[[str], None]) -> Writer:
     if kind == PARQUET:
         return partial(write_parquet, tag_keys=_tag_keys(session))
     if kind == LINES:
@@ -225,12 +225,12 @@ def _writer_of(session: Session, kind: str, form: str, on_note: Callable[[str], 
     return {PLAIN: WRITERS[kind], TOOL: write_tool_csv, IOTDB: write_iotdb_csv}[form]
 
 
-def _tag_keys(session: Session) -> TagKeys:
+def _tag_keys(session: InternalSession) -> TagKeys:
     return TagKeys().after_claims((path, keys) for path, sets in session.tag_keys(ROOT).items() for keys in sets)
 
 
 @contextmanager
-def _rows_of(session: Session, query: str) -> Iterator[tuple[pa.Schema, Iterator[pa.Table]]]:
+def _rows_of(session: InternalSession, query: str) -> Iterator[tuple[pa.Schema, Iterator[pa.Table]]]:
     if (split := split_by_types(session, query)) is not None:
         yield split
         return

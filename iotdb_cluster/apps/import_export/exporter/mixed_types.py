@@ -14,8 +14,8 @@ import pyarrow as pa
 from iotdb_cluster.apps.import_export.exporter.series_columns import DEVICE
 from iotdb_cluster.apps.import_export.importer.columns import WHOLE
 from iotdb_cluster.client.connections.statuses import is_transient
+from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.client.result import TIME
-from iotdb_cluster.client.session import Session
 from iotdb_cluster.client.tables.arrow import type_name_of
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.sql.names import path_text, quoted
@@ -33,7 +33,7 @@ Only such a query gives the same rows when it is split by device.
 """
 
 
-def split_by_types(session: Session, query: str) -> tuple[pa.Schema, Iterator[pa.Table]] | None:
+def split_by_types(session: InternalSession, query: str) -> tuple[pa.Schema, Iterator[pa.Table]] | None:
     """Run a query with ALIGN BY DEVICE whose measurements have mixed types, and return its columns and rows.
 
     Returns None for any other query, and for one that cannot be split by device, such as a query with functions,

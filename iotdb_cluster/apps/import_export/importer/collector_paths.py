@@ -8,7 +8,7 @@ from collections.abc import Collection, Iterator, Sequence
 
 from iotdb_cluster.apps.line_protocol.parser import Head
 from iotdb_cluster.apps.line_protocol.paths import DEFAULT_POLICIES, POLICY_SIGN, DatabaseKeys
-from iotdb_cluster.client.session import Session
+from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.sql.names import path_text
 from iotdb_cluster.types.paths import ROOT, check_device, name_of, node_of, series_path, stored_path
 
@@ -20,7 +20,7 @@ class CollectorPaths:
     measurement's plain name.
     """
 
-    def __init__(self, session: Session | None) -> None:
+    def __init__(self, session: InternalSession | None) -> None:
         """Start from the tag keys that `session` reports. Without a session, the cluster counts as empty."""
         self._session = session
         self._owners: dict[str, dict[tuple[str, int], tuple[str, ...]]] = {}

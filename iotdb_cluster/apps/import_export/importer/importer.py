@@ -47,7 +47,7 @@ from iotdb_cluster.apps.import_export.importer.table_parts import TablePart, Tab
 from iotdb_cluster.apps.import_export.importer.time_formats import find_times, is_descending
 from iotdb_cluster.apps.import_export.importer.unused_options import check_options
 from iotdb_cluster.apps.line_protocol.writer import LineWriter
-from iotdb_cluster.client.session import Session
+from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.errors import CommandRefused, MalformedInput, PathIllegal, RequestError, ValueRefused
 from iotdb_cluster.system.option_defaults import UNPACKED_MAX_BYTES
 from iotdb_cluster.system.temporary_files import temporary_directory
@@ -130,9 +130,9 @@ def open_import(
     sources: Mapping[str, Path],
     options: ImportOptions,
     zone: str,
-    session: Session | None,
+    session: InternalSession | None,
     *,
-    unit_session: Session | None = None,
+    unit_session: InternalSession | None = None,
     is_zone_known: bool = True,
     skip_bad: bool = False,
     on_progress: Callable[[Progress], None] = lambda at: None,
@@ -181,7 +181,7 @@ class _Planner:
         job: ImportJob,
         spool: Spool,
         paths: CollectorPaths,
-        session: Session | None,
+        session: InternalSession | None,
         on_progress: Callable[[Progress], None],
         *,
         skip_bad: bool,

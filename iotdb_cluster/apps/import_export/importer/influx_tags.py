@@ -12,7 +12,7 @@ from iotdb_cluster.apps.import_export.importer.collector_paths import CollectorP
 from iotdb_cluster.apps.import_export.importer.columns import Columns, tags_in
 from iotdb_cluster.apps.import_export.importer.layout import INFLUX, PLAIN, Layout, listed, printable, shown
 from iotdb_cluster.apps.line_protocol.parser import Head
-from iotdb_cluster.client.session import Session
+from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.errors import ValueRefused
 from iotdb_cluster.sql.names import path_text
 from iotdb_cluster.types.paths import ROOT, node_of, stored_path
@@ -63,7 +63,7 @@ class InfluxTags:
             self._owners[path, len(head.tag_keys)] = self._paths.propose(columns.prefix, path, head.tag_keys)
         return ""
 
-    def store(self, session: Session) -> None:
+    def store(self, session: InternalSession) -> None:
         """Register the tag keys with the cluster before any row is written.
 
         Raises `ValueRefused` if a collector has registered other keys since the check.

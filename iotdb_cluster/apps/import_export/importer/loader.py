@@ -17,7 +17,7 @@ from iotdb_cluster.apps.import_export.importer.points import Points, last_points
 from iotdb_cluster.apps.import_export.importer.read_back import are_equal, read_back
 from iotdb_cluster.apps.import_export.importer.restored_keys import store_tag_keys
 from iotdb_cluster.apps.import_export.importer.sources.table import BadRow
-from iotdb_cluster.client.session import Session
+from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.errors import CommandRefused
 from iotdb_cluster.system.new_files import write_file
 from iotdb_cluster.types.messages.wording import counted
@@ -115,7 +115,7 @@ def state_path(source: Path) -> Path:
 
 def load(
     job: ImportJob,
-    session: Session,
+    session: InternalSession,
     *,
     on_progress: Callable[[Progress], None] = lambda at: None,
     bad_rows: Path | None = None,
@@ -159,7 +159,7 @@ class _Loader:
     def __init__(
         self,
         plan: Plan,
-        session: Session,
+        session: InternalSession,
         on_bad: BadRow,
         state_file: StateFile | None,
         on_progress: Callable[[Progress], None],

@@ -9,7 +9,7 @@ from typing import Protocol, TypeAlias
 
 from iotdb_cluster.apps.import_export.importer.points import Points, no_points
 from iotdb_cluster.apps.import_export.importer.sources.table import BadRow
-from iotdb_cluster.client.session import Session
+from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.storage.columns.frames import Mask
 from iotdb_cluster.storage.columns.values import Times
 
@@ -61,7 +61,7 @@ class SourcePart(Protocol):
     def are_rounded(self) -> Mask:
         """True for each of the `points` whose value lacks digits that the file has."""
 
-    def write(self, session: Session, on_bad: BadRow) -> Written: ...
+    def write(self, session: InternalSession, on_bad: BadRow) -> Written: ...
 
 
 class Source(Protocol):

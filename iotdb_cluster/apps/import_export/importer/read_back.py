@@ -7,7 +7,7 @@ from numpy.typing import NDArray
 
 from iotdb_cluster.apps.import_export.importer.points import POINT, Names, Points
 from iotdb_cluster.client.calls.device_calls import DeviceBlock
-from iotdb_cluster.client.session import Session
+from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.client.tables.collisions import fingerprints
 from iotdb_cluster.storage.columns.blocks import Positions
 from iotdb_cluster.storage.columns.frames import Mask
@@ -24,7 +24,7 @@ _WIDE_GAP = 100
 """A gap between timestamps may be left out of the scans if it exceeds this multiple of the median step."""
 
 
-def read_back(session: Session, points: Points, names: Names, cells_max: float = np.inf) -> Points:
+def read_back(session: InternalSession, points: Points, names: Names, cells_max: float = np.inf) -> Points:
     """Pair each point with the stored value. After `cells_max` cells were read, the other points count as missing."""
     pairs = np.zeros(len(points), PAIR)
     for field, *_ in POINT.descr:

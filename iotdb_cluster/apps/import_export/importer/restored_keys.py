@@ -12,7 +12,7 @@ from iotdb_cluster.apps.import_export.importer.sources.parquet_table import Parq
 from iotdb_cluster.apps.import_export.importer.sources.published_table import PublishedTable
 from iotdb_cluster.apps.import_export.importer.sources.table import Table
 from iotdb_cluster.apps.import_export.importer.survey import ImportProfile
-from iotdb_cluster.client.session import Session
+from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.cluster.metagroup.databases.tag_keys import PathKeys, TagKeys, key_conflicts
 from iotdb_cluster.errors import ValueRefused
 from iotdb_cluster.sql.names import path_text
@@ -37,7 +37,7 @@ def check_tag_keys(surveys: Sequence[ImportProfile], paths: CollectorPaths) -> N
         _check(survey, propose_tag_keys(survey.reader.table, paths))
 
 
-def store_tag_keys(surveys: Sequence[ImportProfile], session: Session) -> None:
+def store_tag_keys(surveys: Sequence[ImportProfile], session: InternalSession) -> None:
     """Register the files' tag keys with the cluster before any row is written.
 
     Raises `ValueRefused` if a collector has registered other keys meanwhile.

@@ -17,7 +17,7 @@ from iotdb_cluster.apps.import_export.importer.layout import PLAIN, STORED_AS, T
 from iotdb_cluster.apps.import_export.importer.lines.fields import LineField
 from iotdb_cluster.apps.import_export.importer.reader import Readings
 from iotdb_cluster.apps.import_export.importer.survey import ImportProfile
-from iotdb_cluster.client.session import Session
+from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.errors import ValueRefused
 from iotdb_cluster.sql.names import path_text
 from iotdb_cluster.storage.columns.values import DECIMALS
@@ -45,7 +45,11 @@ class SeriesTypes:
     """
 
     def __init__(
-        self, surveys: Sequence[ImportProfile], fields: Sequence[LineField], layout: Layout, session: Session | None
+        self,
+        surveys: Sequence[ImportProfile],
+        fields: Sequence[LineField],
+        layout: Layout,
+        session: InternalSession | None,
     ) -> None:
         """Choose all types. `fields` are those of line protocol, and `layout` is that of the first file."""
         self.of_fields: dict[str, str] = {}
@@ -334,7 +338,7 @@ def paths_to_list(series: set[str]) -> list[str]:
     return devices if len(devices) <= _DEVICES_ASKED_MAX else [path_above(devices)]
 
 
-def _existing_types(session: Session, series: set[str]) -> Mapping[str, DataType]:
+def _existing_types(session: InternalSession, series: set[str]) -> Mapping[str, DataType]:
     wanted = {path_text(each): each for each in series}
     found: dict[str, DataType] = {}
     for above in paths_to_list(series):

@@ -9,7 +9,7 @@ from iotdb_cluster.apps.import_export.importer.layout import Layout, shown
 from iotdb_cluster.apps.import_export.importer.series_types import paths_to_list
 from iotdb_cluster.apps.import_export.importer.survey import ImportProfile
 from iotdb_cluster.apps.import_export.importer.unit_names import are_different, are_same, bare_unit
-from iotdb_cluster.client.session import Session
+from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.errors import RequestError, RowsRefused, ValueRefused
 from iotdb_cluster.sql.names import path_text, quoted
 from iotdb_cluster.types.messages.wording import counted
@@ -33,7 +33,7 @@ class SeriesUnits:
     because they may mean the same.
     """
 
-    def __init__(self, session: Session | None) -> None:
+    def __init__(self, session: InternalSession | None) -> None:
         """Use `session` to look up and store units, but only if a file states one.
 
         It must be in the current dialect, because the 2020 dialect does not list attributes.

@@ -15,7 +15,7 @@ from iotdb_cluster.apps.import_export.importer.points import OF_TABLE, POINT, Na
 from iotdb_cluster.apps.import_export.importer.reader import Reader, Rows, Values
 from iotdb_cluster.apps.import_export.importer.rounding import are_rounded_cells
 from iotdb_cluster.apps.import_export.importer.sources.table import BadRow
-from iotdb_cluster.client.session import Session
+from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.client.tables.arrow import TYPE_NAME
 from iotdb_cluster.client.tables.collisions import fingerprints
 from iotdb_cluster.errors import RowsRefused, StatusCode
@@ -83,7 +83,7 @@ class TablePart:
         masks = [are_rounded_cells(self.reader, self.rows, values) for values in self.rows.values]
         return np.concatenate([np.zeros(0, np.bool_), *masks])
 
-    def write(self, session: Session, on_bad: BadRow) -> Written:
+    def write(self, session: InternalSession, on_bad: BadRow) -> Written:
         """Write the rows. Rows that are older than the TTL are counted as refused; any other error is raised."""
         places_by_reason: dict[str, set[int]] = {}
         refused_points = [no_points()]

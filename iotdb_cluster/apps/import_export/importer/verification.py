@@ -17,7 +17,7 @@ from iotdb_cluster.apps.import_export.importer.parts import Progress, all_parts
 from iotdb_cluster.apps.import_export.importer.points import Points, last_points, no_points, value_text
 from iotdb_cluster.apps.import_export.importer.read_back import MISSING, are_equal, read_back
 from iotdb_cluster.client.interactive.schema_lookup import SchemaLookup
-from iotdb_cluster.client.session import Session
+from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.sql.names import path_text
 from iotdb_cluster.storage.columns.frames import Mask
 from iotdb_cluster.types.plans import FOR_EVER
@@ -51,7 +51,9 @@ class Verdict:
     """The rows that an import would refuse before it sends them."""
 
 
-def verify(job: ImportJob, session: Session, on_progress: Callable[[Progress], None] = lambda at: None) -> Verdict:
+def verify(
+    job: ImportJob, session: InternalSession, on_progress: Callable[[Progress], None] = lambda at: None
+) -> Verdict:
     """Compare the files of a job with the cluster, or raise its refusal."""
     return _Comparison(job, session, on_progress).run()
 
@@ -59,7 +61,7 @@ def verify(job: ImportJob, session: Session, on_progress: Callable[[Progress], N
 class _Comparison:
     """Reads the points of a job back from the cluster in batches, and counts how they compare."""
 
-    def __init__(self, job: ImportJob, session: Session, on_progress: Callable[[Progress], None]) -> None:
+    def __init__(self, job: ImportJob, session: InternalSession, on_progress: Callable[[Progress], None]) -> None:
         self._job = job
         self._plan = job.accepted_plan()
         self._session = session

@@ -17,6 +17,7 @@ from iotdb_cluster.apps.standard_sql.protocol.exits import Exit
 from iotdb_cluster.apps.standard_sql.protocol.server import SqlServer
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.types.processes.sql_process import SPILL_DIRECTORY
+from tests.client.internal import internal
 from tests.nodes.rig import IP, TIMEOUT_S, RunningNode
 
 # An idle server ends, and its node starts another one. Nobody would do that here, so these servers never end.
@@ -33,7 +34,7 @@ def write_works(session: Session) -> None:
     """The databases `works` and `lab`. The table `works.press` has a row a minute for each of two sites."""
     for database in ("root.works", "root.lab"):
         session.set_storage_group(database)
-    session.tag_keys("root.works.press", ["site"])
+    internal(session).tag_keys("root.works.press", ["site"])
     numbers = range(PRESS_ROWS // 2)
     for site in ("bonn", "ulm"):
         columns = [[n % 2 == 0 for n in numbers], list(numbers), [20.5 + n for n in numbers]]

@@ -17,6 +17,7 @@ from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.server.query.plan.class_binder import MANY_MATCHES
 from tests.apps.gateway.rig import ROOT, gateway
+from tests.client.internal import internal
 
 pytestmark = pytest.mark.slow
 
@@ -52,7 +53,7 @@ def http(node):
 def table(root):
     """The path of a table whose devices have the tags `hall` and `id`."""
     root.execute("CREATE DATABASE root.mixed")
-    root.tag_keys("root.mixed.oven", ["hall", "id"])
+    internal(root).tag_keys("root.mixed.oven", ["hall", "id"])
     yield "root.mixed.oven"
     root.execute("DROP DATABASE root.mixed")
 

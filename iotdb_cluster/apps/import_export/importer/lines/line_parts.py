@@ -18,7 +18,7 @@ from iotdb_cluster.apps.line_protocol.parser import Batch
 from iotdb_cluster.apps.line_protocol.text_parts import first_of_equal_parts
 from iotdb_cluster.apps.line_protocol.values import add_reason
 from iotdb_cluster.apps.line_protocol.writer import LineWriter, Outcome, check_permitted
-from iotdb_cluster.client.session import Session
+from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.client.tables.mixed_rows import MixedRows
 from iotdb_cluster.storage.columns.frames import Mask, ranges
 from iotdb_cluster.storage.columns.shapes import Shapes
@@ -100,7 +100,7 @@ class LinePart:
     def are_rounded(self) -> Mask:
         return np.zeros(len(self.times), np.bool_) if self.cells.is_rounded is None else self.cells.is_rounded
 
-    def write(self, session: Session, on_bad: BadRow) -> Written:
+    def write(self, session: InternalSession, on_bad: BadRow) -> Written:
         """Write these lines as the gateway does.
 
         If the cluster refuses one value of a line, the other values are still stored.
