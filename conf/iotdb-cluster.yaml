@@ -206,8 +206,9 @@ replica_num: 1
 # A file with the cluster_secret, to keep it apart from the settings.
 #cluster_secret_file: ""
 
-# SHOW, COUNT and tag keys leave out the paths on which the user lacks READ_SCHEMA.
-#require_read_schema: false
+# SHOW, COUNT and tag keys leave out the paths on which the user lacks READ_SCHEMA, which the privileges to
+# read and write include. With false, every user sees all names and tags.
+#require_read_schema: true
 
 # Whether the meta port and the data port accept requests from callers without the secret. They can then read,
 # write and change nodes without a password. true, false, or auto: true on loopback, else false.

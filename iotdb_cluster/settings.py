@@ -414,7 +414,9 @@ class Settings:
         "", "A file with the cluster_secret, to keep it apart from the settings."
     )
     require_read_schema: bool = SECURITY.setting(
-        False, "SHOW, COUNT and tag keys leave out the paths on which the user lacks READ_SCHEMA."
+        True,
+        "SHOW, COUNT and tag keys leave out the paths on which the user lacks READ_SCHEMA, which the privileges to "
+        "read and write include. With false, every user sees all names and tags.",
     )
     open_cluster_ports: str = SECURITY.setting(
         "auto",

@@ -139,7 +139,7 @@ def new_cluster_settings(time_zone: str) -> dict[str, Any]:
 
     `init` writes these settings, and the Compose file of docs/containers.md has them as variables.
     """
-    return {"require_read_schema": True, "time_zone": time_zone, "http_time_zone": time_zone}
+    return {"time_zone": time_zone, "http_time_zone": time_zone}
 
 
 def _zone_of_machine() -> str:

@@ -60,6 +60,8 @@ CHECKED_AT_ROOT = frozenset({*_OF_USERS, *_OF_ROLES, "USE_CQ", "USE_PIPE", "MAIN
 
 _IMPLIED = {
     "WRITE_DATA": ("READ_TIMESERIES",),
+    # A result names its series, and tools list the series before they read them.
+    "READ_TIMESERIES": (READ_SCHEMA,),
     # Imports, and the question before a delete, need to see the series that they change.
     "INSERT_TIMESERIES": (READ_SCHEMA,),
     "CREATE_TIMESERIES": (READ_SCHEMA,),

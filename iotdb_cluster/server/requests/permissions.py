@@ -138,15 +138,15 @@ class Permissions:
         places = self.places(privilege)
         return lambda path: any(is_prefix(place, path) for place in places)
 
-    def visible(self, privileges: Sequence[str] = (READ_SCHEMA,)) -> Callable[[str], bool] | None:
+    def visible(self) -> Callable[[str], bool] | None:
         """Return a function that tells whether the user may see a path, or None if the user sees all paths.
 
-        Every user sees all paths unless the setting `require_read_schema` is on, and it is off by default. With it, a
-        path is visible if it lies at, below or above a path on which the user has one of the `privileges`.
+        A path is visible if it lies at, below or above a path on which the user has READ_SCHEMA. If the setting
+        `require_read_schema` is turned off, every user sees all paths.
         """
         if self.is_unlimited or not self._node.context.settings.require_read_schema:
             return None
-        places = {place for each in privileges for place in self._checked_accounts().places(self._user, each)}
+        places = self.places(READ_SCHEMA)
         return lambda path: any(is_prefix(place, path) or is_prefix(path, place) for place in places)
 
     def may_write_in(self, database: str) -> bool:

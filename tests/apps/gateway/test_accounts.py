@@ -26,7 +26,7 @@ HERE, OTHER = "127.0.0.1", "127.0.0.2"
 
 @pytest.fixture(scope="module")
 def node(tmp_path_factory):
-    with one_node(tmp_path_factory.mktemp("accounts"), require_read_schema=True) as started:
+    with one_node(tmp_path_factory.mktemp("accounts")) as started:
         yield started
 
 
@@ -299,7 +299,7 @@ def test_without_read_schema_no_door_shows_a_name(node, http, new_user, database
         assert fleet not in client.report(user.plain.id).json
 
 
-@pytest.mark.parametrize("privilege", ["READ_SCHEMA", "WRITE_DATA", "WRITE_SCHEMA"])
+@pytest.mark.parametrize("privilege", ["READ_SCHEMA", "READ_DATA", "WRITE_DATA", "WRITE_SCHEMA"])
 def test_a_user_sees_the_granted_series_and_the_way_to_them(http, new_user, database, fleet, privilege):
     user = new_user(f"{privilege} ON {fleet}.truck.mine.**")
     assert not any("theirs" in each or "crane" in each for each in seen_schema(http, user, database))
@@ -316,9 +316,9 @@ def test_a_hidden_series_gets_the_response_of_a_missing_one(new_user, fleet):
     assert responses[0] == responses[1]
 
 
-def test_read_data_does_not_include_read_schema(new_user, fleet):
+def test_read_data_includes_read_schema(new_user, fleet):
     user = new_user(f"READ_DATA ON {fleet}.**")
-    assert [] == column(user.own, "SHOW TIMESERIES")
+    assert 3 == len(column(user.own, "SHOW TIMESERIES"))
     assert 1 == len(column(user.own, f"SELECT v FROM {fleet}.truck.mine"))
     assert 200 == code(user.run_2020(f"SELECT v FROM {fleet}.truck.mine").status)
 

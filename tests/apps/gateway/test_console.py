@@ -865,7 +865,7 @@ def test_standard_sql_has_its_tables_beside_the_editor_and_a_chart(
 
 def test_the_administration_page_shows_each_user_what_that_user_may_see(visit: Visit, tmp_path: Path) -> None:
     with (
-        one_node(tmp_path, require_read_schema=True) as node,
+        one_node(tmp_path) as node,
         gateway([node.client_address]) as http,
         Session([node.client_address], dialect="current") as session,
     ):

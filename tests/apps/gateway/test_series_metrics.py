@@ -13,8 +13,8 @@ from iotdb_cluster.apps.gateway import series_metrics
 from iotdb_cluster.client.jobs import JobReporter
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.examples import EXAMPLES
-from tests.apps.gateway.rig import ROOT, Http, gateway
-from tests.nodes.rig import free_ports, one_node, wait_for
+from tests.apps.gateway.rig import ROOT, Http
+from tests.nodes.rig import free_ports, wait_for
 from tests.project.installing import PROJECT
 
 
@@ -117,20 +117,24 @@ def test_it_needs_a_login_and_obeys_grants(http, session, database):
     assert 401 == http.get("/metrics/series", headers={}, path="root.**").status
 
 
-def test_a_readable_series_with_a_hidden_name_is_refused_and_not_left_out(tmp_path):
-    with (
-        one_node(tmp_path, require_read_schema=True) as node,
-        gateway([node.client_address]) as http,
-        Session([node.client_address], dialect="current") as root,
-    ):
-        write(http, "plant", "freezer t=1 1")
-        root.execute("CREATE USER prometheus 'a-password'")
-        root.execute("GRANT READ_DATA ON root.plant.** TO USER prometheus")
-        login = {"Authorization": "Token prometheus:a-password"}
-        answer = http.get("/metrics/series", headers=login, path="root.plant.**")
-        assert (403, True) == (answer.status, b"READ_SCHEMA" in answer.body)
-        root.execute("GRANT READ_SCHEMA ON root.plant.** TO USER prometheus")
-        assert 2 == len(scraped(http, "root.plant.**", login))
+def test_read_data_is_enough_to_scrape_a_series(node, http, database):
+    write(http, database, "freezer t=1 1")
+    with Session([node.client_address], dialect="current") as root:
+        root.execute(f"CREATE USER {database}reader 'a-password'")
+        root.execute(f"GRANT READ_DATA ON root.{database}.** TO USER {database}reader")
+    login = {"Authorization": f"Token {database}reader:a-password"}
+    assert 2 == len(scraped(http, f"root.{database}.**", login))
+
+
+def test_a_series_that_is_deleted_during_the_request_is_left_out(http, database, monkeypatch):
+    listed = series_metrics._labels_by_series
+
+    def list_without_b(session, pattern):
+        return {path: labels for path, labels in listed(session, pattern).items() if not path.endswith(".b")}
+
+    write(http, database, "m a=1,b=2 1")
+    monkeypatch.setattr(series_metrics, "_labels_by_series", list_without_b)
+    assert {"a"} == {measurement for _, measurement in scraped(http, f"root.{database}.**")}
 
 
 def test_a_series_that_is_created_during_the_request_is_in_it(http, database, monkeypatch):

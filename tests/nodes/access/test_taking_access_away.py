@@ -14,7 +14,7 @@ NUMBERS = count()
 
 @pytest.fixture(scope="module")
 def node(tmp_path_factory):
-    with one_node(tmp_path_factory.mktemp("site"), require_read_schema=True) as running:
+    with one_node(tmp_path_factory.mktemp("site")) as running:
         yield running
 
 

@@ -17,7 +17,7 @@ from tests.nodes.rig import one_node
 
 @pytest.fixture(scope="module")
 def node(tmp_path_factory):
-    with one_node(tmp_path_factory.mktemp("corrections"), require_read_schema=True) as started:
+    with one_node(tmp_path_factory.mktemp("corrections")) as started:
         yield started
 
 

@@ -9,7 +9,6 @@ from typing import NamedTuple
 
 import structlog
 
-from iotdb_cluster.cluster.metagroup.privileges import READ_SCHEMA
 from iotdb_cluster.cluster.replication.waiting import Outcome
 from iotdb_cluster.errors import RequestError, SlotMoving, SqlTreeRefused, StatusCode, TypeChanged
 from iotdb_cluster.server.query.answer import Answer, table_answer
@@ -258,7 +257,7 @@ class Statements:
         query = statement.query if isinstance(statement, ExplainQuery) else statement
         hides = rules.hides_unreadable and not permissions.is_unlimited
         # A refusal names a series, so series that the user may not see are left out in every dialect.
-        found = permissions.on_paths(READ_TIMESERIES) if hides else permissions.visible((READ_TIMESERIES, READ_SCHEMA))
+        found = permissions.on_paths(READ_TIMESERIES) if hides else permissions.visible()
         bound = await planner.bound(
             query,
             found,

@@ -10,7 +10,6 @@ from functools import partial
 from itertools import zip_longest
 from typing import Any
 
-from iotdb_cluster.cluster.metagroup.privileges import READ_SCHEMA
 from iotdb_cluster.cluster.replication.waiting import Outcome
 from iotdb_cluster.errors import MalformedInput, RequestError, Unsupported
 from iotdb_cluster.protocol.rpc.dispatch import PartsRefused
@@ -18,7 +17,7 @@ from iotdb_cluster.protocol.wire import structs_v3 as structs
 from iotdb_cluster.server.query.answer import Answer
 from iotdb_cluster.server.query.scan.catalog import CatalogReader
 from iotdb_cluster.server.requests.clients import Clients
-from iotdb_cluster.server.requests.permissions import READ_TIMESERIES, Permissions
+from iotdb_cluster.server.requests.permissions import Permissions
 from iotdb_cluster.server.requests.sessions import Caller, Session
 from iotdb_cluster.server.services.client_calls import ClientCalls, stored
 from iotdb_cluster.server.services.convert import ordinal
@@ -253,7 +252,7 @@ class CurrentClientService(ClientCalls[structs.TSStatus]):
         """
         patterns, context = stored(paths), self._statements.new_context(session)
         found = await CatalogReader(self._node, context).named(patterns)
-        sees = Permissions(self._node, session).visible((READ_TIMESERIES, READ_SCHEMA))
+        sees = Permissions(self._node, session).visible()
         items: list[Item] = []
         for pattern, function in zip_longest(patterns, functions):
             for series in filter(sees, [each.path for each in found[pattern]]):

@@ -9,7 +9,7 @@ from tests.nodes.rig import one_node
 
 @pytest.fixture(scope="package")
 def node(tmp_path_factory):
-    with one_node(tmp_path_factory.mktemp("port"), require_read_schema=True) as started:
+    with one_node(tmp_path_factory.mktemp("port")) as started:
         yield started
 
 
