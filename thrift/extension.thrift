@@ -251,30 +251,6 @@ struct LastPointsRequest {
   6: required i64 deadline_ms
 }
 
-/** Functions over the points of one series that fulfil a filter. */
-struct GatherSeries {
-  1: required string path
-  2: required i32 dataTypeOrdinal
-  3: optional binary filterBytes
-  /** their names in SQL */
-  4: required list<string> functions
-}
-
-/** Functions over series of one data group: over all their points, or over those of each window. */
-struct GatherRequest {
-  1: required cluster.Node header
-  2: required list<GatherSeries> series
-  /** first time, last time, length and step of GROUP BY */
-  3: optional list<i64> windows
-  4: required string consistency
-  5: required i64 deadline_ms
-}
-
-struct GatherAnswer {
-  /** for each series, in order: what its windows hold as `query/gathered.py` packs it */
-  1: required list<binary> gathered
-}
-
 struct RowsSeries {
   1: required string path
   2: required i32 dataTypeOrdinal
@@ -467,7 +443,6 @@ service DataExtension extends cluster.TSDataService {
   NodeReport report()
 
   FindSeriesAnswer findSeries(1: FindSeriesRequest request)
-  GatherAnswer gather(1: GatherRequest request)
   ExtentAnswer extent(1: ExtentRequest request)
   RowsAnswer openRows(1: OpenRowsRequest request)
   RowsAnswer fetchRows(1: FetchRowsRequest request)
@@ -608,8 +583,7 @@ struct CatalogAnswer {
   1: required binary state
   /** client ports, as HOST:PORT */
   2: required list<string> nodes
-  /** before format 5: the index in the meta log that created a database, if known */
-  3: optional map<string, i64> createdAt
+  // Field 3 is retired.
 }
 
 struct OfferAnswer {

@@ -9,9 +9,7 @@ from iotdb_cluster.client.admin.health.checks import find_problems
 from iotdb_cluster.client.admin.health.survey import HealthSurvey
 from iotdb_cluster.client.jobs import JobReporter
 from iotdb_cluster.client.session import Session
-from iotdb_cluster.cluster.metagroup.peers import introductions
-from iotdb_cluster.errors import RequestError, Unsupported
-from iotdb_cluster.types.formats import FORMAT_5
+from iotdb_cluster.errors import RequestError
 from iotdb_cluster.types.status.jobs import JobStatus
 from tests.client.internal import internal
 from tests.nodes.rig import new_nodes, running, wait_for
@@ -110,15 +108,6 @@ def test_a_report_beyond_the_limits_is_refused_with_its_cause(root):
     with pytest.raises(RequestError, match="1 to 128 characters, not 129"):
         internal(root).report_job(JobStatus("mqtt", "n" * 129, 60_000))
     assert [] == listed(root)
-
-
-@pytest.mark.slow
-def test_a_cluster_of_format_5_lists_no_jobs_and_the_reporter_goes_on(tmp_path, monkeypatch):
-    monkeypatch.setattr(introductions, "NEWEST_FORMAT", FORMAT_5)
-    with running(new_nodes(tmp_path, 1)) as (old,), Session([old.client_address]) as session:
-        with pytest.raises(Unsupported, match=r"release 0\.5\.0"):
-            internal(session).report_job(JobStatus("mqtt", "plant", 60_000))
-        assert (False, []) == (JobReporter(internal(session), "mqtt", "plant").report_now(), listed(session))
 
 
 @pytest.mark.slow

@@ -27,7 +27,6 @@ from iotdb_cluster.errors import MalformedInput, OutcomeUnknown, RequestError, S
 from iotdb_cluster.pending import drive
 from iotdb_cluster.protocol.payloads.periods import Detail, PeriodsRequest, decode_message
 from iotdb_cluster.protocol.payloads.records import encode_record
-from iotdb_cluster.server.requests import old_drop
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.topology.moves import GroupSlots
 from iotdb_cluster.types.buckets import Buckets
@@ -193,11 +192,9 @@ class RunningCluster:
 
     def _dropped(self) -> set[str]:
         """Return the databases of `state` that have been dropped since, even if a write has created them again."""
-        catalog = self._calls.call("backupCatalog")
-        now = decode_state(catalog.state)
-        created = old_drop.created_since(self.state, catalog.createdAt or {})
+        now = decode_state(self._calls.call("backupCatalog").state)
         living = {path for path in now.databases if now.generation_of(path) == self.state.generation_of(path)}
-        return set(self.state.databases) - (living - created)
+        return set(self.state.databases) - living
 
     def _retried(self, action: Callable[[], T]) -> T:
         for attempt in range(1, ATTEMPTS):
@@ -233,7 +230,7 @@ class RunningCluster:
         checksums = {period.first: checksum for period, checksum in plan.periods.get(path, ()) if checksum is not None}
         content = content_in(plan.manifest, self.state, path, buckets)
         # A purge follows its DROP. So if the database still lived after the offer was made, the offer has all of it.
-        if path in offer.dropped or (old_drop.may_be_emptied(self.state) and not content.databases):
+        if path in offer.dropped:
             self._doubtful.add(path)
         read = partial(self._read, offer, plan)
         return OfferedPart(

@@ -4,8 +4,6 @@ A new cluster serves no clients until then. A cluster of format 1 may serve them
 own setting `password`. A node that was added without that setting would accept the default password.
 """
 
-from functools import partial
-
 import structlog
 
 from iotdb_cluster.cluster.metagroup.accounts import AccountChange, Change
@@ -46,7 +44,7 @@ class FirstPassword:
         """
         if not self._is_begun:
             self._is_begun = True
-            self._context.submit(partial(self._hash, meta.state.format), is_urgent=True)
+            self._context.submit(self._hash, is_urgent=True)
         # With nothing else on its way, this entry can't replace the password of an ALTER USER.
         if self._secret and meta.raft.last_id == meta.applied:
             user = self._context.settings.username
@@ -55,5 +53,5 @@ class FirstPassword:
             log.info("first_password_entered", user=user)
             meta.step(Propose(ProposalBatch([Proposal((payload,), (None,))]), (payload,)))
 
-    def _hash(self, cluster_format: int) -> None:
-        self._secret = self._context.hasher.new_secret(self._context.settings.password, cluster_format)
+    def _hash(self) -> None:
+        self._secret = self._context.hasher.new_secret(self._context.settings.password)

@@ -7,11 +7,10 @@ A new cluster logs the hash of that password as `Accounts.main_secret`, and SQL 
 from dataclasses import dataclass, replace
 from enum import IntEnum
 
-from iotdb_cluster.cluster.metagroup.privileges import ALL_PRIVILEGES, BACKUP, GRANT_OPTIONS, Grant, place_of, rights_of
+from iotdb_cluster.cluster.metagroup.privileges import ALL_PRIVILEGES, GRANT_OPTIONS, Grant, place_of, rights_of
 from iotdb_cluster.errors import MalformedInput, RequestError
 from iotdb_cluster.protocol.payloads.reader import PayloadReader, blob, each, i32, text
 from iotdb_cluster.types.format_1 import respelled
-from iotdb_cluster.types.formats import Feature
 from iotdb_cluster.types.helpers.passwords import has_parameters, salt_of
 from iotdb_cluster.types.paths import is_prefix
 
@@ -123,16 +122,6 @@ class Accounts:
     @property
     def is_empty(self) -> bool:
         return self == Accounts()
-
-    @property
-    def features(self) -> list[Feature]:
-        """The features that a cluster's format must support before it can store these accounts."""
-        found = []
-        if any(has_parameters(user.secret) for user in self.users) or has_parameters(self.main_secret):
-            found.append(Feature.HASH_PARAMETERS)
-        if any(account.places(BACKUP) for account in (*self.users, *self.roles)):
-            found.append(Feature.BACKUP_PRIVILEGE)
-        return found
 
     def user(self, name: str) -> Account | None:
         return next((user for user in self.users if user.name == name), None)

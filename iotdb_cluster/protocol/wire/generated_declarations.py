@@ -5,7 +5,7 @@
 
 from typing import Any
 
-CHECKSUM = 3849034954
+CHECKSUM = 4158975285
 
 STRUCTS: dict[str, Any] = {
     'Node': ((1, 'ip', 11, True, None), (2, 'metaPort', 8, True, None), (3, 'nodeIdentifier', 8, True, None), (4, 'dataPort', 8, True, None)),
@@ -68,9 +68,6 @@ STRUCTS: dict[str, Any] = {
     'ScanGroupRequest': ((1, 'header', 'Node', True, None), (2, 'database', 11, True, None), (3, 'scan', 'DeviceScan', True, None), (4, 'readable', ('list', 11), False, None), (5, 'max_cells', 8, True, None), (6, 'slots', ('list', 8), True, None), (7, 'slot_count', 8, True, None), (8, 'consistency', 11, True, None), (9, 'deadline_ms', 10, True, None), (10, 'whole_scan', ('binary',), False, None)),
     'ChangedTimesRequest': ((1, 'header', 'Node', True, None), (2, 'database', 11, True, None), (3, 'slots', ('list', 8), True, None), (4, 'slot_count', 8, True, None), (5, 'consistency', 11, True, None), (6, 'deadline_ms', 10, True, None)),
     'LastPointsRequest': ((1, 'header', 'Node', True, None), (2, 'series', ('binary',), True, None), (3, 'first', 10, True, None), (4, 'last', 10, True, None), (5, 'consistency', 11, True, None), (6, 'deadline_ms', 10, True, None)),
-    'GatherSeries': ((1, 'path', 11, True, None), (2, 'dataTypeOrdinal', 8, True, None), (3, 'filterBytes', ('binary',), False, None), (4, 'functions', ('list', 11), True, None)),
-    'GatherRequest': ((1, 'header', 'Node', True, None), (2, 'series', ('list', 'GatherSeries'), True, None), (3, 'windows', ('list', 10), False, None), (4, 'consistency', 11, True, None), (5, 'deadline_ms', 10, True, None)),
-    'GatherAnswer': ((1, 'gathered', ('list', ('binary',)), True, None),),
     'RowsSeries': ((1, 'path', 11, True, None), (2, 'dataTypeOrdinal', 8, True, None)),
     'OpenRowsRequest': ((1, 'header', 'Node', True, None), (2, 'series', ('list', 'RowsSeries'), True, None), (3, 'wanted', 8, True, None), (4, 'condition', ('binary',), False, None), (5, 'limit', 10, False, None), (6, 'max_rows', 8, True, None), (7, 'consistency', 11, True, None), (8, 'deadline_ms', 10, True, None), (9, 'requester', 8, True, None), (10, 'queryId', 10, True, None), (11, 'max_bytes', 10, False, None)),
     'FetchRowsRequest': ((1, 'header', 'Node', True, None), (2, 'reader', 10, True, None), (3, 'max_rows', 8, True, None), (4, 'deadline_ms', 10, True, None)),
@@ -93,7 +90,7 @@ STRUCTS: dict[str, Any] = {
     'SchemaVersionAnswer': ((1, 'status', 'TSStatus', True, None), (2, 'version', 10, False, None), (3, 'ownVersion', 10, False, None)),
     'DevicesAnswer': ((1, 'status', 'TSStatus', True, None), (2, 'devices', ('binary',), False, None)),
     'ScanAnswer': ((1, 'status', 'TSStatus', True, None), (2, 'positions', ('list', 8), False, None), (3, 'page', ('binary',), False, None), (4, 'isFull', 2, False, None), (5, 'ownVersion', 10, False, None)),
-    'CatalogAnswer': ((1, 'state', ('binary',), True, None), (2, 'nodes', ('list', 11), True, None), (3, 'createdAt', ('map', 11, 10), False, None)),
+    'CatalogAnswer': ((1, 'state', ('binary',), True, None), (2, 'nodes', ('list', 11), True, None)),
     'OfferAnswer': ((1, 'node', 8, True, None), (2, 'snapshot', ('binary',), True, None)),
     'JobIncident': ((1, 'text', 11, True, None), (2, 'ageMs', 10, True, None)),
     'JobStatus': ((1, 'kind', 11, True, None), (2, 'name', 11, True, None), (3, 'intervalMs', 10, True, None), (4, 'state', 8, True, None), (5, 'reason', 11, True, None), (6, 'counts', ('map', 11, 10), True, None), (7, 'progress', 10, False, None), (8, 'lastFault', 'JobIncident', False, None), (9, 'lastDrop', 'JobIncident', False, None)),
@@ -214,7 +211,6 @@ SERVICES: dict[str, Any] = {
         'probe': (((1, 'own', 'Links', False, None),), ((0, 'success', 'Links', False, None),)),
         'report': ((), ((0, 'success', 'NodeReport', False, None),)),
         'findSeries': (((1, 'request', 'FindSeriesRequest', False, None),), ((0, 'success', 'FindSeriesAnswer', False, None),)),
-        'gather': (((1, 'request', 'GatherRequest', False, None),), ((0, 'success', 'GatherAnswer', False, None),)),
         'extent': (((1, 'request', 'ExtentRequest', False, None),), ((0, 'success', 'ExtentAnswer', False, None),)),
         'openRows': (((1, 'request', 'OpenRowsRequest', False, None),), ((0, 'success', 'RowsAnswer', False, None),)),
         'fetchRows': (((1, 'request', 'FetchRowsRequest', False, None),), ((0, 'success', 'RowsAnswer', False, None),)),

@@ -22,7 +22,6 @@ class AppendEntryRequest(_Struct):
 class CatalogAnswer(_Struct):
     state: bytes
     nodes: Sequence[str]
-    createdAt: dict[str, int] | None = ...
 
 class ChangedTimesRequest(_Struct):
     header: Node
@@ -113,22 +112,6 @@ class FindSeriesRequest(_Struct):
     slots: Sequence[int] | None = ...
     listing: bytes | None = ...
     slot_count: int | None = ...
-
-class GatherAnswer(_Struct):
-    gathered: Sequence[bytes]
-
-class GatherRequest(_Struct):
-    header: Node
-    series: Sequence[GatherSeries]
-    windows: Sequence[int] | None = ...
-    consistency: str
-    deadline_ms: int
-
-class GatherSeries(_Struct):
-    path: str
-    dataTypeOrdinal: int
-    filterBytes: bytes | None = ...
-    functions: Sequence[str]
 
 class HandOverCondition(_Struct):
     meta_applied: int

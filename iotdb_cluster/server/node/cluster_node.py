@@ -59,7 +59,6 @@ from iotdb_cluster.server.query.refusal_log import RefusalLog
 from iotdb_cluster.server.requests.continuous.guarded_expiry import GuardedExpiries
 from iotdb_cluster.server.requests.continuous.run import ContinuousQueryRun
 from iotdb_cluster.server.requests.node_changes import NodeChanges
-from iotdb_cluster.server.requests.old_drop import CreationIndexes
 from iotdb_cluster.server.requests.writes import Writes
 from iotdb_cluster.server.services.peers.calls import PeerCalls
 from iotdb_cluster.server.services.peers.fragments import RemoteFragments
@@ -114,7 +113,6 @@ class ClusterNode:
             nobody, settings, clock, runtime, self.peers, disk, self, draw, submit, metrics or Metrics(), hasher
         )
         self.cluster = ClusterView()
-        self._creations = CreationIndexes()
         self._refusals = RefusalLog()
         self._overwrites = OverwriteLog()
         self.groups = DataGroups(runtime, store_settings.memtable_limit_bytes)
@@ -204,7 +202,6 @@ class ClusterNode:
             writes,
             self.peers,
             reachability,
-            self._creations,
             self._controllers.disputes,
         )
 
@@ -509,7 +506,6 @@ class ClusterNode:
     # -- following the meta log --------------------------------------------------------------------------------------
 
     def meta_changed(self, before: MetaState, after: MetaState, *, is_news: bool) -> None:
-        self._creations.follow(before, after)
         if not before.is_bootstrapped and after.is_bootstrapped:
             self._identity.set_cluster_id(after.cluster_id)
             log.info("cluster_known", cluster_id=after.cluster_id.hex(), nodes=len(after.nodes))

@@ -119,7 +119,7 @@ class Clients:
 
         Return the errors of refused rows and values, by position in the request.
         """
-        rows = with_exact_texts(rows, session.rules, self.node.cluster.state.format)
+        rows = with_exact_texts(rows, session.rules)
         permitted = permitted_rows(with_likely_times(rows, self.node.precision), Permissions(self.node, session))
         return await self.writes.of(session).insert_rows(permitted, self.node.context.write_deadline())
 

@@ -20,12 +20,9 @@ from iotdb_cluster.cluster.replication.group_client import GroupClient
 from iotdb_cluster.errors import NoLeader, OutcomeUnknown
 from iotdb_cluster.pending import pause
 from iotdb_cluster.protocol.payloads.plans import encode_plan
-from iotdb_cluster.server.requests import old_drop
-from iotdb_cluster.topology.placement import ALL_GROUPS
 from iotdb_cluster.types import paths
 from iotdb_cluster.types.buckets import AUTO_GROUPS
 from iotdb_cluster.types.entries import EntryKind, Payload
-from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.generations import OLD_GENERATION
 from iotdb_cluster.types.identity import META_GROUP
 from iotdb_cluster.types.plans import SetStorageGroupPlan
@@ -62,8 +59,8 @@ class Databases:
 
         async def attempt() -> None:
             state, top = self._state_without_purge(path), ".".join(paths.nodes_of(path)[:2])
-            spread = await self._spread_of_new(path, limit, deadline)
-            is_marked = state.database_error(path) is None and self._would_separate(top)
+            spread = self._spread_of_new(path, limit)
+            is_marked = state.database_error(path) is None and not _has_database(state, top)
             marks = [_tag_keys_plan((top, ()))] if is_marked else []
             await self._to_meta_group([*spread, *marks, encode_plan(SetStorageGroupPlan(path))], deadline)
             if spread:
@@ -81,7 +78,7 @@ class Databases:
         async def attempt() -> None:
             self._state_without_purge(step.path)
             # Only buckets keep a series and a device of the same path apart.
-            for plan in await self._spread_of_new(step.path, limit, deadline, needs_buckets=limit is not None):
+            for plan in self._spread_of_new(step.path, limit, needs_buckets=limit is not None):
                 await self._group_client.one(META_GROUP, plan, deadline)
             await self._group_client.one(META_GROUP, plan_of(Payload(EntryKind.BACKUP, encode_step(step))), deadline)
 
@@ -98,41 +95,24 @@ class Databases:
             raise refusal
         return state
 
-    async def _spread_of_new(
-        self, path: str, limit: int | None, deadline: Deadline, *, needs_buckets: bool = False
-    ) -> list[bytes]:
+    def _spread_of_new(self, path: str, limit: int | None, *, needs_buckets: bool = False) -> list[bytes]:
         """Return the meta log plans, if any, that shard a new database. They must be logged before it is created.
 
         With `needs_buckets`, its devices are divided into hash buckets even if all stay in one data group.
         """
-        state, table = self._cluster.ready_state(), self._cluster.ready_table()
+        table = self._cluster.ready_table()
         is_known = table.slot_map.is_spread(path)
         if limit is None:
-            may_spread = self._spreads and supports(state.format, Feature.SPREAD_DATABASES)
             has_room = is_known or len(table.slot_map.spread) < SPREAD_MAX_COUNT
-            limit = AUTO_GROUPS if may_spread and has_room and len(table.nodes) > table.replica_num else 1
-        if limit == AUTO_GROUPS and not supports(state.format, Feature.AUTO_GROUPS):
-            limit = ALL_GROUPS
+            limit = AUTO_GROUPS if self._spreads and has_room and len(table.nodes) > table.replica_num else 1
         if not (needs_buckets or is_known or limit != 1):
             return []
-        plans = [self._spread_plan(Spread(path, limit, is_for_new=True))]
-        may_meet_leftover = not (is_known or supports(state.format, Feature.DATABASE_GENERATIONS))
-        if may_meet_leftover and await old_drop.has_leftover(self._cluster, self._group_client, path, deadline):
-            # That group takes rows of any device until it adopts the path, and then deletes those of other groups.
-            # So all buckets begin there.
-            plans.insert(0, self._spread_plan(Spread(path, 1, is_for_new=True)))
-        return plans
+        return [_spread_plan(Spread(path, limit, is_for_new=True))]
 
     async def spread(self, path: str, limit: int, deadline: Deadline) -> None:
         """Spread an existing database over at most `limit` data groups. Its points move in the background."""
-        await self._group_client.one(META_GROUP, self._spread_plan(Spread(path, limit, is_for_new=False)), deadline)
+        await self._group_client.one(META_GROUP, _spread_plan(Spread(path, limit, is_for_new=False)), deadline)
         await self._cluster.catch_up(deadline)
-
-    def _spread_plan(self, step: Spread) -> bytes:
-        self._cluster.ready_state().require(
-            Feature.AUTO_GROUPS if step.limit == AUTO_GROUPS else Feature.SPREAD_DATABASES
-        )
-        return plan_of(placement_payload(step))
 
     # -- dropping ----------------------------------------------------------------------------------------------------
 
@@ -140,20 +120,14 @@ class Databases:
         """Drop databases, each by one entry of the meta log. Returns when their data groups have deleted them.
 
         If a database was dropped already but is still being deleted, the call only waits for that. Raises
-        `MetadataRefused` for a path that is not a database. While the cluster's format has no database generations,
-        a drop takes several steps instead of one entry.
+        `MetadataRefused` for a path that is not a database.
         """
         await self._cluster.catch_up(deadline)
         state = self._cluster.ready_state()
         if any(query.watches(path) for query in state.continuous_queries.queries for path in databases):
             await self.record_expiry(deadline)
         dropped = _generations_to_drop(state, databases)
-        if supports(state.format, Feature.DATABASE_GENERATIONS):
-            await self._to_meta_group([each.plan() for each in dropped], deadline)
-        else:
-            for path in databases:
-                await old_drop.drop_in_steps(self._cluster, self._group_client, path, deadline)
-        # The format may have risen during the steps. Then the meta log has recorded purges for them, too.
+        await self._to_meta_group([each.plan() for each in dropped], deadline)
         await self._wait_for_purges(dropped, deadline)
 
     async def _wait_for_purges(self, dropped: Sequence[Dropped], deadline: Deadline) -> None:
@@ -181,13 +155,12 @@ class Databases:
 
         Continuous queries need the record, so that they do not compute windows again from the remaining points.
         Databases whose expiry waits for continuous queries or pipes are left out, because their expiry is recorded
-        separately. Nothing is recorded while the cluster's format does not support continuous queries.
+        separately.
         """
         state = self._cluster.ready_state()
-        if state.ttls and supports(state.format, Feature.CONTINUOUS_QUERIES):
+        if state.ttls:
             expired = expiry_of(state, await guarded_time_ns(self._context, self._cluster))
-            if supports(state.format, Feature.WAITING_EXPIRY):
-                expired = _of_unguarded_databases(state, expired)
+            expired = _of_unguarded_databases(state, expired)
             await self._group_client.one(
                 META_GROUP, continuous_query_plan(RulesAdded(expired=tuple(expired.items()))), deadline
             )
@@ -199,16 +172,8 @@ class Databases:
 
         That is False for a database from a release in which all retention policies shared their series.
         """
-        return self._cluster.ready_state().tag_keys.has(database, 0) or self._would_separate(database)
-
-    def _would_separate(self, database: str) -> bool:
-        """Tell whether the database is new, and would get separate series for each InfluxDB retention policy.
-
-        It would not while the cluster has format 2, because a node of that format may still write the points of all
-        retention policies to the same series.
-        """
         state = self._cluster.ready_state()
-        return supports(state.format, Feature.PLANS_WITH_FORMAT) and not _has_database(state, database)
+        return state.tag_keys.has(database, 0) or not _has_database(state, database)
 
     async def claim_tag_keys(self, claims: Sequence[PathKeys], deadline: Deadline) -> None:
         """Register a list of tag keys for each path, unless the path already has a list of that length.
@@ -242,18 +207,19 @@ class Databases:
         A path that already has a list of the same length keeps it. Afterwards, this node knows which keys each path
         has.
         """
-        if supports(self._cluster.ready_state().format, Feature.TAG_KEY_CHANGES):
-            plans = [plan_of(TagKeyChanges.of(claimed=some).payload()) for some in _in_entries(claims)]
-        else:
-            plans = list(map(_tag_keys_plan, claims))
+        plans = [plan_of(TagKeyChanges.of(claimed=some).payload()) for some in _in_entries(claims)]
         await self._to_meta_group(plans, deadline)
         await self._cluster.catch_up(deadline)
 
     async def free_tag_keys(self, entries: Sequence[PathKeys], deadline: Deadline) -> None:
-        """Remove these lists of tag keys from their paths, through the meta log. It needs `Feature.TAG_KEY_CHANGES`."""
+        """Remove these lists of tag keys from their paths, through the meta log."""
         await self._to_meta_group(
             [plan_of(TagKeyChanges.of(freed=some).payload()) for some in _in_entries(entries)], deadline
         )
+
+
+def _spread_plan(step: Spread) -> bytes:
+    return plan_of(placement_payload(step))
 
 
 def _in_entries(entries: Sequence[PathKeys]) -> list[Sequence[PathKeys]]:

@@ -15,7 +15,6 @@ from iotdb_cluster.sql.names import quoted
 from iotdb_cluster.sql.statements import DropJob
 from iotdb_cluster.types.dates.datetimes import time_text
 from iotdb_cluster.types.dates.time_zones import zone_of
-from iotdb_cluster.types.formats import Feature
 from iotdb_cluster.types.identity import META_GROUP
 from iotdb_cluster.types.paths import ROOT
 from iotdb_cluster.types.schema import DataType
@@ -33,7 +32,6 @@ async def record_report(node: NodeParts, session: Session, status: JobStatus) ->
 
     A login is enough, because a job that lacks a privilege must be able to say so.
     """
-    node.cluster.ready_state().require(Feature.JOBS)
     status = status.with_safe_texts()
     status.check()
     report = JobReported(session.user, session.login.identity, node.agreed_time_ns() // 1_000_000, status)

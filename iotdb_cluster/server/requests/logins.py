@@ -24,7 +24,7 @@ from iotdb_cluster.pending import pause
 from iotdb_cluster.server.requests.sessions import Login
 from iotdb_cluster.types.entries import EntryKind, Payload
 from iotdb_cluster.types.helpers.bounded_cache import BoundedCache
-from iotdb_cluster.types.helpers.passwords import Cost, cost_of, matches_secret
+from iotdb_cluster.types.helpers.passwords import cost_of, matches_secret
 from iotdb_cluster.types.identity import META_GROUP
 
 log = structlog.get_logger()
@@ -177,7 +177,7 @@ class Logins:
         with address.turn, self._hashes:
             # After a start, many clients send the same login at once. Only the first needs the hash.
             if (is_right := self._remembered(digest)) is None:
-                is_right = matches_secret(password, secret, self._cost())
+                is_right = matches_secret(password, secret, self._context.hasher.cost)
                 (self._right if is_right else self._wrong).put(digest, True)
         return is_right
 
@@ -193,16 +193,13 @@ class Logins:
             return True
         return False if self._wrong.get(digest) else None
 
-    def _cost(self) -> Cost | None:
-        return self._context.hasher.cost_in(self._cluster.state.format)
-
     async def _renew_weak_hash(self, name: str, password: str, secret: str) -> None:
         """Try to replace a user's stored password hash if it is weaker than new ones.
 
         This happens at a login, because only then is the plain password known.
         """
-        context, cost = self._context, self._cost()
-        if cost is None or not secret or cost_of(secret).work >= cost.work:
+        context = self._context
+        if not secret or cost_of(secret).work >= context.hasher.cost.work:
             return
         now_ms = context.clock.now_ms()
         # The login does not queue for this hash. A later login tries again.
@@ -210,7 +207,7 @@ class Logins:
             return
         try:
             self._renew_at_ms.put(secret, now_ms + RENEWAL_RETRY_MS)
-            renewed = context.hasher.new_secret(password, self._cluster.state.format)
+            renewed = context.hasher.new_secret(password)
         finally:
             self._hashes.release()
         self._right.put(self._digest(name, renewed, password), True)

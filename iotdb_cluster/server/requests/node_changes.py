@@ -33,7 +33,6 @@ from iotdb_cluster.topology.roster import Roster
 from iotdb_cluster.topology.table import PartitionTable
 from iotdb_cluster.topology.zones import Place, best_range, is_best_place
 from iotdb_cluster.types.entries import Payload
-from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import META_GROUP, Node, NodeId
 from iotdb_cluster.types.introduction import Introduction
 from iotdb_cluster.types.zones import zone_of
@@ -97,7 +96,7 @@ class NodeChanges:
                 try:
                     if payload is None or (peer.removes_replaced and not is_current):
                         # This node may be behind. Another one may have entered the identifier already. And an old
-                        # format or an old roster would let a successor join as a plain voter.
+                        # roster would let a successor join as a plain voter.
                         await self._cluster.catch_up(deadline)
                         is_current = True
                         continue
@@ -274,7 +273,7 @@ def _addition(state: MetaState, new: Introduction) -> Payload | None:
     failure zones.
     """
     roster, node = state.roster, new.node
-    if roster is None or not supports(state.format, Feature.ZONES):
+    if roster is None:
         return add_node_payload(node)
     arrival = _arrival(state, roster, new)
     ring, place = state.zones.planned_ring(roster, arrival.replaced), Place(node.identifier, zone_of(new.zone, node.ip))
@@ -283,10 +282,9 @@ def _addition(state: MetaState, new: Introduction) -> Payload | None:
 
 
 def _arrival(state: MetaState, roster: Roster, new: Introduction) -> Arrival:
-    arrival = arrival_of(new, roster, state.successions if supports(state.format, Feature.TAKEOVERS) else None)
+    arrival = arrival_of(new, roster, state.successions)
     # A node with `--auto` names no predecessor. It only replaces the members at its address.
-    is_ordered = arrival.takes_over and new.replaces is not None
-    return arrival._replace(is_ordered=is_ordered and supports(state.format, Feature.ORDERED_REPLACEMENTS))
+    return arrival._replace(is_ordered=arrival.takes_over and new.replaces is not None)
 
 
 def _candidates(roster: Roster, meta_address: tuple[str, int], identifier: NodeId) -> list[Node]:

@@ -12,7 +12,6 @@ from iotdb_cluster.server.query.refusal_log import Writer
 from iotdb_cluster.server.query.show.server import ALIVE_TIMEOUT_MS
 from iotdb_cluster.server.requests.permissions import MAINTAIN, READ_TIMESERIES, Permissions
 from iotdb_cluster.server.requests.sessions import Session
-from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import Node, address_text
 from iotdb_cluster.types.paths import ROOT
 from iotdb_cluster.types.schema import DataType
@@ -66,13 +65,10 @@ async def show_refused_writes(node: NodeParts, session: Session) -> Answer:
     """
     writer = None if _sees_all(Permissions(node, session)) else _writer_of(session)
     state = node.cluster.ready_state()
-    may_ask_others = supports(state.format, Feature.REFUSED_WRITES)
 
     async def ask(member: Node) -> Sequence[RefusedWrite] | None:
         if member.identifier == node.context.me.identifier:
             return node.refusals.entries(writer)
-        if not may_ask_others:
-            return None
         try:
             return await node.calls.refused_writes(member, writer, ALIVE_TIMEOUT_MS)
         except RequestError:
@@ -90,8 +86,7 @@ async def show_refused_writes(node: NodeParts, session: Session) -> Answer:
     missing = ", ".join(address_text(member.meta_address) for member, entries in responses if entries is None)
     if not missing:
         return answer
-    reason = "no response came" if may_ask_others else "not all nodes are upgraded yet"
-    return replace(answer, warnings=[f"the refused writes of {missing} are missing, because {reason}"])
+    return replace(answer, warnings=[f"the refused writes of {missing} are missing, because no response came"])
 
 
 def _writer_of(session: Session) -> Writer:

@@ -27,7 +27,7 @@ class RegionPlan(NamedTuple):
     and `slots` to these hash slots.
 
     `generation` tells the database from earlier ones with the same path. It is None for a path that the meta log does
-    not know as a database, and in the steps of a DROP before format 5, which has no generations.
+    not know as a database.
     """
 
     database: str

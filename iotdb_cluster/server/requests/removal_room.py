@@ -9,7 +9,6 @@ from iotdb_cluster.errors import ChangeRunning, DiskNearlyFull, RequestError
 from iotdb_cluster.topology.removal_room import bytes_needed
 from iotdb_cluster.topology.roster import Roster
 from iotdb_cluster.types.disk_floors import DiskFloors
-from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.identity import Node, address_text
 
@@ -54,8 +53,7 @@ def _missing_mb(
     A node that has not reported its free space lately is left out, and so is one that would get less than 1 MB or has
     room for `CERTAIN_SHARE` of the estimated size. All are assumed to have this node's disk reserve.
     """
-    has_links = supports(state.format, Feature.OWN_INSTALLS)
-    needed = bytes_needed(roster, state.placement, state.moves, removed.identifier, has_links=has_links)
+    needed = bytes_needed(roster, state.placement, state.moves, removed.identifier, has_links=True)
     spare = reachability.spare_bytes(needed, context.clock.now_ms())
     floors = DiskFloors.of_mb(context.settings.disk_reserve_mb)
     missing = {}

@@ -13,7 +13,6 @@ from iotdb_cluster.protocol.payloads.plans import encode_plan
 from iotdb_cluster.server.requests.continuous.guarded_expiry import GuardedExpiries
 from iotdb_cluster.server.requests.databases import Databases
 from iotdb_cluster.server.requests.regions import send_expiry
-from iotdb_cluster.types.formats import Feature
 from iotdb_cluster.types.identity import META_GROUP
 from iotdb_cluster.types.paths import ROOT
 from iotdb_cluster.types.patterns import BELOW
@@ -40,8 +39,6 @@ class TtlChanges:
         before, above = self._cluster.ready_state(), path.removesuffix(BELOW)
         if above in before.databases:
             path = above
-        elif path != above or before.database_of(path):
-            before.require(Feature.DEVICE_TTLS)
         after = before.with_ttl(path, ttl_ms)
         if ttl_ms is None and path not in before.databases and after.ttls == before.ttls:
             # Below the root, the user may expect this to lift the TTL of a rule above the path. It would not.

@@ -24,7 +24,6 @@ from iotdb_cluster.storage.columns.device_pages import DevicePage
 from iotdb_cluster.storage.columns.widening import are_rounded
 from iotdb_cluster.types.devices import DeviceScan, MeasurementTest, RowChoice
 from iotdb_cluster.types.filters import CompareOp
-from iotdb_cluster.types.formats import Feature
 from iotdb_cluster.types.paths import series_path, split_series
 from iotdb_cluster.types.plans import WidenPlan, WidenStep
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
@@ -75,7 +74,6 @@ class Widening:
         then.
         """
         await self._node.cluster.catch_up(self._node.context.write_deadline())
-        self._node.cluster.ready_state().require(Feature.WIDENED_SERIES)
         try:
             await self._send(self._watched, WidenStep.WATCH)
             rounded = await self._rounded_points()

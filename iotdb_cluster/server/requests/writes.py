@@ -45,7 +45,7 @@ Target = str | NamedSeries
 """The series that a delete concerns.
 
 A string is a pattern of the 2020 interface, which also matches all series below it. `NamedSeries` has the pattern as
-the statement wrote it, and needs the cluster's format 9.
+the statement wrote it.
 """
 
 Series = Container[str]

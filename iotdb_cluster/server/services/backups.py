@@ -35,7 +35,6 @@ from iotdb_cluster.errors import (
     MetadataRefused,
     NoLeader,
     RequestError,
-    Unsupported,
 )
 from iotdb_cluster.protocol.payloads.disputes import Action, DisputeRequest, RelayedResponse
 from iotdb_cluster.protocol.payloads.periods import decode_message
@@ -53,7 +52,6 @@ from iotdb_cluster.server.requests.statements.continuous_queries import add_quer
 from iotdb_cluster.server.services.peers.raft import READ_FILE_MAX_BYTES, ClusterPorts
 from iotdb_cluster.types import paths
 from iotdb_cluster.types.entries import EntryKind, Payload
-from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import META_GROUP, GroupId, LogIndex, Node, NodeId, address_text
 from iotdb_cluster.types.plans import CreateSeriesPlan, PlanKind
 
@@ -88,15 +86,13 @@ class BackupService:
         """
         cluster, deadline = self._node.cluster, self._admitted(session)
         await cluster.catch_up(deadline)
-        # Between two turns, the indexes belong to the state.
-        both = self._context.runtime.run_in_turn(lambda: (cluster.ready_state(), dict(self._parts.creations.by_path)))
-        state, created_at = await both.within(deadline)
+        state = cluster.ready_state()
         if not Permissions(self._node, session).is_unlimited:
             # With this hash, the user could guess the main account's password offline. No restore needs it.
             state = replace(state, accounts=replace(state.accounts, main_secret=""))
         ports = [(node.ip, self._context.address_book.client_port_of(node.identifier)) for node in state.nodes]
         nodes = [address_text((ip, port)) for ip, port in ports if port is not None]
-        return structs.CatalogAnswer(state=encode_state(state), nodes=nodes, createdAt=created_at)
+        return structs.CatalogAnswer(state=encode_state(state), nodes=nodes)
 
     async def offer(
         self,
@@ -181,7 +177,6 @@ class BackupService:
         """
         asked = decode_message(DisputeRequest, request)
         deadline = self._admitted(session, restores=asked.action in (Action.COMPARE, Action.TAKE))
-        self._node.cluster.ready_state().require(Feature.DISPUTE_VERDICTS)
         action = _AUDITED_ACTIONS.get(asked.action)
         details = f"{asked} at node {identifier}"
         try:
@@ -236,32 +231,20 @@ class BackupService:
             await self._node.group_client.retry_while_moving(report, deadline)
 
     async def _enter(self, step: _Step, limit: int | None, deadline: Deadline) -> None:
-        state = self._node.cluster.ready_state()
-        if not supports(state.format, Feature.BACKUP_ENTRIES):
-            if isinstance(step, BackupMade):
-                return  # a backup works during an upgrade, but its age cannot be recorded yet
-            raise Unsupported("a node still runs an earlier release: finish the upgrade first ('iotdb-cluster status')")
         if isinstance(step, IncompleteRangesChanged):
-            state.require(Feature.INCOMPLETE_RANGES)
             await self._report_before(step, deadline)
             await self._node.group_client.one(META_GROUP, continuous_query_plan(step), deadline)
             return
         if isinstance(step, RulesAdded):
-            if step.queries or step.ttls or supports(state.format, Feature.CONTINUOUS_QUERIES):
-                state.require(Feature.CONTINUOUS_QUERIES if step.queries else Feature.DEVICE_TTLS)
-                for query in step.queries:
-                    if state.continuous_queries.find(query.name) is None:
-                        await add_query(self._node, query, deadline)
-                await self._node.group_client.one(
-                    META_GROUP, continuous_query_plan(step._replace(queries=())), deadline
-                )
+            known = self._node.cluster.ready_state().continuous_queries
+            for query in step.queries:
+                if known.find(query.name) is None:
+                    await add_query(self._node, query, deadline)
+            await self._node.group_client.one(META_GROUP, continuous_query_plan(step._replace(queries=())), deadline)
             return
         if isinstance(step, BackupMade):
             # The age is measured by the clocks of the nodes.
             step = BackupMade(self._context.clock.wall_ns() // 1_000_000)
-        if isinstance(step, AccountsRestored):
-            for feature in step.accounts.features:
-                state.require(feature)
         if isinstance(step, RestoreBegun):
             paths.check_database(step.path)
             await self._parts.writes.databases.begin_restore(step, limit, deadline)
@@ -298,14 +281,13 @@ class BackupService:
     ) -> list[str]:
         """Create a database and its series for the merge of a backup, as far as they are missing.
 
-        A dry run only checks the request, the user and the cluster's format.
+        A dry run only checks the request and the user.
 
         `limit` is the most data groups for a new database. Series whose path is taken are left out. Returns the paths
         of the series that are created without their alias, because another series has that name.
         """
         deadline = self._admitted(session, restores=True)
         await self._node.cluster.catch_up(deadline)
-        self._node.cluster.ready_state().require(Feature.DEVICE_SCANS)
         paths.check_database(database)
         if any(target_of(plan) != (PlanKind.CREATE_SERIES, database) for plan in plans):
             raise MalformedInput("a merge creates series of its database")

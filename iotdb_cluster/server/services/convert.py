@@ -245,22 +245,16 @@ def heartbeat_response(given: HeartbeatAnswer, me: Node, header: structs.Node | 
     )
 
 
-def refused_rows(plan: int, refused: Mapping[int, RequestError], *, names_kinds: bool) -> list[structs.RefusedRows]:
+def refused_rows(plan: int, refused: Mapping[int, RequestError]) -> list[structs.RefusedRows]:
     """Convert the errors of refused rows, given by row position, to one `RefusedRows` struct for each error.
 
-    `plan` is the position of the rows' plan in its request. With `names_kinds`, each struct also names the class of its
-    error.
+    `plan` is the position of the rows' plan in its request.
     """
     rows: dict[RequestError, list[int]] = {}
     for row, error in refused.items():
         rows.setdefault(error, []).append(row)
     return [
-        structs.RefusedRows(
-            plan=plan,
-            status=status_of(each),
-            rows=encode_positions(rows[each]),
-            error_kind=each.kind if names_kinds else None,
-        )
+        structs.RefusedRows(plan=plan, status=status_of(each), rows=encode_positions(rows[each]), error_kind=each.kind)
         for each in rows
     ]
 

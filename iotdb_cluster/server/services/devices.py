@@ -1,4 +1,4 @@
-"""Handles the client calls that list and scan many devices. They are our extension of the interface, since format 5."""
+"""Handles the client calls that list and scan many devices. They are our extension of the interface."""
 
 from iotdb_cluster.protocol.payloads.device_scans import decode_scan
 from iotdb_cluster.protocol.payloads.devices import encode_devices, encode_page
@@ -13,7 +13,6 @@ from iotdb_cluster.server.requests.permissions import READ_TIMESERIES, Permissio
 from iotdb_cluster.server.requests.sessions import Session
 from iotdb_cluster.server.services.convert import ordinal, status
 from iotdb_cluster.types.devices import DeviceScan, RowChoice
-from iotdb_cluster.types.formats import Feature
 from iotdb_cluster.types.paths import stored_nodes, stored_path
 
 
@@ -50,7 +49,7 @@ class DeviceService:
 
     async def _scan(self, scan: DeviceScan, session: Session) -> structs.ScanAnswer:
         check_scan(scan)
-        finder, grants = await self._begin(session, Feature.SCAN_CLAUSES if scan.has_clauses else Feature.DEVICE_SCANS)
+        finder, grants = await self._begin(session)
         scanned = await scan_devices(finder, scan, grants)
         return structs.ScanAnswer(
             status=status(),
@@ -60,14 +59,12 @@ class DeviceService:
             ownVersion=await version_after_page(finder, scan.devices[0], grants),
         )
 
-    async def _begin(
-        self, session: Session, feature: Feature = Feature.DEVICE_SCANS
-    ) -> tuple[RouteFinder, ReadGrants | None]:
+    async def _begin(self, session: Session) -> tuple[RouteFinder, ReadGrants | None]:
         context = self._statements.new_context(session)
         context.is_abandoned = session.is_abandoned
         context.take_turns(self._node.context.admission, session.user)
         finder = RouteFinder(self._node, context)
-        (await finder.sync_meta()).require(feature)
+        await finder.sync_meta()
         permissions = Permissions(self._node, session)
         return finder, None if permissions.is_unlimited else ReadGrants(permissions.places(READ_TIMESERIES))
 

@@ -1,6 +1,6 @@
 """Converts the status report of a job, such as an MQTT subscriber, from its Thrift struct.
 
-The call `reportJob` is our extension of the client interface, since the cluster's format 6.
+The call `reportJob` is our extension of the client interface.
 """
 
 from iotdb_cluster.protocol.wire import structs

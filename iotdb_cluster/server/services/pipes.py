@@ -1,6 +1,6 @@
 """Handles the client calls with which the sender of a pipe replicates a database from one cluster to another.
 
-They are our extension of the client interface, since the cluster's format 6.
+They are our extension of the client interface.
 """
 
 from iotdb_cluster.cluster.metagroup.derived.pipe import PipeView

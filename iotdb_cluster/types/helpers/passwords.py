@@ -10,8 +10,6 @@ import re
 from collections.abc import Callable
 from typing import NamedTuple
 
-from iotdb_cluster.types.formats import Feature, supports
-
 SALT_BYTES = 16
 
 
@@ -54,16 +52,9 @@ class Hasher(NamedTuple):
     cost: Cost
     random_bytes: Callable[[int], bytes]
 
-    def cost_in(self, format_number: int) -> Cost | None:
-        """Return the cost of new hashes in a cluster of this format.
-
-        None stands for the stored form without parameters.
-        """
-        return self.cost if supports(format_number, Feature.HASH_PARAMETERS) else None
-
-    def new_secret(self, password: str, format_number: int) -> str:
-        """Hash a password with a new salt, in a form that all nodes of a cluster of this format can read."""
-        return hashed(password, self.random_bytes(SALT_BYTES), self.cost_in(format_number))
+    def new_secret(self, password: str) -> str:
+        """Hash a password with a new salt."""
+        return hashed(password, self.random_bytes(SALT_BYTES), self.cost)
 
 
 def hashed(password: str, salt: bytes, cost: Cost | None = None) -> str:

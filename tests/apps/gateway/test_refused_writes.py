@@ -8,7 +8,6 @@ from iotdb_cluster.client.admin.status import ask_cluster
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.server.query.refusal_log import FAILED_LOGINS_MAX_COUNT, RefusalLog, Writer
-from iotdb_cluster.server.requests import refusals
 from iotdb_cluster.types.schema import DataType
 from tests.apps.gateway.rig import Http, gateway
 from tests.nodes.current_client import IDL, current_session, packed_value
@@ -73,7 +72,7 @@ def test_a_collector_is_listed_with_its_own_address(node: RunningNode, session: 
 
 
 @pytest.mark.slow
-def test_users_see_their_own_writes_on_all_nodes(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_users_see_their_own_writes_on_all_nodes(tmp_path: Path) -> None:
     with running(new_nodes(tmp_path, 3)) as nodes, Session([nodes[0].client_address], dialect="current") as root:
 
         def log_in(user: str, at: int) -> Session:
@@ -89,10 +88,6 @@ def test_users_see_their_own_writes_on_all_nodes(tmp_path: Path, monkeypatch: py
                 session.insert_row("root.plant.d", 1, ["s"], [1.5])
         wait_for(lambda: len(listed(root, "root.plant.d.s")) == 2, "all nodes are asked")
         assert (["anna"], ["bert"]) == (seen_by("anna"), seen_by("bert"))
-        with monkeypatch.context() as before_format_5:
-            before_format_5.setattr(refusals, "supports", lambda *_: False)
-            assert ["anna"] == [row[0] for row in listed(root)]
-            assert "not all nodes are upgraded" in (root.warning or "")
         root.execute("GRANT MAINTAIN ON root.** TO USER anna")
         assert ["anna"] == seen_by("anna")
         root.execute("GRANT READ_DATA ON root.** TO USER anna")

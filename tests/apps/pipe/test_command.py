@@ -18,9 +18,7 @@ from iotdb_cluster.client.admin.health.checks import find_problems
 from iotdb_cluster.client.admin.health.survey import HealthSurvey
 from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.cluster.metagroup.derived.pipe import PipeOptions
-from iotdb_cluster.cluster.metagroup.peers import introductions
 from iotdb_cluster.demo.link import Link
-from iotdb_cluster.types.formats import FORMAT_5
 from tests.apps.backup.conftest import command
 from tests.apps.gateway.rig import gateway, metrics
 from tests.apps.pipe.rig import EIGHT, SOURCE, TARGET, Command, pipe_line, sending, site
@@ -189,20 +187,6 @@ class TestOnNodes:
             assert "at 2026-03-01T08:00:00.000000001+00:00" in run(edge, centre, "--verify --deletes", 1)
             run(edge, centre, "--once --deletes", 0)
             assert {("press.bar", first + 1): 1.5} == centre.content()
-
-    @pytest.mark.parametrize("old", ["edge", "centre"])
-    def test_a_cluster_of_format_5_is_named(self, old, run, tmp_path, monkeypatch):
-        databases = {"edge": SOURCE, "centre": TARGET}
-        (new,) = databases.keys() - {old}
-        with site(tmp_path / new, databases[new]) as newer:
-            newer.put("press.bar", [7])
-            wait_for(lambda: newer.report().cluster_format > FORMAT_5, "the format is raised")
-            monkeypatch.setattr(introductions, "NEWEST_FORMAT", FORMAT_5)
-            with site(tmp_path / old, databases[old]) as older:
-                older.put("press.bar", [7])
-                sides = (older, newer) if old == "edge" else (newer, older)
-                said = run(*sides, "--once", 1)
-        assert (True, True) == (f"at the {old}: " in said, "release 0.5.0" in said), said
 
     def test_the_centre_has_the_same_tables_in_standard_sql(self, edge, centre, run):
         lines = (

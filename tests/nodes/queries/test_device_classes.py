@@ -173,8 +173,8 @@ def test_samples_give_the_answer_of_all_series(trio, new_name, seed, monkeypatch
             with monkeypatch.context() as patch:
                 patch.setattr(planner, "device_scopes", lambda *arguments: None)
                 patch.setattr(source_choice, "MANY_SERIES", 1_000)
-                patch.setattr(source_choice, "can_scan", lambda node: False)
-                patch.setattr(aggregate_planner, "can_scan", lambda node: False)
+                patch.setattr(source_choice, "can_scan_aggregates", lambda *arguments, **options: False)
+                patch.setattr(aggregate_planner, "has_many_series", lambda count: False)
                 expected = outcome(session, statement)
             assert expected == in_batches, (sessions.index(session), statement)
             monkeypatch.setattr(ClassBinder, "bound", noting_samples)

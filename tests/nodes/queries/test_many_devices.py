@@ -1,7 +1,6 @@
 """Lists and scans of many devices, and the statements that read by device and column, at every node of a cluster."""
 
 from contextlib import ExitStack
-from dataclasses import replace
 from random import Random
 from unittest.mock import AsyncMock
 
@@ -10,15 +9,13 @@ import pytest
 
 from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.client.session import Session
-from iotdb_cluster.cluster.metagroup.state import MetaState
-from iotdb_cluster.errors import RequestError, SlotMoving, Unsupported, ValueRefused
+from iotdb_cluster.errors import RequestError, SlotMoving, ValueRefused
 from iotdb_cluster.server.query.plan import planner
 from iotdb_cluster.server.query.plan.class_binder import ClassBinder
 from iotdb_cluster.server.query.scan import devices as device_scans
-from iotdb_cluster.server.query.scan import listings, series_runs, sources, whole_devices
+from iotdb_cluster.server.query.scan import series_runs, whole_devices
 from iotdb_cluster.storage.columns import scan_progress
-from iotdb_cluster.types.devices import DeviceKind, DeviceScan, MeasurementTest, RowChoice, RowLimit
-from iotdb_cluster.types.formats import FORMAT_4, FORMAT_6
+from iotdb_cluster.types.devices import DeviceKind, DeviceScan, MeasurementTest, RowChoice
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.schema import DataType, LogicalType
 from tests.client.internal import internal
@@ -175,14 +172,6 @@ def test_bad_requests_are_refused(sessions):
         list(sessions[0].scan(["root.a.*"]))
 
 
-def test_scans_are_refused_before_format_5(sessions, monkeypatch):
-    require = MetaState.require
-    monkeypatch.setattr(MetaState, "require", lambda state, feature: require(replace(state, format=FORMAT_4), feature))
-    for call in (sessions[0].devices, sessions[0].schema_version, lambda: list(sessions[0].scan(["root.a.d"]))):
-        with pytest.raises(RequestError, match="finish the upgrade"):
-            call()
-
-
 def answers(trio, statements):
     """In both dialects. The two nodes have different groups."""
     found = []
@@ -235,9 +224,6 @@ def test_select_last_has_the_same_rows_by_column(trio, fleet, monkeypatch):
     assert expected == last_rows()
     monkeypatch.setattr(series_runs, "FEW_SERIES", 5)
     monkeypatch.setattr(series_runs, "BATCH_SERIES", 25)
-    assert expected == last_rows()
-    for module in (listings, sources):
-        monkeypatch.setattr(module, "supports", lambda _, feature: feature.first_format <= FORMAT_4)
     assert expected == last_rows()
 
 
@@ -331,13 +317,3 @@ def test_clauses_see_only_readable_series(trio, sessions, fleet):
     with InternalSession([trio[1].client_address], "counter", "counter-secret") as user:
         check_random_scans(user, paths, cells, Random(0))
         assert [] == list(user.query_devices(by_other_series))
-
-
-def test_clauses_are_refused_before_format_7_but_plain_rows_are_not(trio, fleet, monkeypatch):
-    require = MetaState.require
-    monkeypatch.setattr(MetaState, "require", lambda state, feature: require(replace(state, format=FORMAT_6), feature))
-    scan = DeviceScan(sorted({device for device, _ in fleet}), None, 0, 99, RowChoice.ALL)
-    with InternalSession([trio[0].client_address]) as session:
-        assert fleet == cells_in(session.query_devices(scan))
-        with pytest.raises(Unsupported, match="finish the upgrade"):
-            next(session.query_devices(replace(scan, limit=RowLimit(1, is_newest=True))))

@@ -6,16 +6,13 @@ import pytest
 
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import NoLeader
-from iotdb_cluster.protocol.payloads.filters import encode_filter
 from iotdb_cluster.server.query.aggregate import source_choice
 from iotdb_cluster.server.query.fragments import service
 from iotdb_cluster.server.services.peers.fragments import RemoteFragments
 from iotdb_cluster.types.devices import DeviceKind
-from iotdb_cluster.types.filters import Compare, CompareOp, FilterKind, Scalar, ValueClass
-from iotdb_cluster.types.formats import Feature
 from iotdb_cluster.types.schema import DataType
 from tests.nodes.asking import ask, at_every_node
-from tests.nodes.rig import IDL, code, logged_in, refused, spread_names, stock, stranger, struct_of
+from tests.nodes.rig import code, logged_in, spread_names
 
 FUNCTIONS = ("count", "sum", "avg", "min_time", "max_time", "min_value", "max_value", "first_value", "last_value")
 TEXTS = ("a", "b\0", "", "é")
@@ -60,9 +57,9 @@ def statements(devices):
 
 @pytest.fixture(scope="module")
 def by_points(trio, devices):
-    """The answers when all points are pulled, as during an upgrade from a release without aggregates in scans."""
+    """The answers when all points are pulled, as for a condition that no scan can test."""
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(source_choice, "can_scan", lambda node: False)
+        patch.setattr(source_choice, "can_scan_aggregates", lambda *arguments, **options: False)
         return at_every_node(trio, statements(devices))
 
 
@@ -104,49 +101,7 @@ def test_a_query_fails_if_no_member_answers(trio, devices, monkeypatch):
             assert [] == found.rows
 
 
-# -- the call itself -------------------------------------------------------------------------------------------------
-
-
-def gather(node, *series, header=None, windows=None, consistency="strong"):
-    request = IDL.GatherRequest(
-        header=header or node.node, series=list(series), windows=windows, consistency=consistency, deadline_ms=5_000
-    )
-    with stock("DataExtension", node.data_address) as client:
-        return client.gather(request)
-
-
-def of(path, data_type=DataType.INT64, functions=("count",), condition=None):
-    return IDL.GatherSeries(path=path, dataTypeOrdinal=int(data_type), functions=list(functions), filterBytes=condition)
-
-
-def test_invalid_requests_are_refused(node, session, database):
-    assert 200 == code(session.insert(f"{database}.d", 1, s="1"))
-    over_text = encode_filter(Compare(CompareOp.EQ, FilterKind.VALUE, Scalar(ValueClass.BINARY, b"1")))
-    path = f"{database}.d.s"
-    me = struct_of(node.node)
-    for words, series, more in (
-        ("is INT64", of(path, DataType.TEXT), {}),
-        ("needs numbers", of(f"{database}.d.no", DataType.TEXT, ["sum"]), {}),
-        ("median", of(path, functions=["median"]), {}),
-        ("99", IDL.GatherSeries(path=path, dataTypeOrdinal=99, functions=["count"]), {}),
-        ("BINARY", of(path, condition=over_text), {}),
-        ("go into one call", of(path), {"windows": [0, 1 << 40, 1, 1]}),
-        ("a step no shorter", of(path), {"windows": [0, 10, 2, 1]}),
-        ("a step no shorter", of(path), {"windows": [0, 10]}),
-        ("not one of strong, mid, weak", of(path), {"consistency": "some"}),
-        ("header", of(path), {"header": stranger()}),
-    ):
-        assert words in refused(lambda series=series, more=more: gather(node, series, **{"header": me} | more))
-    assert 1 == len(gather(node, of(path), header=me).gathered)
-    assert [b"\0" * 16] == gather(node, of(f"{database}.d.no"), header=me).gathered, (
-        "of a series that does not exist: nothing"
-    )
-
-
-@pytest.mark.parametrize("can_list", [True, False], ids=["format 4", "format 3"])
-def test_every_node_lists_the_same_schema(trio, devices, monkeypatch, can_list):
-    if not can_list:
-        monkeypatch.setattr(Feature.REMOTE_LISTINGS, "first_format", 99)
+def test_every_node_lists_the_same_schema(trio, devices):
     database = devices[0].rpartition(".")[0]
     asked = ["SHOW TIMESERIES root.*.d.t", "SHOW DEVICES root.*.d", "COUNT TIMESERIES root GROUP BY LEVEL=1"]
     asked += [f"{words} {database}" for words in ("SHOW CHILD PATHS", "COUNT TIMESERIES", "SHOW TIMESERIES")]
@@ -157,10 +112,7 @@ def test_every_node_lists_the_same_schema(trio, devices, monkeypatch, can_list):
     assert ([devices[0]], [2]) == (children, count)
 
 
-@pytest.mark.parametrize("lacking", [(), ("LISTINGS_AS_COLUMNS",), ("LISTINGS_AS_COLUMNS", "REMOTE_LISTINGS")])
-def test_every_node_lists_the_same_devices(trio, devices, monkeypatch, lacking):
-    for feature in lacking:
-        monkeypatch.setattr(Feature[feature], "first_format", 99)
+def test_every_node_lists_the_same_devices(trio, devices, monkeypatch):
     encode, sent = service.encode_device_runs, []
     monkeypatch.setattr(service, "encode_device_runs", lambda found: sent.append(found) or encode(found))
     kind = DeviceKind((("t", DataType.TEXT), ("v", DataType.DOUBLE)))
@@ -170,7 +122,7 @@ def test_every_node_lists_the_same_devices(trio, devices, monkeypatch, lacking):
         listed = zip(found.paths, found.kind_of, strict=True)
         own = [(path, found.kinds[number]) for path, number in listed if path in devices]
         assert [(device, kind) for device in sorted(devices)] == own
-    assert bool(sent) == (not lacking)
+    assert sent
 
 
 @pytest.mark.parametrize("rest", ["", "WHERE time < 20", "LIMIT 7 OFFSET 3"])

@@ -7,7 +7,6 @@ import pytest
 from structlog.testing import capture_logs
 
 from iotdb_cluster.server.query.scan import sources
-from iotdb_cluster.types.formats import NEWEST_FORMAT, Feature
 from tests.nodes.asking import ask
 from tests.nodes.current_client import FLOAT, IDL, INT32, TEXT, V0_13, CurrentSession, current_session
 from tests.nodes.recorded_sql import answer_of
@@ -130,12 +129,6 @@ def test_users_see_and_stop_their_own_queries_unless_they_may_maintain(desk: Des
     assert [other] == list(listed(keeper))
     assert ["ok"] == answer_of(keeper, f"KILL QUERY '{listed(keeper)[other]}'")
     assert WAS_KILLED == desk.root.fetch(query).status.code
-
-
-def test_before_format_7_other_nodes_name_no_user(desk: Desk, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(Feature.QUERY_OWNERS, "first_format", NEWEST_FORMAT + 1)
-    begun(desk.session(1))
-    assert [None, b"root"] == [row[5] for row in desk.root.rows("SHOW QUERIES")]
 
 
 @pytest.mark.parametrize("timeout_ms", [1, 1_000], ids=["while it waits for a leader", "while it computes"])

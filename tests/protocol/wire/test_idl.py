@@ -120,7 +120,7 @@ def test_other_fields_have_no_defaults() -> None:
 
 def test_the_extension_adds_the_same_calls_to_both_services_and_queries_to_that_of_the_data_port() -> None:
     shared = {"hello", "prove", "vote", "timeoutNow", "propose", "readIndex", "exile", "probe", "report", "checkLog"}
-    queries = {"findSeries", "gather", "extent", "openRows", "fetchRows", "scanGroup", "lastPoints", "runningQueries"}
+    queries = {"findSeries", "extent", "openRows", "fetchRows", "scanGroup", "lastPoints", "runningQueries"}
     queries |= {"listPeriods", "presentPeriods", "dispute"}
     queries |= {"offerStore", "pullMove", "nearlyFull", "committedHistory", "refusedWrites", "changedTimes"}
     changes = {"findPlace", "setReplicas", "resetPassword", "rejoin"}

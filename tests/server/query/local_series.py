@@ -4,17 +4,15 @@ from functools import partial
 
 import numpy as np
 
-from iotdb_cluster.server.query.aggregate.aggregators import SequentialAggregator, stored_aggregator
+from iotdb_cluster.server.query.aggregate.aggregators import SequentialAggregator, WindowsOfSeries, stored_aggregator
 from iotdb_cluster.server.query.aggregate.scan_aggregator import ScanAggregator
 from iotdb_cluster.server.query.aggregate.scan_plan import planned_scans
-from iotdb_cluster.server.query.remote.calls import WindowsOfSeries
 from iotdb_cluster.server.query.scan.devices import PAGE_CELLS
 from iotdb_cluster.server.query.scan.scan_conditions import ScanCondition
 from iotdb_cluster.server.query.scan.store_pages import page_of_store
 from iotdb_cluster.storage.columns.scan_progress import ScanProgress
 from iotdb_cluster.storage.timeseries.read.page_reader import PageLimits
 from iotdb_cluster.types.filters import And, Compare, CompareOp, FilterKind, Scalar, ValueClass
-from iotdb_cluster.types.formats import NEWEST_FORMAT
 from iotdb_cluster.types.paths import is_prefix
 from tests.server.query.guards import Unguarded
 
@@ -52,7 +50,7 @@ def by_scans(store, wanted, bounds, page_cells=PAGE_CELLS):
     for database in store.schema.databases():
         scans = planned_scans(series for series in wanted if is_prefix(database, series.device))
         open_cursor = partial(StoreCursor, store, database, page_cells)
-        aggregators.append(ScanAggregator(open_cursor, scans, condition, NEWEST_FORMAT))
+        aggregators.append(ScanAggregator(open_cursor, scans, condition))
     return SequentialAggregator(aggregators)
 
 

@@ -15,7 +15,6 @@ from iotdb_cluster.server.query.scan.scan_conditions import ScanCondition
 from iotdb_cluster.server.query.scan.summaries.upkeep import write_next_summary
 from iotdb_cluster.storage.timeseries.parquet.reader import FileAccess
 from iotdb_cluster.types.devices import RowChoice
-from iotdb_cluster.types.formats import FORMAT_9, FORMAT_10
 from iotdb_cluster.types.plans import DeletePlan
 from iotdb_cluster.types.schema import DataType
 from tests.server.query.local_series import by_readers, by_scans
@@ -68,13 +67,12 @@ def test_an_aggregate_of_one_tag_opens_only_its_band(times_of_tag):
         assert {("t4", "t5")} == {(file.series.first_measurement, file.series.last_measurement) for file in files}
 
 
-@pytest.mark.parametrize(("cluster_format", "rows"), [(FORMAT_9, RowChoice.ALL), (FORMAT_10, RowChoice.WITH_VALUES)])
-def test_no_node_gets_a_choice_of_rows_that_its_release_refuses(cluster_format, rows):
+def test_a_scan_skips_the_rows_of_other_measurements():
     open_cursor = Mock(return_value=Mock(has_more=False))
     scans = planned_scans(wanted(["plc"], "t5", Function.SUM))
     condition = ScanCondition(((0, 15),), (), is_whole=True)
-    asyncio.run(ScanAggregator(open_cursor, scans, condition, cluster_format).aggregate(Grid(1)))
-    assert rows == open_cursor.call_args.args[0].rows
+    asyncio.run(ScanAggregator(open_cursor, scans, condition).aggregate(Grid(1)))
+    assert RowChoice.WITH_VALUES == open_cursor.call_args.args[0].rows
 
 
 def test_summaries_answer_for_a_past_hour_of_all_devices():

@@ -15,9 +15,10 @@ from iotdb_cluster.server.requests.logins import (
     WrongLogin,
 )
 from iotdb_cluster.settings import Settings
-from iotdb_cluster.types.formats import FORMAT_4, FORMAT_5
 from iotdb_cluster.types.helpers import passwords
 from tests.nodes.clocks import HandClock
+
+OLD_HASH = "scrypt$00$"
 
 
 class Rig:
@@ -26,8 +27,8 @@ class Rig:
     def __init__(self):
         self.clock, self.hashes = HandClock(), 0
         self.rounds, self.proposals, self.has_majority = 0, 0, True
-        anna = Account("anna", "scrypt$00$" + b"right".hex(), identity=b"\x00")
-        self.state = SimpleNamespace(accounts=Accounts((anna,)), format=FORMAT_4)
+        self.state = SimpleNamespace()
+        self.store_password("scrypt$n=8192,r=8,p=10$00$")
         context = SimpleNamespace(
             settings=Settings(password="right"),
             clock=self.clock,
@@ -36,6 +37,9 @@ class Rig:
         )
         cluster = SimpleNamespace(state=self.state, catch_up=self.catch_up)
         self.logins = Logins(context, cluster, SimpleNamespace(one=self.propose))
+
+    def store_password(self, head):
+        self.state.accounts = Accounts((Account("anna", head + b"right".hex(), identity=b"\x00"),))
 
     async def propose(self, group, plan, deadline):
         self.proposals += 1
@@ -112,8 +116,8 @@ def test_waiting_logins_cannot_take_all_threads(rig):
 
 
 @pytest.mark.parametrize("user", ["anna", "root", "nobody"])
-def test_with_format_5_a_guess_has_the_full_cost_also_for_an_old_hash(rig, user):
-    rig.state.format = FORMAT_5
+def test_a_guess_has_the_full_cost_also_for_an_old_hash(rig, user):
+    rig.store_password(OLD_HASH)
     rig.guess(1, user)
     assert 10 == rig.rounds
 
@@ -130,17 +134,16 @@ def test_a_guess_for_one_unknown_user_does_not_speed_up_that_for_another(rig):
     assert 2 == rig.hashes
 
 
-def test_a_login_renews_an_old_hash_once_the_cluster_has_format_5(rig):
-    rig.log_in("here", "anna", "right")
-    assert 0 == rig.proposals
-    rig.state.format = FORMAT_5
+def test_a_login_renews_an_old_hash(rig):
+    rig.store_password(OLD_HASH)
     assert [(True, 0)] * 3 == [rig.log_in("here", "anna", "right") for _ in range(3)]
     assert passwords.DEFAULT_COST == passwords.cost_of(rig.state.accounts.user("anna").secret)
     assert (1, 2) == (rig.proposals, rig.hashes)
 
 
 def test_a_failed_renewal_does_not_fail_the_login_and_is_repeated_much_later(rig):
-    rig.state.format, rig.has_majority = FORMAT_5, False
+    rig.store_password(OLD_HASH)
+    rig.has_majority = False
     assert [(True, 0)] * 3 == [rig.log_in("here", "anna", "right") for _ in range(3)]
     assert 1 == rig.proposals
     rig.clock.advance(RENEWAL_RETRY_MS)

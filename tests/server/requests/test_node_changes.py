@@ -24,7 +24,7 @@ from iotdb_cluster.server.requests.node_changes import (
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.topology.roster import Roster
 from iotdb_cluster.topology.table import PartitionTable
-from iotdb_cluster.types.formats import FORMAT_10, FORMAT_11, FORMAT_12, NEWEST_FORMAT
+from iotdb_cluster.types.formats import NEWEST_FORMAT
 from iotdb_cluster.types.identity import GroupId, Node, NodeId
 from iotdb_cluster.types.membership import Membership
 
@@ -133,24 +133,10 @@ def test_a_node_that_joined_is_told_so() -> None:
     assert 1 == asked.entered
 
 
-def test_a_node_that_is_behind_does_not_add_a_successor_as_a_plain_voter() -> None:
-    asked = Asked(joins)
-    asked.format = FORMAT_10
-    asked.introduction = {"replaces": 3, "removes_replaced": True}
-    asked.add()
-    assert decode_change(asked.last_plan[1], asked.last_plan[2:]).arrival.takes_over
-
-
-@pytest.mark.parametrize(
-    ("replaces", "cluster_format", "is_ordered"),
-    [(3, FORMAT_12, True), (3, FORMAT_11, False), (None, FORMAT_12, False)],
-)
-def test_from_format_12_on_the_addition_says_that_a_person_has_named_the_predecessor(
-    monkeypatch, replaces, cluster_format, is_ordered
-) -> None:
+@pytest.mark.parametrize(("replaces", "is_ordered"), [(3, True), (None, False)])
+def test_the_addition_says_that_a_person_has_named_the_predecessor(monkeypatch, replaces, is_ordered) -> None:
     monkeypatch.setattr(Asked, "catch_up", AsyncMock())
     asked = Asked(joins)
-    asked.format = cluster_format
     asked.introduction = {"replaces": replaces, "removes_replaced": True}
     # Without a name, the node replaces the member at its address.
     asked.add(replace(asked.roster.node(3), identifier=NEW.identifier))

@@ -39,7 +39,6 @@ from iotdb_cluster.types.identity import Node, NodeId
 from iotdb_cluster.types.plans import (
     CreateSeriesPlan,
     DeletePlan,
-    DeleteStorageGroupPlan,
     ExpirePlan,
     InsertPlan,
     PlanKind,
@@ -217,19 +216,6 @@ def test_what_another_node_has_not_begun_is_brought_to_the_next_leader(answer: s
         with pytest.raises(OutcomeUnknown, match=answer.rpartition(": ")[2]):
             node.delete("root.known.*.s")
     assert is_repeated == (1 == len(node.plans))
-
-
-@pytest.mark.parametrize("begun", [0, 1, 2])
-def test_a_database_that_is_deleted_in_part_is_not_said_to_be_untouched(begun: int) -> None:
-    node = OneNode()
-    node.apply("root.known")
-    node.fails_after = begun
-    clock = MonotonicClock()
-    plan = encode_plan(DeleteStorageGroupPlan("root.known"))
-    deadline = Deadline.after(clock, 200)
-    with pytest.raises(OutcomeUnknown if begun else NoLeader):
-        drive(node.writes.execute(PlanKind.DELETE_STORAGE_GROUP, "root.known", plan, deadline), clock)
-    assert [plan] * begun == node.plans
 
 
 def test_a_delete_over_several_databases_is_one_plan_for_each() -> None:

@@ -24,6 +24,7 @@ from iotdb_cluster.server.requests.ingest.records import block_of_record, blocks
 from iotdb_cluster.server.services import row_names
 from iotdb_cluster.server.services.current.record_batches import RecordBatch, current_codec
 from iotdb_cluster.server.services.current.tablets import blocks_of_tablets
+from iotdb_cluster.storage.columns.rearrangement import as_tables
 from iotdb_cluster.storage.columns.tablets import Tablet
 from iotdb_cluster.types.plans import BlockPlan
 from iotdb_cluster.types.schema import DataType, LogicalType
@@ -105,7 +106,7 @@ def meaning(rows: RowBlocks) -> tuple[dict[int, Any], dict[int, str], set[Any]]:
     props = set()
     for placed in rows.blocks:
         assert placed.block.rules is CURRENT_WRITES
-        props |= {head for table in placed.as_tables() for head in table.block.heads}
+        props |= {head for table, _ in as_tables(placed.block) for head in table.heads}
         for at, row in zip(placed.rows.tolist(), rows_in(BlockPlan("", placed.block)), strict=True):
             found.setdefault(at, []).append(row)
     return found, {row: str(error) for error, refused in rows.refusals for row in refused}, props

@@ -8,7 +8,6 @@ from unittest.mock import patch
 
 from iotdb_cluster.pending import Pending
 from iotdb_cluster.protocol.payloads.plans import encode_plan
-from iotdb_cluster.types.formats import FORMAT_4
 from iotdb_cluster.types.identity import GroupId
 from iotdb_cluster.types.plans import DeleteStorageGroupPlan
 from tests.sim.cluster.node import SimNode
@@ -22,12 +21,6 @@ DEVICES = 9
 
 class DropScene(SpreadScene):
     """The meta leader, `dropping`, drops `database`. Another node, `home`, leads the group of its name."""
-
-    def with_format_4(self) -> "DropScene":
-        """The nodes run the earlier release until their next start."""
-        for node in self.nodes:
-            node.old_starts, node.old_format = 1, FORMAT_4
-        return self
 
     def begin(self, groups: int = 1) -> "DropScene":
         self.boot()

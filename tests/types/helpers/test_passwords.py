@@ -7,7 +7,6 @@ import pytest
 
 from iotdb_cluster.errors import StartRefused
 from iotdb_cluster.server.node.configuration.config import HASH_ROUNDS_VARIABLE, password_cost
-from iotdb_cluster.types.formats import FORMAT_4, FORMAT_5
 from iotdb_cluster.types.helpers.passwords import OLD_COST, Cost, Hasher, hashed, matches_secret, salt_of
 
 SALT = bytes(range(16))
@@ -16,7 +15,7 @@ SALT = bytes(range(16))
 def test_the_default_cost_is_that_of_owasp(monkeypatch):
     monkeypatch.delenv(HASH_ROUNDS_VARIABLE)
     expected = hashlib.scrypt(b"word", salt=SALT, n=2**13, r=8, p=10).hex()
-    secret = Hasher(password_cost(), lambda count: SALT).new_secret("word", FORMAT_5)
+    secret = Hasher(password_cost(), lambda count: SALT).new_secret("word")
     assert f"scrypt$n=8192,r=8,p=10${SALT.hex()}${expected}" == secret
 
 
@@ -27,10 +26,9 @@ def test_a_wrong_number_of_rounds_refuses_the_start(monkeypatch, rounds):
         password_cost()
 
 
-def test_before_format_5_a_secret_has_the_old_form_and_cost():
-    expected = hashlib.scrypt(b"word", salt=SALT, n=2**13, r=8, p=1).hex()
-    secret = Hasher(Cost(2**13, 8, 10), lambda count: SALT).new_secret("word", FORMAT_4)
-    assert f"scrypt${SALT.hex()}${expected}" == secret
+def test_a_hash_from_before_format_5_has_no_parameters_and_one_round():
+    digest = hashlib.scrypt(b"word", salt=SALT, n=2**13, r=8, p=1).hex()
+    assert matches_secret("word", f"scrypt${SALT.hex()}${digest}")
 
 
 @pytest.mark.parametrize("cost", [None, OLD_COST, Cost(16, 2, 3)])
@@ -45,7 +43,7 @@ def test_a_password_is_known_by_its_hash_alone(cost):
 
 def test_each_secret_has_a_salt_of_its_own():
     hasher = Hasher(Cost(16, 1, 1), secrets.token_bytes)
-    assert 3 == len({salt_of(hasher.new_secret("word", FORMAT_5)) for _ in range(3)})
+    assert 3 == len({salt_of(hasher.new_secret("word")) for _ in range(3)})
 
 
 @pytest.mark.parametrize(

@@ -8,9 +8,8 @@ from iotdb_cluster.cluster.replication.runtime import unknown_group
 from iotdb_cluster.errors import WARNING, BlockMustBeSplit, ErrorKind, NoReplica, SlotMoving
 from iotdb_cluster.server.query.context import QueryTooLong
 from iotdb_cluster.server.query.scan.slot_checks import check_held
-from iotdb_cluster.server.services.peers.error_kinds import kind_to_send, typed_error
+from iotdb_cluster.server.services.peers.error_kinds import typed_error
 from iotdb_cluster.types.block import must_be_divided
-from iotdb_cluster.types.formats import FORMAT_4, FORMAT_5
 from iotdb_cluster.types.messages import old_wording
 from iotdb_cluster.types.status.report import NO_ANSWER_YET
 
@@ -66,10 +65,6 @@ def test_this_release_sends_the_old_words_and_codes():
 )
 def test_other_errors_have_no_class(code, message, kind):
     assert typed_error(code, message, kind) is None
-
-
-def test_kinds_are_sent_from_format_5_on():
-    assert [None, ErrorKind.NO_REPLICA] == [kind_to_send(unknown_group(5), each) for each in (FORMAT_4, FORMAT_5)]
 
 
 def test_each_kind_has_a_class():

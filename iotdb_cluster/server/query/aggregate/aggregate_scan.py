@@ -16,15 +16,15 @@ from iotdb_cluster.server.query.aggregate.aggregators import (
     ConcurrentAggregator,
     SequentialAggregator,
     SeriesAggregator,
+    WindowsOfSeries,
     stored_aggregator,
 )
 from iotdb_cluster.server.query.aggregate.scan_aggregator import ScanAggregator
 from iotdb_cluster.server.query.aggregate.scan_plan import Members, PlannedScan, WantedSeries, planned_scans
-from iotdb_cluster.server.query.aggregate.source_choice import ReadPath, SourceChoice, can_scan
+from iotdb_cluster.server.query.aggregate.source_choice import ReadPath, SourceChoice
 from iotdb_cluster.server.query.functions.partial_aggregates import SeriesAggregates
 from iotdb_cluster.server.query.functions.windows import Grid, Windows
 from iotdb_cluster.server.query.predicates import Predicate
-from iotdb_cluster.server.query.remote.calls import WindowsOfSeries
 from iotdb_cluster.server.query.scan.devices import DeviceCursor
 from iotdb_cluster.server.query.scan.routes import RouteFinder
 from iotdb_cluster.server.query.scan.row_scan import scan_rows
@@ -82,8 +82,7 @@ def class_aggregator(
 
 
 def _by_scans(finder: RouteFinder, scans: Sequence[PlannedScan], condition: ScanCondition) -> Aggregator:
-    cluster_format = finder.node.cluster.state.format
-    return ScanAggregator(partial(DeviceCursor, finder), scans, condition, cluster_format, finder.context.count_strings)
+    return ScanAggregator(partial(DeviceCursor, finder), scans, condition, finder.context.count_strings)
 
 
 def aggregator_of(
@@ -119,8 +118,7 @@ def aggregator_of(
         if path is ReadPath.SCAN:
             return _by_scans(sources.finder, plan.scans_of(group), scan_condition(choice.condition, plan.series))
         if choice.suits_readers:
-            why = "a scan cannot test the condition" if can_scan(sources.node) else "the upgrade is not finished"
-            log.info("aggregates_fall_back_to_points", group=group, why=why)
+            log.info("aggregates_fall_back_to_points", group=group, why="a scan cannot test the condition")
         return SequentialAggregator([*map(by_rows, plan.groups[group])])
 
     return ConcurrentAggregator([*map(of_group, plan.groups)])

@@ -11,7 +11,6 @@ from iotdb_cluster.server.query.context import Guard
 from iotdb_cluster.server.query.functions.partial_aggregates import Function, PartialAggregates, SeriesAggregates
 from iotdb_cluster.server.query.functions.windows import Grid, Windows
 from iotdb_cluster.server.query.operators.streams import RowStream, in_memory
-from iotdb_cluster.server.query.remote.calls import WindowsOfSeries
 from iotdb_cluster.server.query.rows import Rows
 from iotdb_cluster.server.query.scan.hourly import hour_runs, hours_fit, hours_have
 from iotdb_cluster.storage.columns.filters import is_time_range, time_bounds
@@ -20,6 +19,7 @@ from iotdb_cluster.storage.columns.values import TIME, Value, array_of
 from iotdb_cluster.storage.timeseries.read.pieces import WholePart
 from iotdb_cluster.storage.timeseries.read.series_reader import SeriesReader
 from iotdb_cluster.types.filters import Filter
+from iotdb_cluster.types.helpers.frozen import value
 from iotdb_cluster.types.precision import GREATEST_TIME
 from iotdb_cluster.types.schema import DataType
 
@@ -125,6 +125,16 @@ class SeriesAggregator:
             return self._reader.next_piece()
         rows = await self._reader.next_rows()
         return rows.columns[0].present(rows.times) or None
+
+
+@value
+class WindowsOfSeries:
+    """The functions to compute for one series, over the points that pass a filter."""
+
+    path: str
+    data_type: DataType
+    condition: Filter | None
+    functions: frozenset[Function]
 
 
 def needs_only_last_point(functions: frozenset[Function], condition: Filter | None, windows: Windows | None) -> bool:

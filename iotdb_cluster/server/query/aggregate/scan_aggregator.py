@@ -18,7 +18,6 @@ from iotdb_cluster.storage.columns.runs import Positions, Runs
 from iotdb_cluster.storage.columns.values import Values
 from iotdb_cluster.storage.columns.widening import check_no_wider
 from iotdb_cluster.types.devices import Aggregation, DeviceScan, PartialFunction, RowChoice
-from iotdb_cluster.types.formats import Feature, supports
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,8 +27,6 @@ class ScanAggregator:
     _open_cursor: Callable[[DeviceScan], DeviceCursor]
     _planned: Sequence[PlannedScan]
     _condition: ScanCondition
-    _format: int
-    """The format version of the cluster."""
     _count_strings: Callable[[int], None] | None = None
     """A callback that is told by how many bytes the strings of the results grow."""
 
@@ -62,14 +59,14 @@ class ScanAggregator:
         aggregation = Aggregation(planned.group_of.tolist(), planned.partials, pane_width(grid), origin=grid.first)
         end = int(grid.lasts()[-1])
         # The rows of other measurements change no result, and may lie in other files. A condition skips them anyway.
-        skips_other_rows = supports(self._format, Feature.AGGREGATES_WITH_VALUES) and not self._condition.values
+        rows = RowChoice.ALL if self._condition.values else RowChoice.WITH_VALUES
         for first, last in self._condition.spans:
             yield DeviceScan(
                 devices=planned.devices,
                 measurements=None,
                 first=max(first, grid.first),
                 last=min(last, end),
-                rows=RowChoice.WITH_VALUES if skips_other_rows else RowChoice.ALL,
+                rows=rows,
                 condition=self._condition.values,
                 aggregation=aggregation,
             )

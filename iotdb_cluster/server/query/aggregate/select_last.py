@@ -207,7 +207,7 @@ async def _find_in_group(
     sources: Sources, series: LastSeries, group: GroupId, condition: Predicate | None, points: LastPoints
 ) -> None:
     own, times = np.flatnonzero(series.group_of == group), PointFilters(condition).of(0)
-    if (times is None or is_time_range(times)) and sources.can_search_last_points(group):
+    if times is None or is_time_range(times):
         await sources.find_last_points(group, points, own, *time_bounds(times))
         return
     plan = series.plan_of(group)

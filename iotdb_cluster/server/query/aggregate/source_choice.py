@@ -12,7 +12,6 @@ from iotdb_cluster.server.query.aggregate.scan_aggregator import pane_width
 from iotdb_cluster.server.query.aggregate.scan_plan import partial_functions
 from iotdb_cluster.server.query.functions.partial_aggregates import Function
 from iotdb_cluster.server.query.functions.windows import Grid
-from iotdb_cluster.server.query.node_parts import NodeParts
 from iotdb_cluster.server.query.predicates import PointFilters, Predicate, tested_positions, time_range
 from iotdb_cluster.server.query.scan.aggregate_source import END_VALUES, AggregateSource, cheapest_source
 from iotdb_cluster.server.query.scan.scan_conditions import scan_condition
@@ -21,7 +20,6 @@ from iotdb_cluster.server.query.selection import KnownSeries
 from iotdb_cluster.storage.columns.blocks import ColumnKey
 from iotdb_cluster.storage.columns.filters import is_time_range, time_bounds
 from iotdb_cluster.types.devices import SCAN_MAX_TESTS, PartialFunction
-from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import GroupId
 from iotdb_cluster.types.paths import split_series
 
@@ -47,14 +45,6 @@ def has_many_series(count: int) -> bool:
     return count >= MANY_SERIES
 
 
-def can_scan(node: NodeParts) -> bool:
-    """Tell whether the cluster's format allows device scans with conditions and aggregates.
-
-    They do not during an upgrade from a release without them.
-    """
-    return supports(node.cluster.state.format, Feature.SCAN_CLAUSES)
-
-
 def can_scan_aggregates(plan: AggregatePlan, condition: Predicate | None, *, spare_tests: int = 1) -> bool:
     """Tell whether device scans can compute a plan, which requires that they can test the whole condition.
 
@@ -74,14 +64,14 @@ def can_scan_condition(condition: Predicate | None, series: Sequence[KnownSeries
     return scanned.is_whole and is_short
 
 
-def uses_partial_aggregates(node: NodeParts, plan: AggregatePlan, condition: Predicate | None, grid: Grid) -> bool:
+def uses_partial_aggregates(plan: AggregatePlan, condition: Predicate | None, grid: Grid) -> bool:
     """Tell whether the query can use partial aggregates, so that a `SourceChoice` applies.
 
     Otherwise one pass over the rows feeds all functions. Aggregating series by series is then no option: it cannot
     handle overlapping windows, and would test a condition on values once for each series.
     """
     needs_scan = grid.overlaps or (len(plan.wanted) > 1 and bool(tested_positions(condition)))
-    return not needs_scan or (can_scan(node) and can_scan_aggregates(plan, condition))
+    return not needs_scan or can_scan_aggregates(plan, condition)
 
 
 class SourceChoice:
@@ -104,7 +94,7 @@ class SourceChoice:
         has_readers = self.suits_readers and self._sources.is_local(group)
         if has_readers and not self._gains_from_scan(group):
             return ReadPath.READERS
-        if can_scan(self._sources.node) and can_scan_aggregates(self._plan, self.condition, spare_tests=0):
+        if can_scan_aggregates(self._plan, self.condition, spare_tests=0):
             return ReadPath.SCAN
         return ReadPath.READERS if has_readers else ReadPath.ROWS
 

@@ -46,7 +46,6 @@ from iotdb_cluster.storage.columns.widening import check_no_wider
 from iotdb_cluster.storage.timeseries.read.last_points import LastPoints
 from iotdb_cluster.storage.timeseries.read.ordered_chunks import OrderedChunks
 from iotdb_cluster.types.devices import DeviceScan, RowChoice
-from iotdb_cluster.types.formats import Feature
 from iotdb_cluster.types.identity import META_GROUP, GroupId
 from iotdb_cluster.types.paths import series_path, split_series
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
@@ -133,8 +132,6 @@ class WeightedAggregator:
         return Cells(windows, self._within, is_left_open=self._is_left_open)
 
     async def _columns_of(self, pieces: Sequence[_Piece], cells: Cells) -> list[Column]:
-        if not all(map(self._sources.is_local, set(chain.from_iterable(piece.groups for piece in pieces)))):
-            self._sources.node.cluster.state.require(Feature.DEVICE_SCANS)
         # Calls that differ only in their spelling are computed once.
         numbers: dict[tuple[str, Formula], int] = {}
         firsts = [numbers.setdefault((piece.series.path, piece.formula), at) for at, piece in enumerate(pieces)]

@@ -3,8 +3,7 @@
 These calls are an extension of the interface, and arrive on the data port.
 """
 
-from collections.abc import Mapping, Sequence
-from contextlib import closing
+from collections.abc import Sequence
 from functools import partial, reduce
 
 import numpy as np
@@ -13,21 +12,17 @@ from iotdb_cluster.clock import Deadline
 from iotdb_cluster.cluster.datagroup.groups import is_outvoted_follower
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.cluster.replication.runtime import unknown_group
-from iotdb_cluster.errors import Busy, MalformedInput, RequestError, ValueRefused
+from iotdb_cluster.errors import Busy, MalformedInput, RequestError
 from iotdb_cluster.protocol.payloads.schemas import encode_schemas
-from iotdb_cluster.server.query.aggregate.aggregators import Aggregator, SequentialAggregator, stored_aggregator
-from iotdb_cluster.server.query.context import Guard, QueryContext, QueryTooLarge
+from iotdb_cluster.server.query.context import QueryContext
 from iotdb_cluster.server.query.fragments.open_rows import OpenRows
 from iotdb_cluster.server.query.fragments.series_checks import check_series
-from iotdb_cluster.server.query.functions.partial_aggregates import SeriesAggregates, result_type
-from iotdb_cluster.server.query.functions.windows import Grid
 from iotdb_cluster.server.query.node_parts import NodeParts
 from iotdb_cluster.server.query.operators.merge import MergeByTime
 from iotdb_cluster.server.query.operators.reader_memory import ReaderMemory
 from iotdb_cluster.server.query.operators.streams import project
 from iotdb_cluster.server.query.predicates import PointFilters, tested_positions
 from iotdb_cluster.server.query.remote import calls
-from iotdb_cluster.server.query.remote.aggregate_bytes import MAX_CELLS, encode_aggregates
 from iotdb_cluster.server.query.remote.last_point_bytes import encode_last_points
 from iotdb_cluster.server.query.remote.listing_bytes import decode_listing, encode_device_runs, encode_rows
 from iotdb_cluster.server.query.result_bytes import packed_rows
@@ -47,7 +42,6 @@ from iotdb_cluster.storage.timeseries.schema.listing import Listing
 from iotdb_cluster.storage.timeseries.store import GroupStore
 from iotdb_cluster.types import paths
 from iotdb_cluster.types.filters import Filter
-from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import GroupId, Slot
 from iotdb_cluster.types.lost_files import DatabaseChanges
 from iotdb_cluster.types.schema import DataType
@@ -73,8 +67,7 @@ class Fragments:
         context = self._context(request)
         member = await self._level(request, context.deadline, request.slots)
         store, patterns, slots = member.store, request.patterns, set(request.slots)
-        has_versions = supports(self._node.cluster.state.format, Feature.DEVICE_SCANS)
-        version = store.schema.version if has_versions else None
+        version = store.schema.version
         if request.listing is None:
             found = [
                 encode_schemas(store.schema.series(each, in_creation_order=True, by_alias=True)) for each in patterns
@@ -107,8 +100,7 @@ class Fragments:
         member = await self._level(request, self._deadline(request.timeout_ms), request.slots)
         has_database = request.database in member.store.schema.databases()
         backlog = member.store.reads.changes_of(request.database).backlog
-        if losses := member.store.reads.losses_of(request.database):
-            self._node.cluster.ready_state().require(Feature.LOST_FILES)
+        losses = member.store.reads.losses_of(request.database)
         check_held(member, request.slots)
         check_known(member, request.slots, request.slot_count)
         return DatabaseChanges(backlog, losses) if has_database else None
@@ -136,31 +128,6 @@ class Fragments:
 
         points = fitting_page(first_points, PageLimits(len(series), self._node.result_page_bytes))
         return encode_last_points(points, self._node.page_max_bytes)
-
-    async def windows(self, request: calls.WindowsRequest) -> Sequence[bytes]:
-        """Return the encoded partial aggregates of some series. If one series fails, the whole call fails.
-
-        Only nodes up to 0.6.0 make this call, during an upgrade. Later releases use scans.
-        """
-        grid = Grid.of(request.windows)
-        if grid.count * len(request.series) > MAX_CELLS:
-            raise QueryTooLarge(f"{grid.count} windows of {len(request.series)} series: {MAX_CELLS} go into one call")
-        for one in request.series:
-            _check_functions(one)
-        context = self._context(request)
-        member = await self._level(request, context.deadline)
-        left = self._node.page_max_bytes
-        for one in request.series:
-            await check_series(self._node, member, one.path, one.data_type, context.deadline)
-        aggregates = await _aggregate(member.store, request.series, grid, context)
-        found: list[bytes] = []
-        for position, one in enumerate(request.series):
-            check_held(member, slots_here(self._node, member, one.path))
-            found.append(encode_aggregates(aggregates[position].alone))
-            left -= len(found[-1])
-            if left < 0:
-                raise QueryTooLarge("the aggregates are larger than one answer: select fewer series at once")
-        return found
 
     async def extent(self, request: calls.ExtentRequest) -> calls.ExtentAnswer:
         """Estimate how many files and rows must be read for the requested series and time ranges, for EXPLAIN."""
@@ -261,31 +228,6 @@ def extent_of_reads(store: GroupStore, reads: Sequence[calls.Read]) -> calls.Ext
     """Estimate how many files and rows of a store the given reads must process."""
     found = reduce(Extent.with_more, [store.reads.extent(*read) for read in reads], Extent())
     return calls.ExtentAnswer(len(found.files), found.rows_in_files, found.rows_in_memory)
-
-
-async def _aggregate(
-    store: GroupStore, series: Sequence[calls.WindowsOfSeries], grid: Grid, guard: Guard
-) -> Mapping[int, SeriesAggregates]:
-    """Compute the partial aggregates of each series, from the points that meet its condition."""
-
-    def one_by_one(position: int) -> Aggregator:
-        one = series[position]
-        read = partial(_open_series, store, one.path, one.data_type)
-        last_point = partial(store.reads.last_point, one.path, one.data_type)
-        return stored_aggregator(one, position, grid.windows, read, last_point, guard)
-
-    with closing(SequentialAggregator([*map(one_by_one, range(len(series)))])) as aggregator:
-        return await aggregator.aggregate(grid)
-
-
-def _check_functions(series: calls.WindowsOfSeries) -> None:
-    """Raise for an invalid path, or for a function that does not accept the type of the series."""
-    paths.check_series(series.path)
-    for function in series.functions:
-        try:
-            result_type(function, series.data_type)
-        except RequestError as refusal:
-            raise ValueRefused(refusal.message) from refusal
 
 
 def _check_rows(request: calls.RowsRequest) -> None:

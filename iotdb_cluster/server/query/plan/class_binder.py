@@ -7,7 +7,6 @@ to one *sample* device of each class, and that binding stands for all members of
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 
-from iotdb_cluster.server.query.aggregate.source_choice import can_scan
 from iotdb_cluster.server.query.functions.aggregates import AGGREGATES, MERGEABLE
 from iotdb_cluster.server.query.plan.binder import Binder, StatementCache
 from iotdb_cluster.server.query.plan.device_scopes import can_batch
@@ -107,7 +106,7 @@ class ClassBinder:
         query, rules = self._query, self._rules
         if len(self._patterns) > _MOST_PATTERNS or self._caches.of(FewMatches).get((self._patterns, rules)):
             return None
-        if not can_scan(self._finder.node) or not _has_form(query, rules):
+        if not _has_form(query, rules):
             return None
         # The path of a series of a spread database means only itself, but a listing also looks below it.
         if rules.matches_below and await self._catalog.spread_series(self._patterns):

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 
 import numpy as np
 
-from iotdb_cluster.server.query.aggregate.source_choice import can_scan, has_many_series
+from iotdb_cluster.server.query.aggregate.source_choice import has_many_series
 from iotdb_cluster.server.query.context import QueryContext
 from iotdb_cluster.server.query.functions.calendar import Calendar
 from iotdb_cluster.server.query.functions.windows import BLOCK_CELLS, BLOCK_WINDOWS
@@ -43,12 +43,12 @@ def can_batch(finder: RouteFinder, bound: BoundQuery) -> bool:
     """Tell whether the devices of an ALIGN BY DEVICE query can be computed many at a time.
 
     The results of each device must need only the rows of that device, and its time windows must fit into memory. The
-    cluster must support scans with conditions, and the query must not have the FILL of IoTDB 0.10.
+    query must not have the FILL of IoTDB 0.10.
 
     A batch computes all windows of its devices. So time-weighted aggregates are not batched if LIMIT or OFFSET may make
     some windows unnecessary: the points in those windows could cause a warning, or refuse the query.
     """
-    if not bound.query.by_device or bound.query.fill_at or not can_scan(finder.node):
+    if not bound.query.by_device or bound.query.fill_at:
         return False
     if any(scope.device is None for scope in bound.scopes):
         return False

@@ -90,7 +90,7 @@ def _origins(bound: BoundQuery, sources: Sources, calendar: Calendar | None) -> 
             continue
         plan = others.pushed_calls
         condition = all_of(bound.times, others.pushed[0])
-        if has_groups_of_rows or plan is None or not uses_partial_aggregates(sources.node, plan, condition, grid):
+        if has_groups_of_rows or plan is None or not uses_partial_aggregates(plan, condition, grid):
             groups = {series.group for series in others.series}
             yield from product(groups, {call.name for call in others.aggregates}, [AggregateSource.POINTS])
             continue

@@ -106,15 +106,14 @@ class LastRows:
     async def _last_of_each(self, series: Sequence[KnownSeries], first: int, last: int) -> list[_LastPoint | None]:
         """Return the last point of each series from `first` to `last`, or None where there is none.
 
-        Many numeric series are searched like those of SELECT LAST, if their data group allows that search. Strings are
-        not, because that search would read their values.
+        Many numeric series are searched like those of SELECT LAST. Strings are not, because that search would read
+        their values.
         """
         distinct = {each.path: each for each in series}
         searched: dict[GroupId, list[KnownSeries]] = {}
         others: list[KnownSeries] = []
         for each in distinct.values():
-            is_searched = len(distinct) >= MANY_SERIES and each.data_type is not DataType.TEXT
-            if is_searched and self._sources.can_search_last_points(each.group):
+            if len(distinct) >= MANY_SERIES and each.data_type is not DataType.TEXT:
                 searched.setdefault(each.group, []).append(each)
             else:
                 others.append(each)

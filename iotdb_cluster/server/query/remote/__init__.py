@@ -1,1 +1,1 @@
-"""The calls of a query to other nodes, and their binary encodings. Nodes of older releases read them, too."""
+"""The calls of a query to other nodes, and their binary encodings. Nodes of the last release read them, too."""

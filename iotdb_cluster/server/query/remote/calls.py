@@ -4,8 +4,6 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Protocol
 
-from iotdb_cluster.server.query.functions.partial_aggregates import Function
-from iotdb_cluster.server.query.functions.windows import Windows
 from iotdb_cluster.server.query.predicates import Predicate
 from iotdb_cluster.server.query.refusal_log import Writer
 from iotdb_cluster.server.query.result_bytes import PackedRows
@@ -14,8 +12,6 @@ from iotdb_cluster.storage.columns.series_table import SeriesTable
 from iotdb_cluster.storage.timeseries.read.last_points import LastPoints
 from iotdb_cluster.topology.hashing import SLOT_COUNT
 from iotdb_cluster.types.devices import DeviceScan
-from iotdb_cluster.types.filters import Filter
-from iotdb_cluster.types.helpers.frozen import value
 from iotdb_cluster.types.identity import GroupId, Node, NodeId, Slot
 from iotdb_cluster.types.lost_files import DatabaseChanges
 from iotdb_cluster.types.schema import DataType
@@ -58,7 +54,7 @@ class SeriesAnswer:
 
     found: Sequence[bytes]
     schema_version: int | None = None
-    """The version of the group's schema from before the search. It is sent since format 5."""
+    """The version of the group's schema from before the search."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -93,27 +89,6 @@ class LastPointsRequest(ReadRequest):
     series: SeriesTable
     first: int
     last: int
-
-
-@value
-class WindowsOfSeries:
-    """The functions to compute for one series, over the points that pass a filter."""
-
-    path: str
-    data_type: DataType
-    condition: Filter | None
-    functions: frozenset[Function]
-
-
-@dataclass(frozen=True, slots=True)
-class WindowsRequest(ReadRequest):
-    """A request for partial aggregates of some series in each window.
-
-    Without `windows`, there is one result over all points.
-    """
-
-    series: Sequence[WindowsOfSeries]
-    windows: Windows | None
 
 
 @dataclass(frozen=True, slots=True)
@@ -168,7 +143,11 @@ class RunningQuery:
     statement: str
     user: str | None = None
     address: str | None = None
-    """The address of the client. Before format 7, other nodes report neither the user nor the address."""
+    """The address of the client.
+
+    A node of 0.12.0 reports neither the user nor the address until it has applied its meta log.
+    """
+    # Delete when the minimum format is 13: the None of `user` and `address`.
 
 
 class FragmentCalls(Protocol):
@@ -182,18 +161,18 @@ class FragmentCalls(Protocol):
         """Find the series that match the request's patterns, or list the schema as it asks. Raises `SlotMoving`."""
 
     async def scan_devices(self, at: Node, request: ScanRequest) -> DevicePage:
-        """Return the first page of a device scan. Available since format 5. Raises `SlotMoving`."""
+        """Return the first page of a device scan. Raises `SlotMoving`."""
 
     async def changed_times(self, at: Node, request: ChangesRequest) -> DatabaseChanges | None:
         """Return the changed time ranges of a database, or None if the data group has nothing of it.
 
-        Available since format 6. Raises `SlotMoving`.
+        Raises `SlotMoving`.
         """
 
     async def last_points(self, at: Node, request: LastPointsRequest) -> LastPoints:
         """Return the last points of the requested series, or of as many leading ones as fit into a response.
 
-        Available since format 5. Raises `SlotMoving`.
+        Raises `SlotMoving`.
         """
 
     async def extent(self, at: Node, request: ExtentRequest) -> ExtentAnswer:
@@ -211,7 +190,7 @@ class FragmentCalls(Protocol):
         """Return the open queries of a node's clients. `OpenQueries.running` explains the arguments."""
 
     async def refused_writes(self, at: Node, writer: Writer | None, timeout_ms: int) -> Sequence[RefusedWrite]:
-        """Return the writes of one user, or of all, that a node has recently refused. Available since format 5."""
+        """Return the writes of one user, or of all, that a node has recently refused."""
 
     def end_query(self, at: Node, group: GroupId, query_id: int) -> None:
         """Close the readers of a query. This does not wait for a response, because idle readers are closed anyway."""

@@ -1,4 +1,4 @@
-"""Encodes tables of series and their last points for other nodes. Available since format 5."""
+"""Encodes tables of series and their last points for other nodes."""
 
 import numpy as np
 

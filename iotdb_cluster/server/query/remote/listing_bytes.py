@@ -1,4 +1,4 @@
-"""Encodes listings of the schema and their rows for other nodes. Available since format 4."""
+"""Encodes listings of the schema and their rows for other nodes."""
 
 from collections.abc import Iterable, Sequence
 from enum import IntEnum
@@ -31,8 +31,8 @@ def encode_listing(listing: Listing) -> bytes:
 
     The numbers are `matches_below`, `kind`, `in_creation_order`, `summed_level` and `limit`, with -1 for None.
 
-    Since format 5, a byte 1 may follow. It asks for rows that each have a device with a list of its measurements
-    (`in_runs`). Since format 12, it may be 2 instead, which asks for the same as columns (`as_columns`).
+    A byte 1 may follow. It asks for rows that each have a device with a list of its measurements
+    (`in_runs`). It may be 2 instead, which asks for the same as columns (`as_columns`).
     """
     numbers = listing.matches_below, listing.kind, listing.in_creation_order, listing.summed_level, listing.limit
     fields = b"".join(i64(_NONE if number is None else min(number, _GREATEST_NUMBER)) for number in numbers)

@@ -153,5 +153,6 @@ async def _version_of_group(finder: RouteFinder, routes: Routes, group: GroupId)
         return member.store.schema.version
     version = (await finder.ask_for_series(routes, group, [], slots)).schema_version
     if version is None:
-        raise NotReady(f"a member of the data group of header {group} has not applied the upgrade yet: try again")
+        # A node of 0.12.0 sends none until it has applied its meta log. Delete when the minimum format is 13.
+        raise NotReady(f"a member of the data group of header {group} is still starting: try again")
     return version

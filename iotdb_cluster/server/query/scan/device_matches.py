@@ -136,7 +136,7 @@ async def find_matches(
 
 
 async def devices_with_rows(finder: RouteFinder, devices: Sequence[str], first: int, last: int) -> set[str]:
-    """Return those of the distinct `devices` that have a point from `first` to `last`. This needs format 7."""
+    """Return those of the distinct `devices` that have a point from `first` to `last`."""
     each_alone = Aggregation(np.arange(len(devices)).data, partials=())
     cursor = DeviceCursor(finder, DeviceScan(devices, None, first, last, RowChoice.ALL, aggregation=each_alone))
     found: set[str] = set()

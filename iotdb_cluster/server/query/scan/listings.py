@@ -1,7 +1,6 @@
 """Lists series, devices and other nodes of the tree: in each data group, and then joined for all databases."""
 
 from collections.abc import Awaitable, Callable, Container, Coroutine, Iterable, Iterator, Mapping, Sequence
-from contextlib import nullcontext
 from dataclasses import replace
 from functools import partial
 from heapq import merge
@@ -12,22 +11,17 @@ from iotdb_cluster.cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.errors import SlotMoving
 from iotdb_cluster.pending import gather
-from iotdb_cluster.protocol.payloads.schemas import decode_schemas
 from iotdb_cluster.server.query.context import QueryContext
 from iotdb_cluster.server.query.remote.listing_bytes import decode_device_runs, decode_rows, encode_listing
 from iotdb_cluster.server.query.scan.routes import Lookup, RouteFinder, Routes, names_device, parse_pattern
 from iotdb_cluster.server.query.scan.slot_checks import check_known, check_readable, databases_met
-from iotdb_cluster.storage.columns.numbering import numbered
 from iotdb_cluster.storage.timeseries.schema.device_runs import DeviceRuns, joined_device_runs
-from iotdb_cluster.storage.timeseries.schema.listing import HASH_ORDER_MAX, Kind, Listed, Listing, listed
-from iotdb_cluster.storage.timeseries.schema.tree import SchemaTree, measurement_of
+from iotdb_cluster.storage.timeseries.schema.listing import HASH_ORDER_MAX, Kind, Listed, Listing
 from iotdb_cluster.topology.moves import GroupSlots
-from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.hash_order import tree_order
 from iotdb_cluster.types.identity import GroupId, Slot
-from iotdb_cluster.types.paths import nodes_of, split_series
+from iotdb_cluster.types.paths import nodes_of
 from iotdb_cluster.types.patterns import Pattern
-from iotdb_cluster.types.schema import TimeseriesSchema
 
 _ROWS_PER_CHECK = 32
 """The number of listed rows between two checks for the query's timeout or cancellation.
@@ -130,8 +124,6 @@ class ListingReader:
         member = self._finder.members.find(group)
         if member is not None:
             return await self._in_member(routes, member, regions, listing, held_device_runs)
-        if not supports(routes.state.format, Feature.LISTINGS_AS_COLUMNS):
-            return list(map(_runs_of_rows, await self._rows_in_group(routes, group, regions, listing)))
         asked = encode_listing(replace(listing, as_columns=True))
         answer = await self._finder.ask_for_series(routes, group, list(regions), _slots_of(regions), asked)
         return list(map(decode_device_runs, answer.found))
@@ -140,43 +132,16 @@ class ListingReader:
         self, routes: Routes, group: GroupId, regions: _Regions, listing: Listing
     ) -> Sequence[Iterable[Listed]]:
         """Return the rows of each database in one data group."""
-        finder, state, slots = self._finder, routes.state, _slots_of(regions)
-        member = finder.members.find(group)
+        member = self._finder.members.find(group)
         if member is not None:
             return await self._in_member(routes, member, regions, listing, held_rows)
-        if not supports(state.format, Feature.REMOTE_LISTINGS):
-            answer = await finder.ask_for_series(routes, group, [Pattern.of_statement(listing.pattern).wide], slots)
-            tree = _tree_of(state, decode_schemas(answer.found[0]))
-            return [listed(tree, nullcontext(), database, listing) for database in regions]
-        asked = listing if supports(state.format, Feature.DEVICE_SCANS) else replace(listing, in_runs=False)
-        answer = await finder.ask_for_series(routes, group, list(regions), slots, encode_listing(asked))
-        rows = [decode_rows(each) for each in answer.found]
-        return rows if asked == listing else [map(Listed.as_run, each) for each in rows]
+        asked = encode_listing(listing)
+        answer = await self._finder.ask_for_series(routes, group, list(regions), _slots_of(regions), asked)
+        return list(map(decode_rows, answer.found))
 
 
 def _slots_of(regions: _Regions) -> set[Slot]:
     return set(chain.from_iterable(regions.values()))
-
-
-def _runs_of_rows(rows: Iterable[Listed]) -> DeviceRuns:
-    """Convert the rows of a listing with `in_runs`, which other nodes send before format 12."""
-    every = list(rows)
-    runs = {id(row.run): row.run for row in every}
-    _, run_of = numbered([id(row.run) for row in every])
-    return DeviceRuns([row.path for row in every], run_of, list(runs.values()))
-
-
-def _tree_of(state: MetaState, schemas: Iterable[TimeseriesSchema]) -> SchemaTree:
-    """Build a schema tree from the series that another node has sent.
-
-    Before format 4, other nodes cannot run a listing, so they send all series that may match.
-    """
-    tree = SchemaTree()
-    for schema in schemas:
-        if database := state.database_of(schema.path):
-            tree.databases.setdefault(database, {})
-            tree.add_series(database, split_series(schema.path)[0], (measurement_of(schema),))
-    return tree
 
 
 async def held_rows(

@@ -25,7 +25,6 @@ from iotdb_cluster.storage.timeseries.read.series_reader import BATCH_MAX_BYTES,
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.storage.timeseries.summaries.planning import hour_length
 from iotdb_cluster.types.filters import Filter
-from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import GroupId, Node
 from iotdb_cluster.types.paths import WILDCARD, series_path, split_series
 from iotdb_cluster.types.schema import DataType
@@ -244,9 +243,6 @@ class Sources:
             return None
         with closing(readers[0]) as reader:
             return hour_length(reader.timeline.files.settings)
-
-    def can_search_last_points(self, group: GroupId) -> bool:
-        return self.is_local(group) or supports(self.node.cluster.state.format, Feature.DEVICE_SCANS)
 
     async def find_last_points(
         self, group: GroupId, points: LastPoints, wanted: Positions, first: int, last: int

@@ -10,7 +10,6 @@ from itertools import islice
 from typing import TypeVar
 
 from iotdb_cluster.errors import RequestError, StatusCode
-from iotdb_cluster.server.query.aggregate.source_choice import can_scan
 from iotdb_cluster.server.query.answer import Answer, rows_answer
 from iotdb_cluster.server.query.context import QueryContext
 from iotdb_cluster.server.query.node_parts import NodeParts
@@ -243,7 +242,7 @@ class SchemaListing:
         if isinstance(wanted, TimeFilter):
             times, is_whole = push_down(wanted.condition, {}, CURRENT)
             within = scan_condition(times, ())
-            if is_whole and len(within.spans) <= 1 and can_scan(self._node):
+            if is_whole and len(within.spans) <= 1:
                 return take(await self._devices_between(*within.bounds))
             active = {split_series(path)[0] for path in await self._last_times(f"{self._pattern}.*", wanted.condition)}
 

@@ -30,7 +30,6 @@ from iotdb_cluster.server.requests.continuous.reads import WindowReader
 from iotdb_cluster.server.requests.continuous.results import ResultRules, Target
 from iotdb_cluster.server.requests.continuous.targets import names_of
 from iotdb_cluster.sql.continuous import CreateContinuousQuery
-from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.spans import MarkedSpan
 
@@ -120,16 +119,15 @@ class RunCounters:
             return []
         return [MarkedSpan(min(distant), max(distant))]
 
-    def losses(self, cluster_format: int) -> Iterator[Loss]:
+    def losses(self) -> Iterator[Loss]:
         """Yield a loss record for each kind of guess about a counter, such as a restart, and for unknown increases.
 
         A loss record says that some results may be wrong or missing. Call this after all source series of the run were
-        computed. Causes that `cluster_format` cannot store are left out.
+        computed.
         """
         assumed = {cause: self._reader.assumptions.times.get(assumption) for assumption, cause in _CAUSES.items()}
         for cause, by_source in (assumed | self._unknown_rises).items():
-            feature = Feature.NEGATIVE_TOTALS if cause is LossCause.NO_RESTART_ASSUMED else Feature.METER_QUERIES
-            if by_source and supports(cluster_format, feature):
+            if by_source:
                 firsts, lasts = zip(*by_source.values(), strict=True)
                 yield Loss(self._query.name, cause, names_of(list(by_source)), min(firsts), max(lasts))
 

@@ -20,7 +20,6 @@ from iotdb_cluster.server.query.selection import KnownSeries
 from iotdb_cluster.server.requests.continuous.reads import WindowReader
 from iotdb_cluster.server.requests.continuous.results import NO_TIMES, Decision, Target
 from iotdb_cluster.sql.continuous import CreateContinuousQuery, Schedule
-from iotdb_cluster.types.formats import Feature, supports
 
 RESTART_MS = 15 * 60_000
 """How far the clock may be ahead of the trusted time before empty windows are deferred.
@@ -55,7 +54,7 @@ class EmptyWindows:
     ) -> "EmptyWindows":
         schedule, select = statement.schedule, statement.query
         has_results = select.grouping is not None and (select.fill is not None or query.reach.max_gap > 0)
-        if not (has_results and supports(node.cluster.state.format, Feature.DEFERRED_WINDOWS)):
+        if not has_results:
             return cls(schedule, reader, pending.stop)
         time_ns = await agreed_time_ns(node.context, node.cluster)
         base = base_at(node.context, node.cluster, time_ns)

@@ -10,7 +10,6 @@ from iotdb_cluster.server.query.node_parts import NodeParts
 from iotdb_cluster.server.requests.continuous.guarded_expiry import GuardedExpiries
 from iotdb_cluster.server.requests.continuous.results import Expiry
 from iotdb_cluster.server.requests.into.targets import Copy
-from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.paths import split_series
 from iotdb_cluster.types.patterns import overlap
 from iotdb_cluster.types.ttl_rules import expired_for
@@ -26,7 +25,6 @@ class RunExpiry:
         self._node = node
         self._start = start
         state = node.cluster.ready_state()
-        self._can_wait = supports(state.format, Feature.WAITING_EXPIRY)
         self._readers = [other for other in state.continuous_queries.queries if query.feeds(other)]
         self._opened: set[str] = set()
         """The target databases whose expiry this run has already moved back, so that they accept expired results."""
@@ -47,7 +45,7 @@ class RunExpiry:
         awaited = {
             copy.path: state.database_of(copy.device)
             for copy in copies
-            if self._can_wait and self._start <= ttl_of(copy.device) and self.is_read(copy)
+            if self._start <= ttl_of(copy.device) and self.is_read(copy)
         }
         await self._open(filter(None, awaited.values()))
         state = node.cluster.ready_state()
@@ -61,7 +59,7 @@ class RunExpiry:
             database = state.database_of(device)
             if database is not None and follows_ttl(database):
                 return max(expired_for(device, recorded), ttl_of(device)), False
-            return expired_for(device, recorded), self._can_wait
+            return expired_for(device, recorded), True
 
         found: dict[str, Expiry] = {}
         for copy in copies:

@@ -55,7 +55,7 @@ class _Refusal:
 class GuardedExpiries:
     """Runs the expiry of guarded databases, whose expired points are kept until queries and pipes have read them.
 
-    Any thread may call it. All methods need `Feature.WAITING_EXPIRY`.
+    Any thread may call it.
     """
 
     def __init__(self, context: Context, cluster: ClusterView, group_client: GroupClient) -> None:

@@ -32,12 +32,11 @@ from iotdb_cluster.server.requests.sessions import Login, Session
 from iotdb_cluster.server.requests.widening import TypeChange, Widening
 from iotdb_cluster.server.requests.writes import Writes
 from iotdb_cluster.sql.rules import CURRENT
-from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.plans import ChangePropertiesPlan, PlanKind
 from iotdb_cluster.types.precision import GREATEST_TIME
 from iotdb_cluster.types.schema import TAG
 from iotdb_cluster.types.spans import ALL_TIMES
-from iotdb_cluster.types.write_rules import CURRENT_WRITES, RESULT_WRITES
+from iotdb_cluster.types.write_rules import RESULT_WRITES
 
 log = structlog.get_logger()
 
@@ -73,8 +72,7 @@ class ContinuousQueryRun:
         self._writes = Writes(
             node.context, node.cluster, node.group_client.guarded(partial(check_current, node, query))
         )
-        can_wait = supports(node.cluster.state.format, Feature.WAITING_EXPIRY)
-        self._into = SelectInto(node, self._writes, context, RESULT_WRITES if can_wait else CURRENT_WRITES)
+        self._into = SelectInto(node, self._writes, context, RESULT_WRITES)
 
     async def targets(self) -> RunTargets:
         catalog = await self._reader.catalog([*patterns_of(self._select), *self._query.writes])
@@ -135,11 +133,8 @@ class ContinuousQueryRun:
         """Return a loss record if the query tests or combines several devices where one was probably meant.
 
         A loss record says that results may be wrong or missing. This one covers all results so far, because nothing
-        tells since when the query has matched several devices. There is no record if the cluster's format cannot store
-        it.
+        tells since when the query has matched several devices.
         """
-        if not supports(self._node.cluster.state.format, Feature.MIXED_DEVICES):
-            return []
         last = self._schedule.start_of(windows.stop) - 1
         name = self._query.name
         return [
@@ -149,11 +144,8 @@ class ContinuousQueryRun:
     async def _widen(self, changes: Sequence[TypeChange]) -> None:
         """Widen the types of output series that cannot hold their results, and raise `TypeChanged` if any was widened.
 
-        If widening would round one of its stored results, a series keeps its type, and gets no new results. Nothing is
-        widened while the cluster's format does not support it.
+        If widening would round one of its stored results, a series keeps its type, and gets no new results.
         """
-        if not supports(self._node.cluster.state.format, Feature.WIDENED_SERIES):
-            return
         await check_current(self._node, self._query)
         rounded = await Widening(self._node, changes).run(skips_rounded=True)
         if widened := [change.path for change in changes if change.path not in rounded]:

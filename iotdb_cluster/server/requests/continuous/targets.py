@@ -20,7 +20,6 @@ from iotdb_cluster.server.requests.into.targets import Copy, columns_of, is_one_
 from iotdb_cluster.server.requests.widening import TypeChange
 from iotdb_cluster.sql.names import current_path_text
 from iotdb_cluster.sql.tree import Query
-from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.paths import check_series
 from iotdb_cluster.types.schema import SOURCE, TAG, DataType, Properties, TimeseriesSchema
 from iotdb_cluster.types.spans import ALL_TIMES
@@ -61,8 +60,7 @@ class RunTargets:
         """The source series for which the run computes no results, by path, each with the error that says why."""
         self.too_narrow: dict[str, TypeChange] = {}
         """The type changes needed by targets that can no longer hold their results, because a source was widened."""
-        may_share = self._parts.is_divided and not is_one_to_one(select)
-        self._notes_source = may_share and supports(state.format, Feature.QUERY_UPKEEP)
+        self._notes_source = self._parts.is_divided and not is_one_to_one(select)
 
     async def bind(self, windows: range) -> list[BoundPart]:
         parts = [bound for part in self._parts.parts() for bound in self._bind(part, windows)]

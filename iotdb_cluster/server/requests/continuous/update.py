@@ -58,7 +58,6 @@ from iotdb_cluster.server.requests.writes import Writes
 from iotdb_cluster.sql.expressions import Call, parts_of
 from iotdb_cluster.storage.columns.frames import Column, Points
 from iotdb_cluster.storage.columns.values import Times
-from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.paths import split_series
 from iotdb_cluster.types.precision import LEAST_TIME
 from iotdb_cluster.types.spans import MarkedSpan
@@ -153,7 +152,7 @@ class WindowUpdate:
         The run has skipped the empty windows from `skipped_from` up to its first window.
         """
         losses = [*await self._losses_of_left_out(), *await self._losses_by_deletes(copies, skipped_from)]
-        losses += self._counters.losses(self._node.cluster.state.format)
+        losses += self._counters.losses()
         for cause, by_source in self._lost.items():
             first = min(first for first, _ in by_source.values())
             first = min(first, first_changed(self._query, self._schedule, self._schedule.window_at(first)))
@@ -203,13 +202,12 @@ class WindowUpdate:
         """Make sure that the meta log knows of all lost data files in the source databases.
 
         A node may have set a damaged file aside just before this run read its points, and the leader of the data group
-        may not have reported that yet. Nothing happens if the cluster's format cannot record incomplete time ranges.
+        may not have reported that yet.
         """
         state = self._node.cluster.ready_state()
-        if supports(state.format, Feature.INCOMPLETE_RANGES):
-            devices = {split_series(path)[0] for copy in copies for path in copy.reads}
-            databases = sorted(set(filter(None, map(state.database_of, devices))))
-            await record_lost_files(self._node, self._reader.context, databases)
+        devices = {split_series(path)[0] for copy in copies for path in copy.reads}
+        databases = sorted(set(filter(None, map(state.database_of, devices))))
+        await record_lost_files(self._node, self._reader.context, databases)
 
     def _sources_of(self, copies: Sequence[Copy]) -> list[KnownSeries]:
         paths = dict.fromkeys(path for copy in copies for path in copy.selected)
@@ -302,14 +300,12 @@ class WindowUpdate:
     def _may_wait(self, refused: RefusedPieces) -> bool:
         """Tell whether refused results can be computed again later, instead of failing the run.
 
-        That is so if the limit on the number of series has refused to create their output series, and the cluster's
-        format can record waiting results.
+        That is so if the limit on the number of series has refused to create their output series.
 
         In contrast, an output series that was deleted during the run fails the run.
         """
-        has_record = supports(self._node.cluster.state.format, Feature.WAITING_RESULTS)
         has_new_target = any(piece.copy.path not in self._targets.known for piece in refused.pieces)
-        return isinstance(refused.error, TooManySeries) and has_record and has_new_target
+        return isinstance(refused.error, TooManySeries) and has_new_target
 
     # -- losses ------------------------------------------------------------------------------------------------------
 

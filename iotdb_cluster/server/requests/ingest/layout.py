@@ -20,11 +20,9 @@ from iotdb_cluster.storage.columns.block_layouts import BlockLayout
 from iotdb_cluster.storage.columns.block_rows import divided_by_device, merged_blocks
 from iotdb_cluster.storage.columns.blocks import ENDS, Ends, counts_of
 from iotdb_cluster.storage.columns.buffer_parts import joined_parts
-from iotdb_cluster.storage.columns.rearrangement import as_tables
 from iotdb_cluster.storage.columns.shapes import Shapes
 from iotdb_cluster.storage.columns.values import PACKED, TIME, Times, Values, native
 from iotdb_cluster.types.block import Block, Packed
-from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.helpers.frozen import value
 from iotdb_cluster.types.paths import check_device, stored_nodes, stored_path
 from iotdb_cluster.types.plans import InsertPlan
@@ -71,15 +69,6 @@ class PlacedBlock:
         """
         ends = np.frombuffer(self.block.row_ends, ENDS)
         return self.rows[ends[low - 1] if low else 0 : ends[high - 1]], counts_of(ends[:high])[low:]
-
-    def as_tables(self) -> "list[PlacedBlock]":
-        """Return the same rows as blocks with a column for each measurement.
-
-        A sparse block, which lists only the values that exist, is converted. Any other block is returned as it is.
-        """
-        if not self.block.is_sparse:
-            return [self]
-        return [PlacedBlock(block, self.rows[rows]) for block, rows in as_tables(self.block)]
 
     def of_devices(self, places: Sequence[int]) -> "PlacedBlock":
         """Return a block with only the rows of the devices at these ascending positions."""
@@ -304,11 +293,9 @@ def blocks_of_plans(rows: Sequence[InsertPlan]) -> RowBlocks:
     )
 
 
-def with_exact_texts(rows: RowBlocks, rules: Rules, cluster_format: int) -> RowBlocks:
-    """Mark untyped blocks so that leaders refuse large integers instead of rounding them, if the dialect demands that
-    and the cluster's format supports it.
-    """
-    if rules.rounds_integers or not supports(cluster_format, Feature.EXACT_INTEGERS):
+def with_exact_texts(rows: RowBlocks, rules: Rules) -> RowBlocks:
+    """Mark untyped blocks so that leaders refuse to round large integers, if the dialect demands that."""
+    if rules.rounds_integers:
         return rows
     blocks = [
         PlacedBlock(replace(each.block, rules=EXACT_TEXT_WRITES), each.rows)

@@ -26,7 +26,7 @@ from iotdb_cluster.pending import gather
 from iotdb_cluster.protocol.payloads.generations import named_generations
 from iotdb_cluster.protocol.payloads.moves import named_slots
 from iotdb_cluster.protocol.payloads.plans import decode_plan, encode_plan
-from iotdb_cluster.server.requests.ingest.layout import PlacedBlock, Refused, RowBlocks, share_devices
+from iotdb_cluster.server.requests.ingest.layout import PlacedBlock, Refused, RowBlocks
 from iotdb_cluster.server.requests.ingest.parts import (
     GroupPart,
     Places,
@@ -40,7 +40,6 @@ from iotdb_cluster.server.requests.ingest.prepared_writes import PreparedRow
 from iotdb_cluster.server.requests.ingest.ttl_refusals import with_ttl
 from iotdb_cluster.types import paths
 from iotdb_cluster.types.block import are_inside, database_runs
-from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import GroupId
 from iotdb_cluster.types.plans import BlockPlan, InsertPlan
 
@@ -231,10 +230,7 @@ class Router:
     async def _parts(self, insert: _Insert) -> list[GroupPart]:
         """Divide the unsent rows among the data groups, and refuse those whose database cannot be created."""
         state = self._cluster.ready_state()
-        if not supports(state.format, Feature.SPARSE_BLOCKS):
-            insert.unsent = [table for each in insert.unsent for table in each.as_tables()]
-        may_list = insert.is_first_attempt and supports(state.format, Feature.BLOCK_LISTS)
-        if may_list and (part := single_part(state, self._cluster.ready_table(), insert.unsent)):
+        if insert.is_first_attempt and (part := single_part(state, self._cluster.ready_table(), insert.unsent)):
             return [part]
         known_databases = state.databases
         located: list[tuple[PlacedBlock, Places]] = []
@@ -247,13 +243,8 @@ class Router:
         state, table = self._cluster.ready_state(), self._cluster.ready_table()
         # A part with several databases or blocks is written whole or not at all. So it gets only one attempt.
         may_combine = insert.is_first_attempt and state.databases is known_databases
-        makes_lists = may_combine and len(located) > 1 and supports(state.format, Feature.BLOCK_LISTS)
-        may_span = may_combine and supports(state.format, Feature.MULTI_DATABASE_BLOCKS)
-        if may_span and not makes_lists:
-            # If such a part is sent again, it must not replace the rows of a later block.
-            may_span = not share_devices(insert.unsent)
-        parts = [part for each, places in located for part in parts_of(each, places, table, may_span=may_span)]
-        return one_for_each_group(parts) if makes_lists else parts
+        parts = [part for each, places in located for part in parts_of(each, places, table, may_span=may_combine)]
+        return one_for_each_group(parts) if may_combine and len(located) > 1 else parts
 
     async def _places(self, given: PlacedBlock, insert: _Insert) -> Places:
         """Find or create the databases of a block's devices, and return the positions of the devices of

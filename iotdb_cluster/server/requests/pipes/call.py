@@ -13,7 +13,6 @@ from iotdb_cluster.server.query.node_parts import NodeParts
 from iotdb_cluster.server.query.scan.catalog import CatalogReader
 from iotdb_cluster.server.requests.permissions import READ_TIMESERIES, Permissions
 from iotdb_cluster.server.requests.sessions import Session
-from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import META_GROUP
 from iotdb_cluster.types.paths import check_device
 from iotdb_cluster.types.pipes import Database, PipeRefused
@@ -42,9 +41,7 @@ class PipeCall:
 
     async def fresh_state(self) -> MetaState:
         await self.node.cluster.catch_up(self.node.context.write_deadline())
-        state = self.node.cluster.ready_state()
-        state.require(Feature.PIPES)
-        return state
+        return self.node.cluster.ready_state()
 
     async def state_with(self, database: Database) -> MetaState:
         """Return the up-to-date meta state. Raises if the database was dropped, or if the user may not read all of it.
@@ -75,7 +72,7 @@ class PipeCall:
             now_ms=self.now_ms,
             outgoing=outgoing,
             incoming=state.pipes.writer_of(path),
-            stores_notes=supports(state.format, Feature.PIPE_NOTES),
+            stores_notes=True,
             is_former_target=path in state.pipes.former_targets,
         )
 

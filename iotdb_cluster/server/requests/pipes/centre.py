@@ -32,7 +32,6 @@ from iotdb_cluster.storage.columns.blocks import DeviceRows
 from iotdb_cluster.storage.columns.expired_rows import count_expired_points
 from iotdb_cluster.storage.columns.rearrangement import blocks_without_empty_cells
 from iotdb_cluster.types import paths
-from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.patterns import BELOW
 from iotdb_cluster.types.pipes import PipeRefused, PipeSchema, Removal, Sender, check_pipe_name
@@ -103,7 +102,7 @@ async def write_schema(call: PipeCall, writes: Writes, sender: Sender, wanted: P
     await _to_devices(call, target, [(paths.split_series(plan.path)[0], encode_plan(plan)) for plan in changes.altered])
     if changes.created:
         await create_copies(call.node, target, changes.created, call.deadline)
-    if changes.widened and supports(call.node.cluster.ready_state().format, Feature.WIDENED_SERIES):
+    if changes.widened:
         await _widen(call, target, changes.widened)
 
 

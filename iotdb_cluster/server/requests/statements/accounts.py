@@ -33,8 +33,6 @@ from iotdb_cluster.sql import statements as sql
 from iotdb_cluster.sql.names import path_text
 from iotdb_cluster.types import paths
 from iotdb_cluster.types.entries import EntryKind, Payload
-from iotdb_cluster.types.formats import Feature, supports
-from iotdb_cluster.types.helpers.passwords import hashed
 from iotdb_cluster.types.identity import META_GROUP
 from iotdb_cluster.types.patterns import Pattern, is_wildcard
 from iotdb_cluster.types.schema import DataType
@@ -159,8 +157,8 @@ class AccountStatements:
             case account_sql.AlterUser(user, password) if user == self._node.context.settings.username:
                 return AccountChange(Change.SET_MAIN_PASSWORD, user, secret=self._secret(password))
             case account_sql.AlterUser(user, password):
-                known = self._node.cluster.state.accounts.user(user)
-                return AccountChange(Change.SET_PASSWORD, user, secret=self._secret(password, known))
+                self._node.cluster.state.accounts.user(user)  # An unknown user is refused before the expensive hash.
+                return AccountChange(Change.SET_PASSWORD, user, secret=self._secret(password))
             case account_sql.CreateRole(role):
                 _check_length(role, "a role's name")
                 return AccountChange(Change.CREATE_ROLE, role)
@@ -183,7 +181,6 @@ class AccountStatements:
         raise Unsupported(f"{type(statement).__name__} is not supported")
 
     def _check_backup_grant(self, statement: account_sql.GrantPrivileges) -> None:
-        self._node.cluster.state.require(Feature.BACKUP_PRIVILEGE)
         if statement.path not in (paths.ROOT, EVERYWHERE):
             raise AccountRefused(f"a backup holds all databases: grant {BACKUP} on {EVERYWHERE}, not {statement.path}")
         if statement.with_option:
@@ -211,13 +208,9 @@ class AccountStatements:
             raise NoSuchAccount(f"no such user: {name}")
         return user
 
-    def _secret(self, password: str, user: Account | None = None) -> str:
+    def _secret(self, password: str) -> str:
         _check_length(password, "a password")
-        format_number = self._node.cluster.state.format
-        if user is not None and not supports(format_number, Feature.HASH_PARAMETERS):
-            # Nodes of format 4 take the salt for the user's identity, so it must stay.
-            return hashed(password, user.identity)
-        return self._node.context.hasher.new_secret(password, format_number)
+        return self._node.context.hasher.new_secret(password)
 
 
 def check_privileges(names: Sequence[str]) -> None:

@@ -14,7 +14,6 @@ from iotdb_cluster.server.requests.statements.update_context import UpdateContex
 from iotdb_cluster.server.requests.ttl_changes import TtlChanges
 from iotdb_cluster.sql.statements import AcceptClock, DeleteData
 from iotdb_cluster.types.dates.datetimes import utc_text
-from iotdb_cluster.types.formats import Feature
 from iotdb_cluster.types.identity import META_GROUP
 from iotdb_cluster.types.messages.wording import counted
 from iotdb_cluster.types.plans import FOR_EVER
@@ -48,7 +47,6 @@ async def _accept_once(update: UpdateContext, statement: AcceptClock) -> None:
     time_ns = await agreed_time_ns(node.context, node.cluster)
     await node.cluster.catch_up(update.deadline)
     state = node.cluster.ready_state()
-    state.require(Feature.GUARDED_TIME)
     base = base_at(node.context, node.cluster, time_ns)
     if statement.time is None and not base.ahead_ms:
         update.warn("expiry follows the clock already, so there is nothing to accept")

@@ -15,7 +15,6 @@ from iotdb_cluster.cluster.metagroup.derived.continuous_query_steps import (
     ContinuousQueryStep,
     ContinuousQueryTakenOver,
     LossesCleared,
-    RulesAdded,
 )
 from iotdb_cluster.cluster.metagroup.member import continuous_query_plan
 from iotdb_cluster.cluster.metagroup.state import MetaState
@@ -26,7 +25,6 @@ from iotdb_cluster.server.query.functions.options import ExpressionRefused
 from iotdb_cluster.server.query.node_parts import NodeParts
 from iotdb_cluster.server.query.plan.binder import Binder, StatementCache
 from iotdb_cluster.server.query.plan.scope_binder import has_aggregate
-from iotdb_cluster.server.query.plan.weighted_clauses import calls_of
 from iotdb_cluster.server.requests.continuous.guarded_expiry import GuardedExpiries
 from iotdb_cluster.server.requests.continuous.parts import RULES, check_items, patterns_of
 from iotdb_cluster.server.requests.continuous.reach import reach_of
@@ -50,7 +48,6 @@ from iotdb_cluster.types.dates.clock_changes import COMPARED_S
 from iotdb_cluster.types.dates.datetimes import time_text
 from iotdb_cluster.types.dates.recorded_zones import newest_rules
 from iotdb_cluster.types.dates.time_zones import has_rules, zone_of
-from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import META_GROUP
 from iotdb_cluster.types.paths import ROOT, split_series
 from iotdb_cluster.types.patterns import BELOW, overlap
@@ -70,11 +67,6 @@ There is a limit because each node compares these patterns with every database t
 _ATTEMPTS = 5
 """The number of attempts to add a query, if others are created or dropped at the same time."""
 
-_SHORT_RISE_GAP = (
-    "increase leaves out the rise across a gap of more than a day, because a node still runs an earlier release. "
-    "Give it a 'max_gap', or create the query again after the upgrade"
-)
-
 _TEXT_COLUMNS = "CQId", "Query", "State", "ComputedUntil", "LastError", "Creator", "WaitingExpiry"
 _COLUMNS = (*((name, DataType.TEXT) for name in _TEXT_COLUMNS), ("Losses", DataType.INT32))
 _LOSS_COLUMNS = "CQId", "From", "To", "Reason"
@@ -93,7 +85,6 @@ class ContinuousQueryChanges:
         await self._node.cluster.catch_up(self._node.context.write_deadline())
         self._permissions.require(USE_CQ, [ROOT])
         state = self._node.cluster.ready_state()
-        state.require(Feature.CONTINUOUS_QUERIES)
         match statement:
             case CreateContinuousQuery():
                 return await self._create(statement)
@@ -103,13 +94,11 @@ class ContinuousQueryChanges:
                 await self._enter(ContinuousQueryDropped(name))
                 return [_warning_of_drop(state, name, self._node.context.settings.ttl_check_interval_ms)]
             case TakeOverContinuousQuery(name):
-                state.require(Feature.QUERY_UPKEEP)
                 query, login = state.continuous_queries.named(name), self._session.login
                 self._permissions.require(READ_TIMESERIES, query.reads)
                 self._permissions.require(INSERT_TIMESERIES, query.writes)
                 await self._enter(ContinuousQueryTakenOver(name, query.created, login.user, login.identity))
             case ClearContinuousQueryLosses(name):
-                state.require(Feature.QUERY_UPKEEP)
                 self._permissions.require(MAINTAIN, [ROOT])
                 if not state.continuous_queries.losses_of(name):
                     state.continuous_queries.named(name)
@@ -124,18 +113,11 @@ class ContinuousQueryChanges:
         created = node.precision.from_ns(await agreed_time_ns(node.context, node.cluster))
         query = self._new(statement, created)
         check_size(query)
-        state = node.cluster.ready_state()
-        if any(call.option("restarts") for call in calls_of(statement.query)):
-            state.require(Feature.METER_QUERIES)
-        warnings = []
-        if query.reach.rise_gap and not supports(state.format, Feature.METER_QUERIES):
-            query = query._replace(reach=query.reach._replace(rise_gap=0))
-            warnings.append(_SHORT_RISE_GAP)
-        if has_rules(query.time_zone) and supports(state.format, Feature.RECORDED_ZONES):
+        if has_rules(query.time_zone):
             query = query._replace(rules=newest_rules(query.time_zone, COMPARED_S.start))
         targets = await ContinuousQueryRun(node, query).targets()
         parts = await targets.bind(range(1))
-        warnings += warnings_of(parts)
+        warnings = list(warnings_of(parts))
         has_targets = any(part.copies for part in parts)
         for error in targets.left_out.values():
             if isinstance(error, SharedTarget):
@@ -187,25 +169,13 @@ async def add_query(node: NodeParts, query: ContinuousQuery, deadline: Deadline)
     """Check a new continuous query against the existing ones, and add it to the meta log.
 
     The check runs here, and not on each replica of the meta group. The entry carries a digest of the existing queries,
-    so the replicas only have to confirm that those have not changed since the check. In a cluster format without
-    `Feature.QUERY_UPKEEP`, an older kind of entry is written instead, which has no digest and which every replica
-    checks again.
+    so the replicas only have to confirm that those have not changed since the check.
     """
     for attempts_left in reversed(range(_ATTEMPTS)):
         await node.cluster.catch_up(deadline)
         state = node.cluster.ready_state()
-        if query.reach.max_gap:
-            state.require(Feature.WEIGHTED_QUERIES)
-        if query.reach.rise_gap:
-            state.require(Feature.METER_QUERIES)
-        if query.rules is not None:
-            state.require(Feature.RECORDED_ZONES)
-        if not supports(state.format, Feature.EXACT_DELETES):
-            query = query._replace(backlog=query.backlog.blurred())  # It may come from the backup of a later format.
         state.continuous_queries.check_new(query)
-        step: ContinuousQueryStep = RulesAdded((query,))
-        if supports(state.format, Feature.QUERY_UPKEEP):
-            step = ContinuousQueryAdded(query, state.continuous_queries.digest, _with_expired_results(state, query))
+        step = ContinuousQueryAdded(query, state.continuous_queries.digest, _with_expired_results(state, query))
         try:
             return await node.group_client.one(META_GROUP, continuous_query_plan(step), deadline)
         except ChangeRunning:  # `PlanOutdated`, which has only its code if another node leads the meta group
@@ -303,8 +273,7 @@ async def show_continuous_queries(node: NodeParts, session: Session, deadline: D
     if not state.continuous_queries.queries:
         return table_answer(_COLUMNS, [])
     now = node.precision.from_ns(await agreed_time_ns(node.context, node.cluster))
-    if supports(state.format, Feature.WAITING_EXPIRY):
-        state = await _with_reported_changes(node, now, deadline)
+    state = await _with_reported_changes(node, now, deadline)
     queries, zone = state.continuous_queries, zone_of(session.time_zone)
     pending = PendingWindows(queries, state.precision, now)
     rows: list[tuple[Cell, ...]] = []

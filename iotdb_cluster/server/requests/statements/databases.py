@@ -24,7 +24,6 @@ from iotdb_cluster.server.requests.ttl_changes import TtlChanges, databases_of_r
 from iotdb_cluster.sql import statements as sql
 from iotdb_cluster.types import paths
 from iotdb_cluster.types.entries import CloseFile
-from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import GroupId
 from iotdb_cluster.types.patterns import BELOW, Pattern
 from iotdb_cluster.types.plans import FOR_EVER, PlanKind
@@ -61,11 +60,6 @@ class DatabaseStatements:
             state = await self._finder.sync_meta()
             if path in state.databases:
                 self._update.warn(f"{path} exists already and stays as it is: ALTER DATABASE changes its data groups")
-            elif not supports(state.format, Feature.SPREAD_DATABASES) and groups != 1:
-                self._update.warn(
-                    f"{path} is not spread, because the upgrade is not finished: run ALTER DATABASE afterwards"
-                )
-                groups = None
         await self._writes.databases.create(path, self._deadline, groups)
         self._created.add(path)
 

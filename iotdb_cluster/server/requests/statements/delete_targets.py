@@ -1,10 +1,9 @@
 """Translates the path patterns of a DELETE or DELETE TIMESERIES into *targets*: patterns that delete plans support.
 
-From the cluster's format 9 on, a plan carries the pattern of its statement, and the replicas find its series. In
-earlier formats, the pattern in a plan matches all series below it, has no `**`, and knows no aliases. The translation
-is done in every format, because it also finds out whether anything matches, and what the audit log should name. A whole
-subtree is translated without listing its series, because deleting a subtree is the remedy when series have filled the
-memory.
+A plan carries the pattern of its statement, and the replicas find its series. The translation finds out whether
+anything matches, and what the audit log should name. A target matches all series below it, has no `**`, and knows no
+aliases. A whole subtree is translated without listing its series, because deleting a subtree is the remedy when series
+have filled the memory.
 """
 
 from collections.abc import Mapping, Sequence
@@ -12,7 +11,6 @@ from collections.abc import Mapping, Sequence
 from iotdb_cluster.server.requests.statements.update_context import UpdateContext
 from iotdb_cluster.server.requests.writes import Target
 from iotdb_cluster.storage.timeseries.schema.listing import Kind, Listing
-from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.paths import ROOT, WILDCARD, series_path
 from iotdb_cluster.types.patterns import ANY_NODES, BELOW, Pattern
 from iotdb_cluster.types.plans import NamedSeries
@@ -45,12 +43,11 @@ class DeleteTargets:
     def to_send(self, targets: Mapping[str, Sequence[str]]) -> list[Target]:
         """Return the patterns to put into the delete plans. `targets` has the translation of each pattern, from `of`.
 
-        From format 9 on, a pattern that has matches is sent in place of its translation.
+        A pattern that has matches is sent in place of its translation.
         """
-        is_exact = supports(self._cluster.ready_state().format, Feature.EXACT_DELETES)
         sent: list[Target] = []
         for pattern, translated in targets.items():
-            if translated and is_exact and not self._is_own_target(pattern):
+            if translated and not self._is_own_target(pattern):
                 sent.append(NamedSeries(pattern, self._rules.matches_below, by_alias=True))
             else:
                 sent += translated

@@ -3,7 +3,6 @@
 from iotdb_cluster.cluster.metagroup.entries import HistoryOrder
 from iotdb_cluster.cluster.metagroup.member import plan_of
 from iotdb_cluster.server.requests.statements.update_context import UpdateContext
-from iotdb_cluster.types.formats import Feature
 from iotdb_cluster.types.identity import META_GROUP
 
 
@@ -14,7 +13,6 @@ async def order_history(update: UpdateContext) -> None:
     there already, the statement only warns.
     """
     state = await update.finder.sync_meta()
-    state.require(Feature.TILES)
     if state.orders_earlier_history:
         update.warn("ORDER HISTORY was run before. 'iotdb-cluster status' shows whether files still wait")
         return

@@ -63,7 +63,7 @@ class InsertStatements:
                 outcomes[number] = refusal
             owners += [number] * (len(rows) - len(owners))
         blocks = with_likely_times(blocks_of(rows), self._node.precision)
-        blocks = with_exact_texts(blocks, self._rules, self._node.cluster.state.format)
+        blocks = with_exact_texts(blocks, self._rules)
         # The rows may wait long for a group that has no leader. Other statements must not wait with them.
         if ticket := self._node.context.admission.ticket:
             ticket.free_permit()

@@ -8,7 +8,6 @@ from iotdb_cluster.cluster.controllers.retention.pending_windows import first_ne
 from iotdb_cluster.cluster.metagroup.derived.continuous_query import ContinuousQuery
 from iotdb_cluster.server.query.node_parts import NodeParts
 from iotdb_cluster.sql.names import current_path_text
-from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.messages.wording import duration_in_words
 from iotdb_cluster.types.precision import Precision
 
@@ -23,11 +22,10 @@ computed.
 def short_ttl_warnings(node: NodeParts, databases: Iterable[str], query_name: str | None = None) -> list[str]:
     """Return a warning for each continuous query that needs points for longer than their database keeps them.
 
-    Points are kept for their TTL, plus `ttl_max_wait_s` if expiry can wait for queries. With `query_name`, only that
-    query is checked.
+    Points are kept for their TTL, plus `ttl_max_wait_s`. With `query_name`, only that query is checked.
     """
     state, time_ns = node.cluster.ready_state(), node.context.clock.wall_ns()
-    max_wait_s = node.context.settings.ttl_max_wait_s if supports(state.format, Feature.WAITING_EXPIRY) else 0
+    max_wait_s = node.context.settings.ttl_max_wait_s
     precision, warnings = state.precision, []
     for database in databases:
         readers = [query for query in state.continuous_queries.readers_of(database) if query_name in (None, query.name)]

@@ -13,7 +13,6 @@ from iotdb_cluster.server.query.context import CONSISTENCY_STRONG, QueryContext
 from iotdb_cluster.server.query.scan.catalog import CatalogReader
 from iotdb_cluster.server.requests.statements.update_context import UpdateContext
 from iotdb_cluster.storage.timeseries.schema.listing import Kind, Listed, Listing
-from iotdb_cluster.types.formats import Feature
 from iotdb_cluster.types.messages.wording import counted
 from iotdb_cluster.types.paths import ROOT, WILDCARD, is_prefix, name_of, series_path, split_series
 from iotdb_cluster.types.patterns import BELOW, Pattern
@@ -36,7 +35,6 @@ async def drop_unused_tag_keys(update: UpdateContext, patterns: Sequence[str]) -
     """
     await update.node.cluster.catch_up(update.deadline)
     state = update.node.cluster.ready_state()
-    state.require(Feature.TAG_KEY_CHANGES)
     sources = [pipe.options.database for pipe in state.pipes.outgoing]
     piped: set[str] = set()
     by_parent: dict[str, list[PathKeys]] = {}

@@ -10,7 +10,6 @@ from collections.abc import Mapping
 from iotdb_cluster.errors import (
     BelowSeries,
     BlockMustBeSplit,
-    ErrorKind,
     NeedsQuotes,
     NoReplica,
     Overloaded,
@@ -20,7 +19,6 @@ from iotdb_cluster.errors import (
     TypeChanged,
 )
 from iotdb_cluster.server.query.context import QueryTooLong
-from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.messages.old_wording import kind_by_wording
 
 _CLASSES: Mapping[int | None, type[RequestError]] = {
@@ -38,21 +36,6 @@ _CLASSES: Mapping[int | None, type[RequestError]] = {
 }
 
 
-def kind_to_send(error: RequestError | None, cluster_format: int) -> ErrorKind | None:
-    """Return the `ErrorKind`, which tells another node the exception class of an error.
-
-    It is None for a success, for an ordinary error, and if the cluster's format does not support the kind yet.
-    """
-    feature = (
-        Feature.TYPED_REFUSALS
-        if isinstance(error, BelowSeries | NeedsQuotes | TypeChanged)
-        else Feature.TYPED_ROUTING_ERRORS
-    )
-    if error is None or not supports(cluster_format, feature):
-        return None
-    return error.kind
-
-
 def typed_error(code: int, message: str, kind: int | None) -> RequestError | None:
     """Rebuild an error from another node as an instance of its own exception class, or return None if that is unknown.
 
@@ -60,5 +43,7 @@ def typed_error(code: int, message: str, kind: int | None) -> RequestError | Non
     """
     if Overloaded.matches(code, message):
         return Overloaded(message)
+    # A node of 0.12.0 names no kind until it has applied its meta log, so the wording must decide then.
+    # Delete when the minimum format is 13.
     error_class = _CLASSES.get(kind) or _CLASSES.get(kind_by_wording(code, message))
     return None if error_class is None else error_class(message)

@@ -11,14 +11,11 @@ from iotdb_cluster.errors import MalformedInput, SlotMoving
 from iotdb_cluster.protocol.payloads.backlogs import encode_database_changes, read_database_changes
 from iotdb_cluster.protocol.payloads.device_scans import decode_scan, encode_scan
 from iotdb_cluster.protocol.payloads.devices import decode_page, encode_page
-from iotdb_cluster.protocol.payloads.filters import decode_filter
 from iotdb_cluster.protocol.payloads.reader import read_all
 from iotdb_cluster.protocol.rpc.transport import Port
 from iotdb_cluster.protocol.wire import structs
 from iotdb_cluster.server.query.cursors import OpenQueries
 from iotdb_cluster.server.query.fragments.service import Fragments
-from iotdb_cluster.server.query.functions.partial_aggregates import Function
-from iotdb_cluster.server.query.functions.windows import Windows
 from iotdb_cluster.server.query.node_parts import NodeParts
 from iotdb_cluster.server.query.refusal_log import Writer
 from iotdb_cluster.server.query.remote.calls import (
@@ -32,8 +29,6 @@ from iotdb_cluster.server.query.remote.calls import (
     ScanRequest,
     SeriesAnswer,
     SeriesRequest,
-    WindowsOfSeries,
-    WindowsRequest,
 )
 from iotdb_cluster.server.query.remote.condition_bytes import decode_condition, encode_condition
 from iotdb_cluster.server.query.remote.last_point_bytes import decode_last_points, decode_series, encode_series
@@ -47,7 +42,6 @@ from iotdb_cluster.storage.columns.device_pages import DevicePage
 from iotdb_cluster.storage.timeseries.read.last_points import LastPoints
 from iotdb_cluster.topology.hashing import SLOT_COUNT
 from iotdb_cluster.types.devices import DeviceScan
-from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import GroupId, Node, NodeId
 from iotdb_cluster.types.lost_files import DatabaseChanges
 from iotdb_cluster.types.schema import DataType
@@ -219,11 +213,6 @@ class FragmentService:
         asked = LastPointsRequest(*_read(request), decode_series(request.series), request.first, request.last)
         return await self._fragments.last_points(asked)
 
-    async def gather(self, request: structs.GatherRequest, caller: Caller) -> structs.GatherAnswer:
-        series = [_windows_of_series(one) for one in request.series]
-        asked = WindowsRequest(*_read(request), series=series, windows=_windows(request.windows))
-        return structs.GatherAnswer(gathered=await self._fragments.windows(asked))
-
     async def extent(self, request: structs.ExtentRequest, caller: Caller) -> structs.ExtentAnswer:
         if not len(request.paths) == len(request.firsts) == len(request.lasts):
             raise MalformedInput(f"{len(request.paths)} paths, {len(request.firsts)} and {len(request.lasts)} times")
@@ -255,8 +244,6 @@ class FragmentService:
 
     def running_queries(self, user: str, query_id: str, kill: bool, caller: Caller) -> Sequence[structs.RunningQuery]:
         found = self._open_queries.running(user, query_id, kill=kill)
-        if not supports(self._cluster.state.format, Feature.QUERY_OWNERS):
-            found = [replace(query, user=None, address=None) for query in found]
         return [structs.RunningQuery(**asdict(each)) for each in found]
 
     def refused_writes(self, user: str, identity: bytes, caller: Caller) -> Sequence[structs.RefusedWrite]:
@@ -300,23 +287,3 @@ def _rows_answer(page: RowsPage) -> structs.RowsAnswer:
     rows = page.rows
     reader = NO_READER if page.reader is None else page.reader
     return structs.RowsAnswer(reader=reader, time=rows.time, values=rows.values, bitmaps=rows.bitmaps)
-
-
-def _windows_of_series(one: structs.GatherSeries) -> WindowsOfSeries:
-    try:
-        functions = frozenset(map(Function, one.functions))
-    except ValueError as error:
-        raise MalformedInput(f"{one.path}: {str(error)[:60]}") from None
-    condition = None if one.filterBytes is None else decode_filter(one.filterBytes)
-    return WindowsOfSeries(one.path, ordinal(DataType, one.dataTypeOrdinal, "data type"), condition, functions)
-
-
-def _windows(windows: Sequence[int] | None) -> Windows | None:
-    if windows is None:
-        return None
-    if len(windows) != 4 or not 0 < windows[2] <= windows[3]:
-        raise MalformedInput(
-            f"windows {list(windows[:4])}: first time, last time, a length above 0 and a step no shorter are needed"
-        )
-    first, last, unit, step = windows
-    return Windows(first, last, unit, step)

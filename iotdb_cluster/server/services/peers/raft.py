@@ -41,17 +41,14 @@ from iotdb_cluster.protocol.wire import structs
 from iotdb_cluster.server.query.fragments.mirrored import MirroredReads
 from iotdb_cluster.server.query.node_parts import NodeParts
 from iotdb_cluster.server.requests.audit import audited
-from iotdb_cluster.server.requests.old_drop import CreationIndexes
 from iotdb_cluster.server.requests.ttl_changes import TtlChanges
 from iotdb_cluster.server.requests.writes import Writes
 from iotdb_cluster.server.services import convert
 from iotdb_cluster.server.services.convert import refused_rows, status, status_of
 from iotdb_cluster.server.services.peers.calls import PeerCalls
-from iotdb_cluster.server.services.peers.error_kinds import kind_to_send
 from iotdb_cluster.tls import is_issued_for
 from iotdb_cluster.topology.zones import IDENTIFIERS
 from iotdb_cluster.types import paths
-from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import BEFORE_FIRST, META_GROUP, Node, NodeId, host_of
 from iotdb_cluster.types.introduction import Introduction
 from iotdb_cluster.types.plans import PlanKind, SetTtlPlan
@@ -87,7 +84,6 @@ class ClusterPorts:
     writes: Writes
     peers: PeerCalls
     reachability: Reachability
-    creations: CreationIndexes
     disputes: DisputeRequests
 
 
@@ -279,20 +275,15 @@ class RaftService:
             return structs.ProposeAnswer(statuses=[], not_leader=True, leader=self._leader_struct(refusal.leader))
         except RequestError as error:
             outcomes = [error] * len(request.plans)
-        names_kinds = supports(self._node.cluster.state.format, Feature.TYPED_REFUSALS)
         refused = [
             each
             for plan, outcome in enumerate(outcomes)
             if isinstance(outcome, RowsNotWritten)
-            for each in refused_rows(
-                plan, {row: error for error, rows in outcome.refusals for row in rows}, names_kinds=names_kinds
-            )
+            for each in refused_rows(plan, {row: error for error, rows in outcome.refusals for row in rows})
         ]
         statuses = [status_of(outcome) for outcome in outcomes]
         kinds: dict[int, int] = {
-            plan: kind
-            for plan, outcome in enumerate(outcomes)
-            if (kind := kind_to_send(outcome, self._node.cluster.state.format))
+            plan: outcome.kind for plan, outcome in enumerate(outcomes) if outcome is not None and outcome.kind
         }
         return structs.ProposeAnswer(
             statuses=statuses, not_leader=False, refused=refused or None, error_kinds=kinds or None
@@ -391,7 +382,7 @@ class RaftService:
             raise NotAuthenticated(OTHER_SECRET)
         if peer is not None:
             await confirm_caller(self._node.context, self._parts.introductions, peer, host_of(caller.name))
-            caller.reads_progress_notes = supports(peer.newest_format, Feature.PROGRESS_NOTES)
+            caller.reads_progress_notes = True
         caller.is_proven = True
         caller.peer = None if node is None else self._parts.introductions.identified(node)
 

@@ -494,7 +494,7 @@ class ClientService(ClientCalls[structs.TSStatus]):
 
 
 def _blocks_refused(refused: Refused) -> PartsRefused:
-    first, rows = status_of(refused[min(refused)]), refused_rows(0, refused, names_kinds=True)
+    first, rows = status_of(refused[min(refused)]), refused_rows(0, refused)
     return PartsRefused(refused.values(), structs.InsertBlocksAnswer(status=first, refused=rows))
 
 

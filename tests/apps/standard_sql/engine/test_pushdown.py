@@ -1,7 +1,6 @@
 """The nodes read only what a query needs, and the answer is the same as without pushdown."""
 
 from contextlib import suppress
-from dataclasses import replace
 
 import duckdb
 import pyarrow as pa
@@ -11,10 +10,7 @@ from iotdb_cluster.apps.standard_sql.engine import parse
 from iotdb_cluster.apps.standard_sql.engine.pushdown import limits
 from iotdb_cluster.apps.standard_sql.engine.pushdown.expressions import is_scalar
 from iotdb_cluster.apps.standard_sql.errors import PgError
-from iotdb_cluster.cluster.metagroup.state import MetaState
-from iotdb_cluster.types.formats import FORMAT_6
 from tests.apps.standard_sql.engine.plant import DAY, HOUR, LATE, START, TWO, check
-from tests.apps.standard_sql.engine.rig import opened
 
 HOURLY = "SELECT time_bucket('1 hour', time) AS hour, count(*) FROM pump GROUP BY 1"
 MAXIMA = "SELECT id, max(flow) AS flow FROM pump GROUP BY id"
@@ -277,17 +273,6 @@ def test_few_rows_travel_for_a_small_answer(database, monkeypatch, sql, most_row
     monkeypatch.setattr(limits, "SAMPLE_ROWS", (4, 20))
     assert database.rows(sql)
     assert 0 < sum(map(len, blocks)) <= most_rows
-
-
-def test_plain_rows_answer_until_an_upgrade_has_finished(node, plant, monkeypatch):
-    sql = "SELECT time::date, count(*) FROM pump WHERE id = 'a' AND flow > 1 GROUP BY 1 ORDER BY 1 DESC LIMIT 2"
-    require = MetaState.require
-    monkeypatch.setattr(MetaState, "require", lambda state, feature: require(replace(state, format=FORMAT_6), feature))
-    with opened(node, plant.name) as database:
-        check(database, sql, "Rows of pump; devices: 1 of 4; times: all; columns: time, flow")
-        check(database, NEWEST.format("id = 'b'"), "Newest")
-        monkeypatch.undo()
-        check(database, sql, "Aggregates")
 
 
 def test_no_aggregate_or_random_function_of_duckdb_passes_for_a_plain_one():

@@ -13,7 +13,6 @@ from iotdb_cluster.storage.timeseries.parquet.file_layout import Share
 from iotdb_cluster.storage.timeseries.store_schema import StoreSchema
 from iotdb_cluster.storage.timeseries.summaries import coverage
 from iotdb_cluster.storage.timeseries.summaries.format import SourceFile, SummaryIndex
-from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.paths import series_path
 from tests.sim.bugs.group.bugs import Bug
 from tests.sim.stories.model import database_of
@@ -101,8 +100,7 @@ def deleted_series_free_their_tag_keys(original):
 
     async def delete_series(self, patterns):
         await original(self, patterns)
-        if supports(self._update.node.cluster.state.format, Feature.TAG_KEY_CHANGES):
-            await drop_unused_tag_keys(self._update, [database_of(pattern) for pattern in patterns])
+        await drop_unused_tag_keys(self._update, [database_of(pattern) for pattern in patterns])
 
     return delete_series
 

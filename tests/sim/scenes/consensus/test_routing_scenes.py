@@ -18,9 +18,10 @@ from iotdb_cluster.server.requests.ingest.layout import blocks_of_plans
 from iotdb_cluster.server.requests.sessions import Login, Session
 from iotdb_cluster.server.requests.writes import row_plan
 from iotdb_cluster.server.services.current.writes import CurrentWriteService
+from iotdb_cluster.server.services.peers import calls as peer_calls
+from iotdb_cluster.server.services.peers.error_kinds import typed_error
 from iotdb_cluster.sql.rules import CURRENT, PLAIN_2020
 from iotdb_cluster.types.dialect import ClientProtocol
-from iotdb_cluster.types.formats import FORMAT_4, NEWEST_FORMAT
 from iotdb_cluster.types.schema import DataType
 from tests.sim.cluster.moving_scene import MovingScene
 from tests.sim.cluster.point_query import PointQuery
@@ -69,20 +70,9 @@ def first_writes(node):
     }
 
 
-def new_scene(nodes, cluster_format, **knobs):
-    scene = MovingScene(nodes, **knobs)
-    if cluster_format < NEWEST_FORMAT:
-        for node in scene.nodes:
-            node.old_starts, node.old_format = 1, cluster_format
-    return scene
-
-
-@pytest.mark.parametrize(
-    ("nodes", "replicas", "cluster_format"),
-    [(1, 1, NEWEST_FORMAT), (3, 3, NEWEST_FORMAT), (4, 3, NEWEST_FORMAT), (4, 3, FORMAT_4)],
-)
-def test_the_first_writes_of_a_new_cluster_wait_for_its_replicas(nodes, replicas, cluster_format):
-    scene, errors, count = new_scene(nodes, cluster_format, replica_num=replicas, write_deadline_ms=10_000), {}, 0
+@pytest.mark.parametrize(("nodes", "replicas"), [(1, 1), (3, 3), (4, 3)])
+def test_the_first_writes_of_a_new_cluster_wait_for_its_replicas(nodes, replicas):
+    scene, errors, count = MovingScene(nodes, replica_num=replicas, write_deadline_ms=10_000), {}, 0
     with patch.object(ReplicaController, "reconcile", lambda self: None):
         for node in scene.nodes:
             node.start()
@@ -110,17 +100,21 @@ def reworded_errors():
         yield
 
 
-@pytest.fixture(params=[FORMAT_4, NEWEST_FORMAT], ids=["old wording", "typed and reworded"])
+@contextmanager
+def errors_without_kinds():
+    """Errors arrive as a node of 0.12.0 sends them before it has applied its meta log."""
+    # Delete when the minimum format is 13.
+    with patch.object(peer_calls, "typed_error", lambda code, message, kind: typed_error(code, message, None)):
+        yield
+
+
+@pytest.fixture(params=[errors_without_kinds, reworded_errors])
 def scene(request):
-    """Four nodes with a point in each database. From format 5 on, the words of errors mean nothing."""
-    scene = new_scene(4, request.param, databases=8).boot()
+    """Four nodes with a point in each database. Either the words or the kind of an error must be enough."""
+    scene = MovingScene(4, databases=8).boot()
     scene.write_everywhere()
-    assert {request.param} == {node.node.cluster.state.format for node in scene.nodes}
-    if request.param == FORMAT_4:
+    with request.param():
         yield scene
-    else:
-        with reworded_errors():
-            yield scene
 
 
 def without_replica(scene, database):

@@ -8,7 +8,6 @@ from iotdb_cluster.cluster.metagroup.derived.losses import LossCause
 from iotdb_cluster.protocol.payloads.plans import encode_plan
 from iotdb_cluster.server.requests.writes import Writes
 from iotdb_cluster.types import spans
-from iotdb_cluster.types.formats import FORMAT_8
 from iotdb_cluster.types.plans import InsertPlan, PlanKind
 from tests.sim.cluster.two_sites import SOURCE, Site, TwoSites
 
@@ -110,10 +109,3 @@ def test_a_delete_passes_through_a_chain_of_pipes():
     first.once(deletes=True)
     second.once(deletes=True, name="onward")
     assert ({("press.bar", 20): 1.5}, []) == (second.centre.content(), listed(second))
-
-
-def test_an_edge_of_format_8_still_has_its_deletes_carried():
-    sites = replicated(["press.bar"], [10, 20], edge=Site(SOURCE, 3, seed="edge", old_format=FORMAT_8))
-    sites.edge.sql(f"DELETE FROM {SOURCE}.**.bar WHERE time <= 10")
-    sites.once(deletes=True)
-    assert ({("press.bar", 20): 1.5}, []) == (sites.centre.content(), listed(sites))

@@ -1,16 +1,24 @@
 """Password hashes and the privilege BACKUP during and after an upgrade."""
 
+from unittest.mock import patch
+
 import pytest
 
-from iotdb_cluster.errors import Unsupported
 from iotdb_cluster.server.requests.logins import Logins
-from iotdb_cluster.types.formats import FORMAT_4, NEWEST_FORMAT, Feature
-from iotdb_cluster.types.helpers.passwords import OLD_COST, cost_of, has_parameters, matches_secret, salt_of
+from iotdb_cluster.types.helpers.passwords import (
+    OLD_COST,
+    SALT_BYTES,
+    Hasher,
+    cost_of,
+    has_parameters,
+    hashed,
+    matches_secret,
+    salt_of,
+)
 from tests.sim.cluster.moving_scene import MovingScene
 
 pytestmark = pytest.mark.slow
 
-GRANT = "GRANT BACKUP ON root.** TO USER anna"
 STRONGER = OLD_COST._replace(p=2)
 
 
@@ -21,9 +29,9 @@ def accounts_of(scene):
     return accounts
 
 
-def log_in(scene, node, user, password):
+def log_in(scene, node, user, password, cost=STRONGER):
     parts, over = node.node.parts().node, []
-    parts.context.hasher = parts.context.hasher._replace(cost=STRONGER)
+    parts.context.hasher = parts.context.hasher._replace(cost=cost)
     logins = Logins(parts.context, parts.cluster, parts.group_client)
     node.run(logins.check("here", user, password), lambda login, error: over.append(error or login))
     scene.until(lambda: bool(over))
@@ -36,24 +44,19 @@ def upgrade(scene, node):
     scene.run_ms(5_000)
 
 
-def test_hashes_keep_their_old_form_until_the_upgrade_is_complete_and_users_keep_their_identity():
+def test_old_hashes_are_renewed_and_their_users_keep_their_identity():
     scene = MovingScene(nodes=3, databases=2)
-    first, *others = scene.nodes
-    for node in others:
-        node.old_starts, node.old_format = 1, FORMAT_4
-    scene.boot()
-    for statement in ("CREATE USER anna 'first'", "CREATE USER bert 'first'", "ALTER USER anna SET PASSWORD 'second'"):
-        scene.sql(statement)
-    before = {user: log_in(scene, first, user, password) for user, password in (("anna", "second"), ("bert", "first"))}
-    assert isinstance(scene.attempt(GRANT, first), Unsupported)
+    first = scene.nodes[0]
+    with patch.object(Hasher, "new_secret", lambda self, password: hashed(password, self.random_bytes(SALT_BYTES))):
+        scene.boot()
+        for statement in ("CREATE USER anna 'second'", "CREATE USER bert 'first'"):
+            scene.sql(statement)
+    before = [log_in(scene, first, *login, OLD_COST) for login in (("anna", "second"), ("bert", "first"))]
     old = accounts_of(scene)
-    assert [] == old.features
     assert all(user.identity == salt_of(user.secret) for user in old.users)
 
-    for node in others:
+    for node in scene.nodes:
         upgrade(scene, node)
-    scene.until(lambda: all(node.node.cluster.state.format == NEWEST_FORMAT for node in scene.nodes))
-    scene.sql(GRANT)
     scene.sql("ALTER USER anna SET PASSWORD 'third'")
     log_in(scene, first, "bert", "first")
     # Another node may still have a connection to the leader from before its restart. A renewal is not repeated at once.
@@ -61,11 +64,10 @@ def test_hashes_keep_their_old_form_until_the_upgrade_is_complete_and_users_keep
     new = accounts_of(scene)
     anna, bert = new.users
     assert has_parameters(anna.secret)
-    assert [Feature.HASH_PARAMETERS, Feature.BACKUP_PRIVILEGE] == new.features
     assert (STRONGER, STRONGER) == (cost_of(bert.secret), cost_of(new.main_secret))
     assert all(map(matches_secret, ("third", "first", "root"), (anna.secret, bert.secret, new.main_secret)))
     assert all(user.identity != salt_of(user.secret) for user in new.users)
-    assert all(login.is_valid(new) for login in before.values())
+    assert all(login.is_valid(new) for login in before)
 
     for node in scene.nodes:
         upgrade(scene, node)

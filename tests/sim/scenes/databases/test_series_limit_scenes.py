@@ -9,7 +9,6 @@ from iotdb_cluster.client.admin.health.checks import find_problems
 from iotdb_cluster.client.admin.health.survey import HealthSurvey
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.server.requests.into.select_into import SelectInto
-from iotdb_cluster.types.formats import FORMAT_7, FORMAT_8
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.identity import address_text
 from tests.sim.cluster.followers import Followers
@@ -74,12 +73,6 @@ def test_the_smallest_member_decides_even_while_it_is_off():
     small.start()
     scene.settle()
     assert [] == problems(scene)
-
-
-def test_before_format_8_only_the_limit_of_the_leader_counts():
-    scene, small = with_small_follower(old_format=FORMAT_7)
-    assert FORMAT_7 == small.node.cluster.state.format
-    scene.sql(NEW_SERIES)
 
 
 @pytest.mark.long
@@ -202,13 +195,6 @@ def test_a_later_tier_gets_the_waiting_results_even_if_they_are_older_than_their
     for device in ("old", "new"):
         assert scene.sums(device, COARSE_MS) == scene.points(f"root.coarse.{device}")
     assert [] == scene.rows("SHOW CQ LOSSES")
-
-
-@pytest.mark.long
-def test_before_format_9_a_refused_target_keeps_all_windows_pending():
-    scene = with_refused_target(3, old_format=FORMAT_8)
-    (query,) = scene.queries.queries
-    assert (None, True) == (query.waiting, query.first_pending <= scene.start + FINE_MS)
 
 
 def test_a_pipe_says_that_its_centre_meets_the_limit_and_sends_everything_afterwards():

@@ -8,7 +8,6 @@ from iotdb_cluster.apps.pipe.client import PipeClient
 from iotdb_cluster.errors import TooManySeries
 from iotdb_cluster.protocol.payloads.plans import encode_plan
 from iotdb_cluster.server.requests.databases import Databases
-from iotdb_cluster.types.formats import FORMAT_8
 from iotdb_cluster.types.pipes import PipeRefused
 from iotdb_cluster.types.plans import InsertPlan, PlanKind
 from tests.sim.cluster.two_sites import SOURCE, TARGET, Site, TwoSites
@@ -155,13 +154,3 @@ def test_other_keys_that_no_device_of_the_edge_uses_do_not_stop_a_pipe():
     sites.edge.put("energy.a.north.kwh", [1])
     sites.once()
     assert {("energy.a.north.kwh", 1): 1.5} == sites.centre.content()
-
-
-def test_before_format_9_keys_are_claimed_one_by_one_and_stay():
-    site = Site(SOURCE, 3, old_format=FORMAT_8)
-    site.put("press.a.bar", [1])
-    assert None is claim(site, ["press", "pump"])
-    site.sql(f"DELETE TIMESERIES {SOURCE}.**")
-    with pytest.raises(AssertionError, match="finish the upgrade"):
-        site.sql(f"{DROP_KEYS} {SOURCE}.**")
-    assert ["press", "pump"] == measurements(site)

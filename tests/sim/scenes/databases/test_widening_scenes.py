@@ -7,7 +7,6 @@ import pytest
 from iotdb_cluster.apps.backup.saved_rows import runs_in
 from iotdb_cluster.errors import Unsupported
 from iotdb_cluster.server.requests.widening import Widening
-from iotdb_cluster.types.formats import FORMAT_6
 from iotdb_cluster.types.widening import ROUNDING_WATCH, WIDENED_FROM
 from tests.sim.cluster.backup_calls import BackupCalls
 from tests.sim.cluster.query_scene import FINE_MS, QueryScene
@@ -63,11 +62,10 @@ def test_a_widening_at_any_call_of_a_round_loses_nothing(side, calls):
     assert {(LEVEL, 10): 7, (LEVEL, 20): 8, (LEVEL, 30): 8} == sites.centre.content()
 
 
-@pytest.mark.parametrize("obstacle", ["integer", "release"])
-def test_a_centre_that_cannot_follow_is_named_and_holds_the_expiry(obstacle, monkeypatch):
+def test_a_centre_that_cannot_follow_is_named_and_holds_the_expiry(monkeypatch):
     monkeypatch.setattr("iotdb_cluster.apps.pipe.schemas.ASK_AGAIN_S", 30)
-    sites = piped(Site(TARGET, seed="centre", old_format=FORMAT_6 if obstacle == "release" else None))
-    sites.centre.put(LEVEL, [1], ODD if obstacle == "integer" else 1)
+    sites = piped(Site(TARGET, seed="centre"))
+    sites.centre.put(LEVEL, [1], ODD)
     widen(sites.edge, f"{SOURCE}.{LEVEL}")
     sites.edge.put(LEVEL, [30], 7.5)
 
@@ -77,23 +75,13 @@ def test_a_centre_that_cannot_follow_is_named_and_holds_the_expiry(obstacle, mon
         yield 15
         assert f"{LEVEL} is DOUBLE, but INT64 at the centre" in str(sites.edge.rows("SHOW PIPES"))
         assert 7.5 == sites.edge.content()[LEVEL, 30]
-        if obstacle == "integer":
-            assert ODD == sites.centre.content()[LEVEL, 1]
-            sites.centre.delete(LEVEL, 1, 1)
-        else:
-            sites.centre.restart_all()
+        assert ODD == sites.centre.content()[LEVEL, 1]
+        sites.centre.delete(LEVEL, 1, 1)
         yield 80
 
     sites.play(story())
     assert 7.5 == sites.centre.content()[LEVEL, 30]
     assert ({}, []) == (sites.edge.content(), sites.edge.losses())
-
-
-def test_an_upgrade_must_be_finished_first():
-    scene = QueryScene(3, old_format=FORMAT_6)
-    scene.sql("CREATE TIMESERIES root.raw.a.s INT32")
-    refusal = scene.attempt("ALTER TIMESERIES root.raw.a.s SET DATA TYPE INT64", scene.nodes[0])
-    assert "finish the upgrade" in refusal.message
 
 
 def property_keys(site, directory):
@@ -102,9 +90,8 @@ def property_keys(site, directory):
 
 
 @pytest.mark.parametrize("way", ["restore", "pipe"])
-@pytest.mark.parametrize("old_format, kept", [(None, {WIDENED_FROM}), (FORMAT_6, set())])
-def test_a_copy_has_no_watch_and_no_property_that_its_cluster_does_not_know(tmp_path, way, old_format, kept):
-    sites = TwoSites(centre=Site(TARGET, seed="centre", old_format=old_format))
+def test_a_copy_has_no_watch_but_knows_the_former_type(tmp_path, way):
+    sites = TwoSites(centre=Site(TARGET, seed="centre"))
     for series in (LEVEL, "tank.watched"):
         sites.edge.sql(f"CREATE TIMESERIES {SOURCE}.{series} INT64")
         sites.edge.put(series, [10], 7)
@@ -119,7 +106,7 @@ def test_a_copy_has_no_watch_and_no_property_that_its_cluster_does_not_know(tmp_
     else:
         sites.once()
     assert sites.edge.content() == sites.centre.content()
-    assert kept == property_keys(sites.centre, tmp_path / "centre")
+    assert {WIDENED_FROM} == property_keys(sites.centre, tmp_path / "centre")
 
 
 def with_peaks():

@@ -4,14 +4,13 @@ from dataclasses import replace
 
 import pytest
 
-from iotdb_cluster.apps.backup.rescue.logged_writes import plan_in
 from iotdb_cluster.client.admin.status import merge_reports
 from iotdb_cluster.cluster.controllers import loop
 from iotdb_cluster.cluster.metagroup.entries import FormatChange
 from iotdb_cluster.protocol.rpc.nodes import introduction_struct
 from iotdb_cluster.storage.timeseries.store_jobs import StoreJobs
 from iotdb_cluster.types.entries import PLAN_FORMATS, Entry
-from iotdb_cluster.types.formats import FORMAT_2, FORMAT_3, FORMAT_7, NEWEST_FORMAT
+from iotdb_cluster.types.formats import FORMAT_2, FORMAT_3, NEWEST_FORMAT
 from tests.sim.cluster.moving_scene import MovingScene
 from tests.sim.cluster.scene import Scene
 
@@ -79,25 +78,6 @@ def test_a_node_that_is_off_holds_the_format_because_it_may_go_back():
     first.old_starts = first.starts + 1
     upgrade(scene, first)
     assert ({FORMAT_2}, {FORMAT_2}, {FORMAT_2}) == formats(scene)
-    scene.check_everything()
-
-
-@pytest.mark.long
-def test_sparse_blocks_of_clients_enter_the_logs_as_tables_until_all_nodes_have_format_8():
-    def are_sparse_after_writes():
-        for _ in range(20):
-            scene.do(lambda client: client.insert_rows(repeats=True))
-        logs = [member.raft.log for member in scene.nodes[0].node.groups]
-        plans = [plan_in(entry) for log in logs for entry in log.entries(log.snapshot.index + 1, log.last_index)]
-        return {block.is_sparse for plan in plans for block in getattr(plan, "blocks", ())}
-
-    scene = old_cluster(FORMAT_7)
-    scene.write_everywhere()
-    assert {False} == are_sparse_after_writes()
-    for node in scene.nodes:
-        upgrade(scene, node)
-    scene.settle()
-    assert True in are_sparse_after_writes()
     scene.check_everything()
 
 
@@ -174,17 +154,3 @@ def test_a_node_ends_when_its_cluster_has_a_later_format():
     scene.run_ms(10_000)
     assert not behind.is_alive
     assert "install release 7.1.0 or later" in behind.refusal
-
-
-def test_retention_policies_are_separated_only_in_databases_that_no_old_node_has_known():
-    scene = old_cluster()
-    new = scene.nodes[0]
-    scene.clients[0].around.hosts = lambda: (new.host,)
-    for database, nodes in (("root.during", scene.nodes[:2]), ("root.after", scene.nodes[2:])):
-        for node in nodes:
-            upgrade(scene, node)
-        assert scene.do(lambda client, database=database: client.make_database(database))
-    scene.settle()
-    assert [False, True] == list(
-        map(new.node.parts().writes.databases.separates_policies, ("root.during", "root.after"))
-    )

@@ -11,7 +11,7 @@ from iotdb_cluster.protocol.payloads.plans import encode_plan
 from iotdb_cluster.protocol.rpc.transport import Port
 from iotdb_cluster.protocol.wire import structs
 from iotdb_cluster.storage.logstore.identity import IdentityStore
-from iotdb_cluster.types.formats import FORMAT_4, NEWEST_FORMAT
+from iotdb_cluster.types.formats import NEWEST_FORMAT
 from iotdb_cluster.types.generations import OLD_GENERATION
 from iotdb_cluster.types.helpers.passwords import has_parameters, matches_secret
 from iotdb_cluster.types.plans import SetStorageGroupPlan
@@ -79,15 +79,6 @@ def test_a_node_that_asks_to_join_at_once_does_not_hold_the_format():
     scene.add()
     scene.until(lambda: len(first.node.cluster.state.nodes) == 2)
     assert NEWEST_FORMAT == first.node.cluster.state.format
-
-
-def test_with_a_node_of_an_earlier_release_it_serves_in_that_format():
-    scene = Scene()
-    scene.nodes[-1].old_starts, scene.nodes[-1].old_format = 1, FORMAT_4
-    first = start_until_bootstrapped(scene)
-    state = create_at(scene, first, "root.first")
-    assert FORMAT_4 == state.format
-    assert not has_parameters(state.accounts.main_secret)
 
 
 def test_no_node_computes_a_hash_in_a_turn(monkeypatch):

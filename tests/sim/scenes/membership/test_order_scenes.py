@@ -3,7 +3,6 @@
 import pytest
 
 from iotdb_cluster.cluster.controllers.startup.options import StartOptions
-from iotdb_cluster.types.formats import FORMAT_10
 from tests.sim.cluster.commands import advised_commands
 from tests.sim.cluster.world import Violated
 from tests.sim.orders.site import Site
@@ -55,9 +54,8 @@ def test_replace_on_a_member_is_refused_and_leaves_no_order_behind(monkeypatch, 
     assert (not is_stopped, []) == (member.is_alive, scene.commands.requests)
 
 
-@pytest.mark.parametrize("old_format", [None, pytest.param(FORMAT_10, marks=pytest.mark.long)])
-def test_a_start_option_gives_a_member_no_predecessor(monkeypatch, old_format):
-    scene = OrderScene(monkeypatch, 4, old_format=old_format)
+def test_a_start_option_gives_a_member_no_predecessor(monkeypatch):
+    scene = OrderScene(monkeypatch, 4)
     member = scene.nodes[0]
     scene.type("stop", member)
     member.options = StartOptions(replaces=scene.first[2].identifier, removes_replaced=True)

@@ -5,7 +5,6 @@ from itertools import count
 import pytest
 
 from iotdb_cluster.cluster.controllers.startup.options import StartOptions
-from iotdb_cluster.types.formats import FORMAT_10
 from tests.sim.bugs.cluster.replacement_bugs import EXTRA_VOTE_BUG
 from tests.sim.cluster.moving_scene import MovingScene
 from tests.sim.cluster.replacement_scene import ReplacementScene, fault_of_failed_successor
@@ -138,20 +137,6 @@ def test_the_takeover_waits_while_a_data_group_lacks_a_live_majority():
     assert scene.old.identifier in roster(scene).staying
     neighbour.start()
     scene.until(lambda: has_taken_over(scene, successor))
-
-
-def test_a_cluster_of_format_10_replaces_a_node_in_the_earlier_order():
-    scene = MovingScene(databases=4)
-    for node in scene.nodes:
-        node.old_starts, node.old_format = 1, FORMAT_10
-    scene.boot()
-    old = me(scene.nodes[0])
-    scene.crash(scene.nodes[0])
-    successor = scene.add(later_ms=1)
-    successor.options = StartOptions(replaces=old.identifier, removes_replaced=True)
-    scene.until(lambda: scene.is_known(successor))
-    assert FORMAT_10 == scene.newest_state().format
-    scene.until(lambda: old.identifier in roster(scene).tombstones)
 
 
 @pytest.mark.parametrize("nodes", [1, pytest.param(2, marks=pytest.mark.long)])

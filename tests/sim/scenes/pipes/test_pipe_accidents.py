@@ -10,7 +10,6 @@ from iotdb_cluster.apps.pipe.client import PipeClient
 from iotdb_cluster.cluster.metagroup.derived import pipe as stored_pipe
 from iotdb_cluster.cluster.metagroup.derived.losses import LossCause
 from iotdb_cluster.cluster.metagroup.derived.pipe_notes import LeftOutSeries
-from iotdb_cluster.types.formats import FORMAT_6
 from iotdb_cluster.types.pipes import PipeRefused
 from iotdb_cluster.types.schema import DataType
 from tests.sim.cluster.two_sites import SOURCE, TARGET, Site, TwoSites, saved_points
@@ -34,12 +33,6 @@ def sites():
     return established()
 
 
-@pytest.fixture(params=[None, FORMAT_6], ids=["newest", "format 6"])
-def any_sites(request):
-    """The edge has either format."""
-    return established(edge=Site(SOURCE, seed="edge", old_format=request.param))
-
-
 def causes(sender):
     return [loss.cause for loss in sender.losses]
 
@@ -53,8 +46,7 @@ def fail_over_and_correct(sites):
 
 
 @pytest.mark.parametrize("may_adopt", [False, True])
-def test_a_restored_main_site_leaves_the_corrections_of_the_standby(any_sites, may_adopt):
-    sites = any_sites
+def test_a_restored_main_site_leaves_the_corrections_of_the_standby(sites, may_adopt):
     fail_over_and_correct(sites)
     sites.edge.restore(sites.edge.content())
     sites.once(may_adopt=may_adopt)
@@ -115,8 +107,7 @@ def test_a_sender_that_reads_no_notes_is_refused_until_the_conflicts_are_decided
         send_as_release_0_5()
 
 
-def test_pending_changes_do_not_undo_a_correction_at_the_standby(any_sites):
-    sites = any_sites
+def test_pending_changes_do_not_undo_a_correction_at_the_standby(sites):
     sites.edge.put(RPM, [15, 25])
     fail_over_and_correct(sites)
     assert [LossCause.VALUES_KEPT] == causes(sites.once(may_adopt=True))
@@ -186,8 +177,7 @@ def test_overwrite_replaces_nothing_if_it_cannot_save(sites, tmp_path):
     assert 20.5 == sites.centre.content()[BAR, 20]
 
 
-def test_labels_stay_at_the_centre_even_if_the_edge_gets_their_series_only_later(any_sites):
-    sites = any_sites
+def test_labels_stay_at_the_centre_even_if_the_edge_gets_their_series_only_later(sites):
     sites.edge.tag(BAR, "bar")
     sites.edge.tag(RPM, "rpm")
     sites.once()
@@ -244,21 +234,21 @@ def test_an_old_copy_of_the_edge_is_noticed_although_the_centre_has_once_gone_ba
     assert 20.5 == sites.centre.content()[BAR, 20]
 
 
-def test_a_pipe_owns_its_restored_centre(any_sites):
-    any_sites.centre.restore({(BAR, 20): 99.5})
-    assert [] == any_sites.once().losses
-    assert any_sites.edge.content() == any_sites.centre.content()
+def test_a_pipe_owns_its_restored_centre(sites):
+    sites.centre.restore({(BAR, 20): 99.5})
+    assert [] == sites.once().losses
+    assert sites.edge.content() == sites.centre.content()
 
 
 # -- each gap is mended or listed --------------------------------------------------------------------------------------
 
 
-def test_a_series_that_the_sender_creates_again_gets_its_history(any_sites):
-    any_sites.centre.sql(f"DELETE TIMESERIES {TARGET}.{BAR}")
+def test_a_series_that_the_sender_creates_again_gets_its_history(sites):
+    sites.centre.sql(f"DELETE TIMESERIES {TARGET}.{BAR}")
     fates = iter(["answer"])
-    any_sites.fate = lambda method: next(fates, None) if method == "pipeSeries" else None
-    any_sites.once()
-    assert any_sites.edge.content() == any_sites.centre.content()
+    sites.fate = lambda method: next(fates, None) if method == "pipeSeries" else None
+    sites.once()
+    assert sites.edge.content() == sites.centre.content()
 
 
 def test_a_new_series_causes_no_check_of_the_history(sites):
@@ -267,8 +257,7 @@ def test_a_new_series_causes_no_check_of_the_history(sites):
     assert 1 == sites.once().counts.points
 
 
-def test_a_series_that_is_no_longer_left_out_gets_its_history_although_the_warning_is_the_same(any_sites):
-    sites = any_sites
+def test_a_series_that_is_no_longer_left_out_gets_its_history_although_the_warning_is_the_same(sites):
     for name in "abcd":
         sites.centre.put(f"kiln.{name}", [1], "true")
     for name in "abc":
@@ -315,8 +304,7 @@ def test_a_low_disk_ends_the_wait_for_a_left_out_series_with_a_loss(sites):
     assert ({}, LossCause.EXPIRED_LEFT_OUT, True) == (sites.edge.content(), loss.cause, loss.first <= 10 <= loss.last)
 
 
-def test_points_that_the_centre_refuses_are_reported_and_sent_once_it_takes_them(any_sites):
-    sites = any_sites
+def test_points_that_the_centre_refuses_are_reported_and_sent_once_it_takes_them(sites):
     sites.centre.sql(f"SET TTL TO {TARGET} {HOUR_MS}")
     sites.sleep(6)
     sites.edge.put(BAR, [5_000, sites.edge.now])
@@ -366,8 +354,7 @@ def test_a_delete_at_times_that_had_once_expired_is_listed(sites):
     assert (7, True) == (len(sites.centre.content()), sites.verdict(deletes=True).expired_until is not None)
 
 
-def test_a_delete_after_a_jump_of_the_edges_clock_is_carried_or_listed(any_sites):
-    sites = any_sites
+def test_a_delete_after_a_jump_of_the_edges_clock_is_carried_or_listed(sites):
     sites.edge.sql(f"SET TTL TO {SOURCE} {HOUR_MS}")
     for jump_ms in (10_000 * HOUR_MS, -10_000 * HOUR_MS):
         sites.edge.nodes[0].clock.wall_offset_ms += jump_ms

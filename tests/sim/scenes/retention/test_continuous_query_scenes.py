@@ -17,7 +17,6 @@ from iotdb_cluster.server.requests.continuous.run import ContinuousQueryRun
 from iotdb_cluster.server.requests.into.select_into import SelectInto
 from iotdb_cluster.storage.timeseries.parquet import manifest
 from iotdb_cluster.types.backlog import Backlog
-from iotdb_cluster.types.formats import FORMAT_3
 from iotdb_cluster.types.patterns import overlap
 from tests.sim.bugs.fit import FitCheck
 from tests.sim.cluster.moving_scene import MovingScene
@@ -308,20 +307,3 @@ def lag(plant, number=1):
     (sample,) = [one for one in plant.nodes[number].node.report().samples if one.name == "continuous_query_lag_seconds"]
     assert {"query": "sums"} == sample.labels
     return sample.value
-
-
-def test_the_statements_are_refused_until_all_nodes_are_upgraded():
-    plant = Plant()
-    plant.nodes[2].old_starts, plant.nodes[2].old_format = 1, FORMAT_3
-    plant.boot()
-    plant.sql("CREATE DATABASE root.a WITH DATA_REGION_GROUP_NUM=3")
-    plant.sql("SET TTL TO root.a.** 1d")
-    plant.sql("SET TTL TO root.a INF")
-    spread = "ALTER DATABASE root.a WITH DATA_REGION_GROUP_NUM=3"
-    for text in (CREATE, "SET TTL TO root.a.d 1d", "SET TTL TO root.** 1d", spread):
-        refusal = plant.attempt(text, plant.nodes[0])
-        assert isinstance(refusal, Unsupported)
-        assert "finish the upgrade" in refusal.message
-    plant.restart_all()
-    plant.settle()
-    plant.sql(CREATE)

@@ -3,7 +3,6 @@
 import pytest
 
 from iotdb_cluster.cluster.metagroup.derived.continuous_query import NOTHING_DEFERRED
-from iotdb_cluster.types.formats import FORMAT_7
 from tests.sim.cluster.clock_scene import DAY_MS, HOUR_MS, YEAR_MS, ClockScene
 
 pytestmark = pytest.mark.slow
@@ -90,10 +89,3 @@ def test_a_stored_result_is_corrected_although_its_hour_is_not_trusted():
     assert 7 == scene.results("filled")[238]
     scene.sql("DELETE FROM root.live.d.s WHERE time > now() - 1d")
     assert {-1: 5, 238: 0} == scene.results("filled")
-
-
-@pytest.mark.long
-def test_nothing_is_deferred_while_a_node_could_not_read_that():
-    scene = EmptyHoursScene(3, old_format=FORMAT_7)
-    scene.set_error(3 * HOUR_MS)
-    assert {-1: 5, 0: 0, 1: 0, 2: 0} == scene.results("filled")

@@ -1,8 +1,11 @@
 """Continuous queries with `increase`: rare readings, bad readings, and readings that expire."""
 
+from unittest.mock import patch
+
 import pytest
 
-from iotdb_cluster.types.formats import FORMAT_6, FORMAT_7
+from iotdb_cluster.server.requests.continuous.reach import reach_of
+from iotdb_cluster.server.requests.statements import continuous_queries
 from tests.random_sql.weighted_oracle import DAY
 from tests.sim.cluster.query_scene import QueryScene
 
@@ -69,11 +72,11 @@ def test_daily_restarts_and_leaps_are_listed_without_an_alarm_until_the_query_is
 
 @pytest.mark.long
 @pytest.mark.parametrize(
-    ("call", "old_format", "rise", "is_listed"),
-    [("increase(s)", None, 0, True), ("increase(s)", FORMAT_7, 0, False), ("-increase(-s)", None, -1_170, False)],
+    ("call", "rise", "is_listed"),
+    [("increase(s)", 0, True), ("-increase(-s)", -1_170, False)],
 )
-def test_a_negative_total_that_restarts_is_listed_with_its_remedy(call, old_format, rise, is_listed):
-    scene = MeterScene(3 if old_format else 1, old_format=old_format)
+def test_a_negative_total_that_restarts_is_listed_with_its_remedy(call, rise, is_listed):
+    scene = MeterScene(1)
     scene.read({-3: -20, -2: -20})
     scene.read({-3: -1_170, -2: -1_170}, at_ms=DAY // 2)
     scene.sql(statement(call))
@@ -123,12 +126,11 @@ def test_a_reading_that_comes_after_the_earlier_one_has_expired_is_a_loss():
 
 @pytest.mark.long
 def test_a_query_of_format_6_keeps_its_bound_until_it_is_created_again():
-    scene = MeterScene(3, old_format=FORMAT_6)
+    scene = MeterScene(3)
     scene.read({-30: 50, -20: 100, -19: 110})
-    assert "finish the upgrade" in scene.attempt(statement("increase(s, 'restarts'='false')"), scene.nodes[0]).message
-    scene.sql(statement())
+    with patch.object(continuous_queries, "reach_of", lambda *arguments: reach_of(*arguments)._replace(rise_gap=0)):
+        scene.sql(statement())
     assert {-19: 10} == scene.rises()
-    assert [] == scene.reasons()
     scene.restart_all()
     scene.come_to_rest()
     scene.read({-9: 200})

@@ -17,7 +17,6 @@ from iotdb_cluster.server.requests.continuous.run import ContinuousQueryRun
 from iotdb_cluster.server.requests.ingest.layout import blocks_of_rows
 from iotdb_cluster.server.requests.ttl_changes import TtlChanges
 from iotdb_cluster.storage.timeseries import state
-from iotdb_cluster.types.formats import FORMAT_4
 from iotdb_cluster.types.plans import SetTtlPlan
 from tests.sim.bugs.fit import FitCheck
 from tests.sim.cluster.query_scene import COARSE, COARSE_MS, FINE, FINE_MS, TTL_CHECK_MS, QueryScene
@@ -249,24 +248,6 @@ def test_a_query_does_not_look_done_right_after_history_was_written():
         assert scene.rows("SHOW CQS")[0][4] < done_until
         (report,) = scene.leader().node.report().continuous_queries
         assert report.busy_s < 20 < 29 * 60 < report.lag_s
-
-
-@pytest.mark.long
-def test_before_format_5_nothing_waits_and_nothing_new_is_stored():
-    scene = QueryScene(3, old_format=FORMAT_4)
-    scene.sql(FINE)
-    scene.write("d", history(scene))
-    scene.run_ms(6_000)
-    scene.expire_before("root.raw", scene.start + 5 * COARSE_MS + 2_500)
-    scene.write("d", [scene.start + 5 * COARSE_MS + 9_000])
-    scene.run_ms(6_000)
-    assert {2} == set(scene.points("root.fine.d").values())
-    assert b"" == scene.queries.encode_upkeep()
-    assert "finish the upgrade" in scene.attempt("ALTER CQ fine CLEAR LOSSES", scene.nodes[0]).message
-    scene.restart_all()
-    scene.come_to_rest()
-    assert ["root.raw"] == [guard.database for guard in scene.queries.guarded]
-    assert {2} == set(scene.points("root.fine.d").values())
 
 
 @pytest.mark.parametrize("expiring", ["root.other", "root.fine"])

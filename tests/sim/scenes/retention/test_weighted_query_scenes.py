@@ -3,7 +3,6 @@
 import pytest
 
 from iotdb_cluster.cluster.metagroup.derived.losses import LossCause
-from iotdb_cluster.types.formats import FORMAT_5
 from tests.random_sql.weighted_oracle import WeightedCall
 from tests.sim.cluster.query_scene import COARSE_MS, FINE_MS, QueryScene
 
@@ -125,13 +124,10 @@ def test_a_leader_whose_clock_is_behind_does_not_cut_a_value_short():
 
 
 @pytest.mark.long
-def test_such_a_query_needs_format_6_and_outlives_a_restart():
-    scene = QueryScene(3, old_format=FORMAT_5)
+def test_such_a_query_outlives_a_restart():
+    scene = QueryScene(3)
     scene.write("d", [scene.start], 4)
     assert [(0, 4)] == scene.rows(f"SELECT {LINES} FROM root.raw.d")
-    assert "finish the upgrade" in scene.attempt(statement(LINES), scene.nodes[0]).message
-    scene.restart_all()
-    scene.come_to_rest()
     scene.sql(statement(LINES))
     scene.restart_all()
     scene.settle()

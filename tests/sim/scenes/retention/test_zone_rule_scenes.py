@@ -9,7 +9,6 @@ from iotdb_cluster.cluster.controllers.retention import pending_windows, query_z
 from iotdb_cluster.types.dates import recorded_zones
 from iotdb_cluster.types.dates.clock_changes import LISTED_S, ClockChange
 from iotdb_cluster.types.dates.recorded_zones import RecordedZone
-from iotdb_cluster.types.formats import FORMAT_7
 from tests.sim.cluster.followers import Followers
 from tests.sim.cluster.moving_scene import new_session
 from tests.sim.cluster.query_scene import QueryScene
@@ -76,10 +75,12 @@ class ZoneScene(QueryScene):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize(("hours", "old_format"), [(1, None), (-1, None), (1, FORMAT_7)])
-def test_past_windows_stay_and_later_ones_follow_the_new_rules(install, hours, old_format):
+@pytest.mark.parametrize(("hours", "is_before_format_8"), [(1, False), (-1, False), (1, True)])
+def test_past_windows_stay_and_later_ones_follow_the_new_rules(install, hours, is_before_format_8, monkeypatch):
     install("2025b", OLD_RULES)
-    scene = ZoneScene(3 if old_format else 1, old_format=old_format).begin()
+    if is_before_format_8:  # Such a query was stored without the rules of its zone.
+        monkeypatch.setattr("iotdb_cluster.server.requests.statements.continuous_queries.has_rules", lambda zone: False)
+    scene = ZoneScene(1).begin()
     days, shifts = scene.points("root.daily.d"), scene.points("root.shifts.d")
     assert {scene.first_midnight + day * DAY_MS: 24 for day in range(6)} == days
 
