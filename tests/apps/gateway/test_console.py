@@ -20,6 +20,7 @@ from iotdb_cluster.types.helpers.sizes import MIB
 from tests.apps.gateway.rig import ROOT, Http, gateway
 from tests.apps.standard_sql.port.rig import sql_port, write_works
 from tests.cli.outage_cases import OUTAGE_CASES
+from tests.client.internal import internal
 from tests.nodes.rig import IP, RunningNode, free_ports, new_nodes, one_node, running, wait_for
 from tests.project.pages import PROJECT, blocks_in
 
@@ -892,7 +893,7 @@ def test_the_administration_page_shows_each_user_what_that_user_may_see(visit: V
         expect(section("Continuous queries").locator("td")).to_contain_text(["hourly", "active", "root"])
         expect(section("TTLs").locator("td")).to_contain_text(["root.cellar", "30 days"])
         expect(section("Jobs")).to_contain_text("No job")
-        subscriber = JobReporter(session, "mqtt", "<i>hall</i>")
+        subscriber = JobReporter(internal(session), "mqtt", "<i>hall</i>")
         subscriber.counts, subscriber.progress = {"bad_messages": 1}, BEGIN
         subscriber.note_drop("<img/src=y>")
         assert subscriber.report_now()

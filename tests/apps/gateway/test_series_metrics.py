@@ -14,6 +14,7 @@ from iotdb_cluster.client.jobs import JobReporter
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.examples import EXAMPLES
 from tests.apps.gateway.rig import ROOT, Http
+from tests.client.internal import internal
 from tests.nodes.rig import free_ports, wait_for
 from tests.project.installing import PROJECT
 
@@ -182,11 +183,11 @@ def test_prometheus_raises_the_alarms_with_the_configuration_of_the_manual(http,
     write(http, "plant", f"freezer1 temperature=-20 {next_year}\nfreezer2 temperature=20 {next_year}")
     write(http, "plant", "expired temperature=20 1000")
     session.execute("SET TTL TO root.plant.expired 3600000")
-    subscriber = JobReporter(session, "mqtt", "hall")
+    subscriber = JobReporter(internal(session), "mqtt", "hall")
     subscriber.note_drop("not JSON")
     subscriber.note_waiting("no privilege")
     assert subscriber.report_now()
-    assert JobReporter(session, "mqtt", "cellar", interval_s=0.001).report_now()
+    assert JobReporter(internal(session), "mqtt", "cellar", interval_s=0.001).report_now()
     page = (PROJECT / "docs" / "alarms.md").read_text()
     for statement in re.findall(r"(?m)^(?:CREATE USER|GRANT) .*", page):
         session.execute(statement)
