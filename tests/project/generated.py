@@ -1,4 +1,4 @@
-"""Generates the reference pages, the shipped configuration file, and the files made from the IDL.
+"""Generates the reference pages and the shipped configuration file.
 
 `make fix` runs this module.
 """
@@ -20,7 +20,6 @@ from iotdb_cluster.cli.main import app
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.demo.__main__ import app as demo
 from iotdb_cluster.errors import RequestError, StatusCode
-from iotdb_cluster.protocol.wire import stubs
 from iotdb_cluster.server.node.configuration.config_text import UNITS, as_yaml
 from iotdb_cluster.server.services.current.status import CODES
 from iotdb_cluster.settings import Section, Settings
@@ -176,8 +175,6 @@ def generated_files(metrics: str) -> dict[Path, str]:
 
 
 if __name__ == "__main__":
-    for name, content in stubs.stubs().items():
-        (stubs.DIRECTORY / name).write_text(content, encoding="utf-8")
     with tempfile.TemporaryDirectory() as temporary:
         for file, content in generated_files(exposition(Path(temporary))).items():
             file.write_text(content, encoding="utf-8")

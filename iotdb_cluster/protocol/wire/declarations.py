@@ -1,11 +1,9 @@
 """Reads an IDL file with thriftpy2, and returns what it declares as plain tuples, numbers and texts.
 
 Only this module knows how thriftpy2 describes structs and services. Because the result is plain data, `stubs` can write
-it into `generated_declarations.py`, from which clients read it without waiting for the parser.
+it into `generated_declarations.py`, from which nodes and clients read it without waiting for the parser.
 """
 
-import zlib
-from collections.abc import Iterable
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -27,11 +25,6 @@ class Declarations(NamedTuple):
     structs: dict[str, DeclaredFields]
     services: dict[str, dict[str, tuple[DeclaredFields, DeclaredFields]]]
     """The methods of each service, each with its arguments and its result."""
-
-
-def checksum_of(files: Iterable[Path]) -> int:
-    """Compute a checksum of IDL files, which does not depend on their line ends."""
-    return zlib.crc32("".join(file.read_text(encoding="utf-8") for file in files).encode())
 
 
 def parse_declarations(file: Path) -> Declarations:

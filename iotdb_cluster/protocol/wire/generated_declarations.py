@@ -5,8 +5,6 @@
 
 from typing import Any
 
-CHECKSUM = 4158975285
-
 STRUCTS: dict[str, Any] = {
     'Node': ((1, 'ip', 11, True, None), (2, 'metaPort', 8, True, None), (3, 'nodeIdentifier', 8, True, None), (4, 'dataPort', 8, True, None)),
     'HeartBeatRequest': ((1, 'term', 10, True, None), (2, 'commitLogIndex', 10, True, None), (3, 'leader', 'Node', True, None), (4, 'requireIdentifier', 2, True, None), (5, 'regenerateIdentifier', 2, True, None), (6, 'partitionTableBytes', ('binary',), False, None), (7, 'header', 'Node', False, None)),

@@ -1,23 +1,13 @@
 """Writes the files that are generated from the IDL. `make fix` does that, too.
 
 `structs.pyi` and `structs_v3.pyi` have the types of the structs, whose classes are created at run time.
-`generated_declarations.py` spares clients the parser of the IDL.
+`generated_declarations.py` and `generated_declarations_v3.py` have the declarations from which they are created.
 """
 
 from pathlib import Path
 
-from iotdb_cluster.protocol.wire.declarations import parse_declarations
-from iotdb_cluster.protocol.wire.idl import (
-    MIRRORED_FILES,
-    FieldType,
-    Interface,
-    Kind,
-    Struct,
-    load_interface,
-    mirrored_checksum,
-    thrift_directory,
-)
-from iotdb_cluster.protocol.wire.structs_v3 import INTERFACE
+from iotdb_cluster.protocol.wire.declarations import Declarations, parse_declarations
+from iotdb_cluster.protocol.wire.idl import FieldType, Interface, Kind, Struct, build_interface, thrift_directory
 
 DIRECTORY = Path(__file__).parent
 _HEAD = """\
@@ -35,7 +25,7 @@ _DECLARATIONS_HEAD = """\
 # Made from thrift/*.thrift by `python -m iotdb_cluster.protocol.wire.stubs`.
 # ruff: noqa: E501
 # fmt: off
-\"""The declarations of `extension.thrift` and its includes, in the form that `declarations.py` describes.\"""
+\"""The declarations of `{file}` and its includes, in the form that `declarations.py` describes.\"""
 
 from typing import Any
 """
@@ -57,16 +47,16 @@ def python_type(type: FieldType) -> str:
 
 def stubs() -> dict[str, str]:
     """Return the content of the generated files, by file name."""
-    return {
-        "structs.pyi": _stub(_HEAD, load_interface(MIRRORED_FILES[0])),
-        "structs_v3.pyi": _stub(_HEAD_V3, INTERFACE),
-        "generated_declarations.py": _declarations(),
-    }
+    files = {}
+    for file, suffix, head in (("extension.thrift", "", _HEAD), ("client.thrift", "_v3", _HEAD_V3)):
+        declared = parse_declarations(thrift_directory() / file)
+        files[f"structs{suffix}.pyi"] = _stub(head, build_interface(declared))
+        files[f"generated_declarations{suffix}.py"] = _declarations(file, declared)
+    return files
 
 
-def _declarations() -> str:
-    declared = parse_declarations(thrift_directory() / MIRRORED_FILES[0])
-    lines = [_DECLARATIONS_HEAD, f"CHECKSUM = {mirrored_checksum()}", "", "STRUCTS: dict[str, Any] = {"]
+def _declarations(file: str, declared: Declarations) -> str:
+    lines = [_DECLARATIONS_HEAD.format(file=file), "STRUCTS: dict[str, Any] = {"]
     lines += [f"    {name!r}: {fields!r}," for name, fields in declared.structs.items()]
     lines += ["}", "", "SERVICES: dict[str, Any] = {"]
     for service, methods in declared.services.items():

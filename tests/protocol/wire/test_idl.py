@@ -8,7 +8,7 @@ import pytest
 import thriftpy2
 from thriftpy2.thrift import TType
 
-from iotdb_cluster.protocol.wire import idl, structs, structs_v3
+from iotdb_cluster.protocol.wire import structs, structs_v3
 from iotdb_cluster.protocol.wire.idl import SERVICES, STRUCTS, Kind, thrift_directory
 from iotdb_cluster.protocol.wire.stubs import DIRECTORY as STUBS
 from iotdb_cluster.protocol.wire.stubs import stubs
@@ -176,22 +176,11 @@ def test_values_are_given_to_a_struct_in_the_order_of_its_ids() -> None:
         assert list(range(len(struct.fields))) == [getattr(made, field.name) for field in struct.fields]
 
 
-def test_the_types_of_the_structs_are_those_of_the_idl() -> None:
+def test_the_generated_declarations_and_types_are_those_of_the_idl() -> None:
     """`python -m iotdb_cluster.protocol.wire.stubs` writes them anew."""
     assert stubs() == {name: (STUBS / name).read_text() for name in stubs()}
     for module, known in ((structs, STRUCTS), (structs_v3, CURRENT.structs)):
         assert [struct.make for struct in known.values()] == [getattr(module, name) for name in known]
-
-
-def test_a_node_parses_the_idl_and_gets_the_classes_that_clients_have() -> None:
-    parsed = idl.load_interface("extension.thrift")
-    assert parsed is not idl.MIRRORED
-    assert [struct.make for struct in STRUCTS.values()] == [struct.make for struct in parsed.structs.values()]
-
-
-def test_generated_declarations_of_other_idl_files_are_not_used(monkeypatch) -> None:
-    monkeypatch.setattr(idl.generated, "CHECKSUM", idl.generated.CHECKSUM + 1)
-    assert idl._mirrored() is idl.load_interface("extension.thrift")
 
 
 def test_the_idl_has_no_sets() -> None:

@@ -15,7 +15,7 @@ from iotdb_cluster.protocol.wire import structs
 from iotdb_cluster.protocol.wire.binary_readers import NotCanonical
 from iotdb_cluster.protocol.wire.binary_writers import writer_of
 from iotdb_cluster.protocol.wire.codec import Codec, EncodedResult
-from iotdb_cluster.protocol.wire.idl import MIRRORED_FILES, STRUCTS, Kind, load_interface
+from iotdb_cluster.protocol.wire.idl import STRUCTS, Kind
 from iotdb_cluster.protocol.wire.limits import Limits
 from iotdb_cluster.protocol.wire.walk import Budget
 from iotdb_cluster.server.requests.ingest.layout import RowBlocks, blocks_of_rows, check_lengths, layout_of_texts
@@ -82,8 +82,8 @@ def _read_rows(reader: RowNamesReader, data: bytes, at: int, budget: Budget) -> 
 
 
 def node_codec(limits: Limits) -> Codec:
-    """Build a node's Thrift codec from the IDL files, with a fast reader for `insertRowInBatch`."""
-    codec = Codec(limits, load_interface(MIRRORED_FILES[0]))
+    """Build a node's Thrift codec, with a fast reader for `insertRowInBatch`."""
+    codec = Codec(limits)
     codec.try_reader_first("insertRowInBatch", partial(_read_rows, RowNamesReader(limits)))
     return codec
 
