@@ -25,8 +25,7 @@ from iotdb_cluster.storage.timeseries.parquet.file_set import FileSet
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile, Manifest, save_manifest
 from iotdb_cluster.storage.timeseries.parquet.writer import FilePlan
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
-from iotdb_cluster.system.background_time import TIME_SHARE
-from iotdb_cluster.types.formats import FORMAT_8, FORMAT_9, FORMAT_10, Feature, supports
+from iotdb_cluster.types.formats import MINIMUM_FORMAT
 from iotdb_cluster.types.precision import Precision
 
 POINT_BYTES = 1.16
@@ -53,17 +52,17 @@ class History:
     """The files of a plant in a directory, as a node would have them after merging. They end at `END_MS`.
 
     The node's own code writes one period of the plant, and one span of tiles. All files are copies of these.
-    From format 10 on, only the newest span is not ordered by series. With `is_past`, that one is ordered, too.
+    Only the newest span is not ordered by series. With `is_past`, that one is ordered, too. Without `is_ordered`, none
+    is. The files are then listed without their ranges of series, as before format 10, so that a node leaves them as
+    they are until it gets ORDER HISTORY.
     """
 
-    def __init__(
-        self, plant: Plant, days: int, directory: Path, storage_format: int = FORMAT_9, *, is_past: bool = False
-    ) -> None:
+    def __init__(self, plant: Plant, days: int, directory: Path, *, is_ordered: bool, is_past: bool = False) -> None:
         self.plant = plant
         self.directory = directory
         self.files: list[DataFile] = []
         """Oldest first."""
-        self._format = storage_format
+        self._is_ordered = is_ordered
         self._begin_ms = END_MS - days * DAY_MS
         directory.mkdir(parents=True)
         period = [self._model_of(shape) for shape in by_time(plant)]
@@ -77,7 +76,7 @@ class History:
 
     def _ordered_spans(self, period: Sequence[ModelFile], now_ms: int) -> dict[int, int]:
         """The end of each span that a node would have ordered, by its beginning."""
-        if not supports(self._format, Feature.TILES):
+        if not self._is_ordered:
             return {}
         shifts = range(self._begin_ms - END_MS, now_ms - END_MS, self.plant.period_ms)
         copies = enumerate(product(shifts, period))
@@ -104,20 +103,23 @@ class History:
             signature=shape.signature,
             precision=Precision.MS,
             origin={"group": "built", "covered_term": 0, "covered_index": 0},
-            format=self._format,
             is_tile=shape.tile_group_rows is not None,
         )
         with closing(RealDisk(self.directory)) as disk:
             file = write_model(disk, plan, shape.row_groups, has_random_times=self.plant.reports_by_exception)
+        if not self._is_ordered:
+            file = replace(file, series=None)
         least_size = 0 if self.plant.is_noisy else round(POINT_BYTES * shape.points)
         return ModelFile(self.directory / plan.path, file, least_size)
 
     def install(self, cluster: Cluster, *, is_migrated: bool = True) -> None:
         """Give each node of an empty cluster the files, as hard links. The cluster is stopped afterwards.
 
-        Without `is_migrated`, and before format 9, the nodes get a manifest of format 8. Later releases then meet the
-        history as they would after an upgrade.
+        Without `is_migrated`, the nodes get a plain list of the files, and no summaries. They then meet the history as
+        they would after an upgrade from before format 9.
         """
+        if cluster.storage_format < MINIMUM_FORMAT:
+            raise SystemExit(f"{cluster.name} cannot read a built history: choose format {MINIMUM_FORMAT} or later")
         create_series(cluster, self.plant, self._begin_ms)
         cluster.stop()
         for node in cluster.local.nodes:
@@ -127,18 +129,18 @@ class History:
                 with closing(RealDisk(node.directory)) as disk:
                     store_directory = f"data/{database.parent.name}"
                     manifest = _manifest_with(disk, store_directory, self.files)
-                    if is_migrated and manifest.format >= FORMAT_9:
+                    if is_migrated:
                         migrate(disk, store_directory, manifest, self.plant)
                         record_as_tested(disk, store_directory, manifest)
                     else:
-                        save_manifest(disk, store_directory, replace(manifest, format=FORMAT_8))
+                        save_manifest(disk, store_directory, manifest)
 
 
 def build(cluster: Cluster, plant: Plant, days: int, *, is_migrated: bool = True, is_past: bool = False) -> None:
-    """Give an empty cluster a history in the layout of its release. The cluster is stopped afterwards."""
+    """Give an empty cluster a history. The cluster is stopped afterwards."""
     directory = cluster.directory.parent / "history"
-    storage_format = cluster.history_format if is_migrated else FORMAT_8
-    History(plant, days, directory, storage_format, is_past=is_past).install(cluster, is_migrated=is_migrated)
+    history = History(plant, days, directory, is_ordered=is_migrated and cluster.has_ordered_history, is_past=is_past)
+    history.install(cluster, is_migrated=is_migrated)
     shutil.rmtree(directory)
 
 
@@ -169,7 +171,6 @@ def wait_until_settled(cluster: Cluster) -> None:
     """Wait until the nodes have migrated and merged their files. The check of all files goes on for hours."""
     nodes = cluster.local.nodes
     began_at_s = time.monotonic()
-    quiet_share = _QUIET_SHARE + (TIME_SHARE if _decodes_after_each_start(cluster) else 0)
 
     def directories() -> dict[Path, int]:
         found = [path for node in nodes for pattern in _STORE_DIRECTORIES for path in node.directory.glob(pattern)]
@@ -179,18 +180,12 @@ def wait_until_settled(cluster: Cluster) -> None:
         before = directories()
         quiet_s = _QUIET_S if time.monotonic() - began_at_s < _LONG_WORK_S else _LONG_QUIET_S
         used_s = cluster.cpu_ms(partial(time.sleep, quiet_s)) / 1000
-        is_quiet = used_s < quiet_share * quiet_s * len(nodes)
+        is_quiet = used_s < _QUIET_SHARE * quiet_s * len(nodes)
         # On a busy machine, a merge may get hardly any CPU time.
         is_writing = any(any(node.directory.glob("data/*/*/*.parquet.tmp")) for node in nodes)
         return is_quiet and not is_writing and directories() == before
 
     wait_for(is_settled, "the nodes have migrated and merged their files", _SETTLE_TIMEOUT_S)
-
-
-def _decodes_after_each_start(cluster: Cluster) -> bool:
-    """True only for release 0.9.0. It keeps no records of tested files, so it would not be quiet for hours."""
-    records = cluster.source_directory / "iotdb_cluster/storage/timeseries/history/tested_files.py"
-    return cluster.history_format == FORMAT_10 and not records.exists()
 
 
 def _manifest_with(disk: RealDisk, directory: str, files: list[DataFile]) -> Manifest:

@@ -11,7 +11,7 @@ from bench.systems.system import System
 BESIDE = {
     "release:FORMAT": "the release that wrote this storage format (2 or later), from the git history",
     "release:FORMAT@COMMIT": "another commit that writes this format",
-    "unconverted": "this release on a built history with the files of 0.8.0",
+    "unconverted": "this release on a built history that is not ordered by series",
     "python:PATH": "this release on another interpreter, such as the bin/python of another virtual environment",
     "iotdb:PORT": "an empty Apache IoTDB that you have started on this port of 127.0.0.1",
     "influxdb": "InfluxDB 1.x (Debian package influxdb)",

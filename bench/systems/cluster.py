@@ -23,7 +23,7 @@ from iotdb_cluster.cli.local.cluster import LocalCluster, LocalNode
 from iotdb_cluster.client.admin.calls import ask_report
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import RequestError
-from iotdb_cluster.types.formats import FORMAT_9, NEWEST_FORMAT
+from iotdb_cluster.types.formats import NEWEST_FORMAT
 from iotdb_cluster.types.status.report import Report
 
 TIMEOUT_MS = 600_000
@@ -40,8 +40,9 @@ class Cluster(System):
     protocols = frozenset({Protocol.CURRENT, Protocol.V2020, Protocol.LINES})
     source_directory = Path(__file__).parents[2]
     """It holds the package that the nodes run."""
-    history_format = NEWEST_FORMAT
-    """A built history gets the files of this format."""
+    storage_format = NEWEST_FORMAT
+    has_ordered_history = True
+    """A built history is ordered by series."""
     node_module: str | None = None
     """A module of `source_directory` that the nodes run instead of the package, for example to get smaller limits."""
     local: LocalCluster
@@ -232,7 +233,7 @@ class EarlierRelease(Cluster):
         super().__init__(directory / "cluster", nodes)
         release = Release.unpacked(storage_format, directory, commit)
         self.name = f"{self.name} of {commit or release.version}"
-        self.history_format = storage_format
+        self.storage_format = storage_format
         self.source_directory = release.tree
 
     def _start_nodes(self) -> None:
@@ -248,14 +249,13 @@ class EarlierRelease(Cluster):
         ):
             # Not `start_on_free_ports`: it requires a `pg_port`, and would write that setting again.
             self.local.start()
-        # Before format 9, a start reads every footer, which takes minutes with years of files.
         self.local.wait_until_ready(TIMEOUT_MS / 1000)
 
 
 class Unconverted(Cluster):
-    """Nodes of this release, whose built history has the files of 0.8.0."""
+    """Nodes of this release, whose built history is not ordered by series, like one from before format 10."""
 
-    history_format = FORMAT_9
+    has_ordered_history = False
 
     def __init__(self, directory: Path, nodes: int) -> None:
         super().__init__(directory, nodes)

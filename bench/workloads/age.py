@@ -21,7 +21,6 @@ from bench.systems.system import wait_for
 from iotdb_cluster.storage.logstore.disk import RealDisk
 from iotdb_cluster.storage.timeseries.parquet.catalog import load_manifest
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
-from iotdb_cluster.types.formats import FORMAT_9, FORMAT_10
 
 YOUNG_DAYS = 36
 YEAR_DAYS = 365
@@ -71,8 +70,6 @@ def age(run: Run) -> None:
 def _compare_ages(run: Run, plant: Plant) -> None:
     young_days, old_days = run.scaled(YOUNG_DAYS), run.scaled(OLD_DAYS, least=2)
     for cluster in run.clusters:
-        if plant is B and cluster.history_format < FORMAT_9:
-            continue  # It would divide the joined partitions again.
         young = _Figures(run, cluster, plant.name, f"{young_days} days")
         _measure_built(young, plant, young_days)
         _measure_built(_Figures(run, cluster, plant.name, f"{old_days} days", young), plant, old_days)
@@ -156,12 +153,11 @@ def _measure(figures: _Figures, plant: Plant, days: int) -> None:
         figures.add(name, "CPU ms", min(costs))
     chart = operations.daily_means(plant, min(days, YEAR_DAYS))
     figures.add("daily means of up to a year, first run", "CPU ms", chart.cpu_ms(cluster))
-    if cluster.history_format >= FORMAT_9:  # An earlier release would run until its time is up, and take gigabytes.
-        memory_mb = cluster.peak_mb()
-        count = operations.count_of_all(plant, days)
-        figures.add("count(*), first run", "CPU ms", count.cpu_ms_unless_refused(cluster))
-        figures.add("count(*), rise of the peak memory", "MB", cluster.peak_mb() - memory_mb)
-    if cluster.history_format >= FORMAT_10:  # Without tiles, a year takes minutes.
+    memory_mb = cluster.peak_mb()
+    count = operations.count_of_all(plant, days)
+    figures.add("count(*), first run", "CPU ms", count.cpu_ms_unless_refused(cluster))
+    figures.add("count(*), rise of the peak memory", "MB", cluster.peak_mb() - memory_mb)
+    if cluster.has_ordered_history:  # Without tiles, a year takes minutes.
         figures.add("`increase` of up to 13 months, first run", "CPU ms", _increase_ms(cluster, plant, days))
     figures.add("flush of a row with its planning", "CPU ms", operations.flush_ms(cluster, plant))
 

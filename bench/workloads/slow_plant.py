@@ -14,7 +14,6 @@ from bench.plants.plant import DATABASE, DAY_MS, END_MS, LINE, MINUTE_MS, E, Pla
 from bench.run import Run
 from bench.systems.cluster import Cluster
 from bench.systems.system import wait_for
-from iotdb_cluster.types.formats import FORMAT_9, NEWEST_FORMAT
 
 _DAYS = 32
 _BEGIN_MS = END_MS - _DAYS * DAY_MS
@@ -31,17 +30,16 @@ def slow_plant(run: Run) -> None:
     plant = replace(E, devices=run.scaled(E.devices, _LEAST_DEVICES), is_noisy=True)
     names = [name for name in READERS if run.only in name]
     for cluster in run.clusters:
-        # A node leaves the files of format 9 as they are until it gets ORDER HISTORY.
-        before = _costs_ns(cluster, plant, FORMAT_9, names)
-        after = _costs_ns(cluster, plant, NEWEST_FORMAT, names)
+        before = _costs_ns(cluster, plant, names, is_ordered=False)
+        after = _costs_ns(cluster, plant, names, is_ordered=True)
         for name in names:
             run.add(f"{name}, CPU ns a point", cluster, after[name])
             run.add(f"{name}, against unordered files", cluster, after[name] / before[name])
 
 
-def _costs_ns(cluster: Cluster, plant: Plant, storage_format: int, names: list[str]) -> dict[str, float]:
+def _costs_ns(cluster: Cluster, plant: Plant, names: list[str], *, is_ordered: bool) -> dict[str, float]:
     directory = cluster.directory.with_name("history")
-    History(plant, _DAYS, directory, storage_format, is_past=True).install(cluster)
+    History(plant, _DAYS, directory, is_ordered=is_ordered, is_past=True).install(cluster)
     shutil.rmtree(directory)
     costs = {}
     for name in names:

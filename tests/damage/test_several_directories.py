@@ -80,7 +80,7 @@ def note_dispute(directory, *, is_outvoted):
     with closing(RealDisk(directory)) as disk:
         disputes = Disputes(disk, f"data/{data_files(directory)[0].parents[1].name}")
         disputes.add("root.a", times)
-        disputes.record("root.a", Verdict(outvoted=times if is_outvoted else ()), is_durable=True)
+        disputes.record("root.a", Verdict(outvoted=times if is_outvoted else ()))
 
 
 @pytest.mark.parametrize("is_outvoted", [False, True])

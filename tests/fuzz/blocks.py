@@ -20,7 +20,6 @@ from iotdb_cluster.storage.columns.block_rows import divided_by_device, merged_b
 from iotdb_cluster.storage.columns.blocks import joined
 from iotdb_cluster.storage.columns.rearrangement import as_tables
 from iotdb_cluster.storage.timeseries.state import StoreState
-from iotdb_cluster.types.entries import EntryKind
 from iotdb_cluster.types.plans import BlockPlan, SetStorageGroupPlan
 from iotdb_cluster.types.schema import DataType
 from tests.fuzz.backups import mutated_bytes
@@ -54,7 +53,7 @@ def write(state, data):
         known_series=state.schema.kinds_of,
         has_series=state.has_series,
     )
-    payloads = planner.prepare([data], plan_kind=EntryKind.PLAN_8).payloads
+    payloads = planner.prepare([data]).payloads
     for logged in [decode_plan(payload.body) for payload in payloads]:
         with suppress(RequestError):  # Each replica refuses it alike.
             state.apply(logged)

@@ -16,7 +16,6 @@ from iotdb_cluster.storage.timeseries.parquet.hours import read_hours
 from iotdb_cluster.storage.timeseries.parquet.reader import verify_file
 from iotdb_cluster.storage.timeseries.parquet.statistics import read_table
 from iotdb_cluster.storage.timeseries.parquet.usable import content_steps
-from iotdb_cluster.types.formats import FORMAT_10, FORMAT_11
 
 SMALL = replace(A, devices=3, fields=2, files_ms=(12 * HOUR_MS,))
 
@@ -24,7 +23,7 @@ SMALL = replace(A, devices=3, fields=2, files_ms=(12 * HOUR_MS,))
 @pytest.mark.slow
 @pytest.mark.parametrize("plant", [SMALL, replace(SMALL, is_noisy=True), replace(SMALL, fields=30)])
 def test_a_copied_file_has_its_new_times_everywhere(plant, tmp_path):
-    history = History(plant, 2, tmp_path / "history")
+    history = History(plant, 2, tmp_path / "history", is_ordered=False)
     assert list(range(END_MS - 2 * DAY_MS, END_MS, 12 * HOUR_MS)) == [file.min_time for file in history.files]
     file = history.files[1]
     with closing(RealDisk(history.directory, read_only=True)) as disk:
@@ -49,9 +48,8 @@ def test_a_copied_file_has_its_new_times_everywhere(plant, tmp_path):
 @pytest.mark.slow
 @pytest.mark.long
 @pytest.mark.parametrize("plant", [C, replace(D, fields=40)])
-@pytest.mark.parametrize("file_format", [FORMAT_10, FORMAT_11])
-def test_a_node_accepts_built_tiles_and_files_of_random_times(plant, file_format, tmp_path):
-    history = History(plant, 1, tmp_path / DATABASE, file_format, is_past=True)
+def test_a_node_accepts_built_tiles_and_files_of_random_times(plant, tmp_path):
+    history = History(plant, 1, tmp_path / DATABASE, is_ordered=True, is_past=True)
     file = history.files[0]
     assert plant.reports_by_exception != file.is_tile
     with closing(RealDisk(tmp_path.parent, read_only=True)) as disk:

@@ -3,16 +3,12 @@
 No setting offers that. Release 0.7.0 runs this file, too, so it imports nothing from the tests.
 """
 
-import os
 import sys
 from dataclasses import fields
 from functools import partial
 
 from iotdb_cluster.__main__ import main
 from iotdb_cluster.cluster.controllers.startup import group_maker
-
-HELD_FORMAT = "HELD_FORMAT"
-"""With this variable, the node claims to know no later format, so its cluster does not finish the upgrade."""
 
 
 def shorten_partitions(cells, **more):
@@ -21,10 +17,6 @@ def shorten_partitions(cells, **more):
     known = {field.name for field in fields(group_maker.StoreSettings)}
     own = {name: value for name, value in settings.items() if name in known}
     group_maker.StoreSettings = partial(group_maker.StoreSettings, **own)
-    if HELD_FORMAT in os.environ:
-        from iotdb_cluster.cluster.metagroup.peers import introductions  # Early releases lack this module.
-
-        introductions.NEWEST_FORMAT = int(os.environ[HELD_FORMAT])
 
 
 if __name__ == "__main__":

@@ -3,7 +3,13 @@
 from iotdb_cluster.storage.timeseries.parquet.catalog import Catalog, load_stored, save_catalog
 from iotdb_cluster.storage.timeseries.parquet.file_facts import DeletedRows, FileFacts, bucket_shares
 from iotdb_cluster.storage.timeseries.parquet.file_set import CatalogPage, FileSet
-from iotdb_cluster.storage.timeseries.parquet.manifest import DatabaseContent, DataFile, Manifest
+from iotdb_cluster.storage.timeseries.parquet.manifest import (
+    CATALOG_VERSION,
+    DatabaseContent,
+    DataFile,
+    Manifest,
+    framed,
+)
 from iotdb_cluster.storage.timeseries.parquet.partitions import Partition, PartitionState
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.types.formats import FORMAT_9
@@ -55,10 +61,11 @@ def described(partitions):
     return [(each.span, each.state, each.files, [file.facts for file in each.files]) for each in partitions]
 
 
-def test_a_catalog_is_written_as_these_bytes():
+def test_a_catalog_is_written_as_these_bytes_but_names_at_least_format_12():
     disk = MemoryDisk()
     save_catalog(disk, "g", CATALOG)
-    assert FILES == disk.files
+    root = FILES["g/manifest"].decode().partition("\n")[2].replace('"format": 9', '"format": 12')
+    assert FILES | {"g/manifest": framed(CATALOG_VERSION, root)} == disk.files
 
 
 def test_these_bytes_are_read_as_that_catalog():

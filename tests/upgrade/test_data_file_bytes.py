@@ -6,17 +6,29 @@ import pyarrow.parquet as pq
 import pytest
 
 from iotdb_cluster.storage.timeseries.parquet.decimals import Scaling, unscale
-from iotdb_cluster.types.formats import FORMAT_10, FORMAT_11, FORMAT_12
-from tests.storage.timeseries.test_compact_encodings import COUNTS, SOURCES, WHOLE_SECONDS, rows_of, sparse_rows, write
+from tests.storage.timeseries.test_compact_encodings import (
+    COUNTS,
+    SOURCES,
+    WHOLE_SECONDS,
+    assert_points,
+    rows_of,
+    sparse_rows,
+    write,
+)
 from tests.storage.timeseries.timeseries_disk import MemoryDisk
+from tests.upgrade.old_stores import old_data_file
 
 DENSE = rows_of(WHOLE_SECONDS, **{name: SOURCES[name](COUNTS, 2) for name in ("decimal", "register", "widened")})
 
 
-def stored(rows, file_format):
+def stored(rows):
     """Write a file, and return its Parquet reader and our texts in its footer."""
     disk = MemoryDisk()
-    write(disk, rows, file_format=file_format)
+    write(disk, rows)
+    return opened(disk)
+
+
+def opened(disk):
     file = pq.ParquetFile(pa.BufferReader(disk.read("data/root.sg/1.parquet")))
     texts = {key.decode().removeprefix("iotdb_cluster."): text for key, text in file.metadata.metadata.items()}
     return file, texts
@@ -43,7 +55,7 @@ def test_each_character_names_one_scaling(character, integer, value):
 
 
 def test_a_scaled_file_has_version_5():
-    file, texts = stored(DENSE, FORMAT_11)
+    file, texts = stored(DENSE)
     assert [b"iotdb-cluster sealed 5", b"2cm", b"ms 1000"] == [texts[key] for key in ("format", "digits", "time_units")]
     scaled = {"scaled": COUNTS[0], "plain": None}
     ticks = {"ticks": WHOLE_SECONDS[0] // 1_000}
@@ -52,34 +64,43 @@ def test_a_scaled_file_has_version_5():
 
 
 def test_a_sparse_file_has_version_6():
-    file, texts = stored(sparse_rows(WHOLE_SECONDS, COUNTS), FORMAT_11)
+    file, texts = stored(sparse_rows(WHOLE_SECONDS, COUNTS))
     assert [b"iotdb-cluster sealed 6", b"ms 1000"] == [texts["format"], texts["time_units"]]
     assert {"ticks": WHOLE_SECONDS[0] // 1_000} == file.read()["time"][0].as_py()
 
 
 @pytest.mark.parametrize(
-    ("rows", "file_format", "version"),
-    [
-        (DENSE, FORMAT_10, b"4"),
-        (rows_of(WHOLE_SECONDS, n=COUNTS), FORMAT_10, b"2"),
-        (sparse_rows(WHOLE_SECONDS, COUNTS / 3), FORMAT_10, b"3"),
-        (DENSE.slice(0, 511), FORMAT_11, b"2"),
-    ],
-    ids=["scaled", "integers", "sparse", "few rows"],
+    ("rows", "version"), [(DENSE.slice(0, 511), b"2"), (sparse_rows(WHOLE_SECONDS[:511], COUNTS[:511] / 3), b"3")]
 )
-def test_earlier_formats_and_small_files_get_nothing_new(rows, file_format, version):
-    file, texts = stored(rows, file_format)
-    assert texts["format"].endswith(version) and "time_units" not in texts
-    assert set(texts.get("digits", b"")) <= set(b"0123456789-")
+def test_a_small_file_has_no_ticks_and_no_scaled_values(rows, version):
+    file, texts = stored(rows)
+    assert texts["format"].endswith(version) and not texts.keys() & {"time_units", "digits"}
     assert pa.timestamp("ms", "UTC") == file.schema_arrow.field("time").type
     chunks = [file.metadata.row_group(0).column(at) for at in range(file.metadata.num_columns)]
-    assert all("BYTE_STREAM_SPLIT" not in chunk.encodings for chunk in chunks)
-    assert all(chunk.path_in_schema.endswith(".scaled") for chunk in chunks if chunk.compression == "ZSTD")
+    assert all("BYTE_STREAM_SPLIT" not in chunk.encodings and chunk.compression != "ZSTD" for chunk in chunks)
 
 
 @pytest.mark.parametrize(
-    ("file_format", "last", "text"), [(FORMAT_11, np.nan, None), (FORMAT_12, 1.0, None), (FORMAT_12, np.nan, b"true")]
+    ("name", "rows", "version"),
+    [
+        ("three-sources", DENSE, b"4"),
+        ("whole-seconds", rows_of(WHOLE_SECONDS, n=COUNTS), b"2"),
+        ("sparse-integers", sparse_rows(WHOLE_SECONDS, COUNTS), b"3"),
+    ],
 )
-def test_a_file_with_nan_says_that_its_minima_are_right(file_format, last, text):
-    _, texts = stored(rows_of(range(600), v=np.append(np.ones(599), last)), file_format)
+def test_large_files_of_format_10_are_read_without_ticks(name, rows, version):
+    disk, file, index = old_data_file(f"file-{name}-format10")
+    _, texts = opened(disk)
+    assert texts["format"].endswith(version) and "time_units" not in texts
+    assert_points(rows, disk, file, index)
+
+
+@pytest.mark.parametrize(("last", "text"), [(1.0, None), (np.nan, b"true")])
+def test_a_file_with_nan_says_that_its_minima_are_right(last, text):
+    _, texts = stored(rows_of(range(600), v=np.append(np.ones(599), last)))
     assert text == texts.get("minima_skip_nan")
+
+
+def test_the_minima_of_a_file_of_format_11_with_nan_are_not_trusted():
+    *_, index = old_data_file("file-nan-format11")
+    assert not index.has_sure_minima

@@ -70,7 +70,7 @@ def test_a_verdict_keeps_its_bytes():
     verdict = Verdict({9: (Difference(-1, 2, Checksum(3, (1 << 64) - 1), Checksum(4, 5)),)}, (MarkedSpan(-1, 2),))
     disputes = Disputes(disk, "data/7")
     disputes.add("root.sg", [MarkedSpan(-1, 2)])
-    disputes.record("root.sg", verdict, is_durable=True)
+    disputes.record("root.sg", verdict)
     body = (
         b'{"root.sg": [[-1, 2]], "verdicts": {"root.sg": '
         b'{"differences": [[9, -1, 2, 3, 18446744073709551615, 4, 5]], "outvoted": [[-1, 2]]}}}'

@@ -1,4 +1,4 @@
-"""A rolling upgrade from 0.7.0 with thousands of files, on disks that are 80 % full. Mounting them needs root."""
+"""An upgrade from 0.7.0 with thousands of files, on disks that are 80 % full. Mounting them needs root."""
 
 import signal
 from contextlib import ExitStack
@@ -68,14 +68,15 @@ def test_thousands_of_files_are_migrated_in_the_background_although_a_node_is_ki
         assert 0 == old.python("-m", "iotdb_cluster.cli.main", *backup).wait(300)
         for machine in machines:
             fill_to_80_percent(machine.directory)
+            machine.stop()
+        for machine in machines:
+            machine.start(new, machines, **SETTINGS)
+        wait_until_settled(machines)
 
         writers = steady_writers(machines)
         for writer in writers:
             stack.callback(writer.stop)
-        for machine in machines:
-            assert min(map(file_count, machines)) > 2_000, "no file is merged before the upgrade is complete"
-            restart(machine, new, machines, **SETTINGS)
-            wait_for(all_written(writers, 20), "writes go on", 120)
+        wait_for(all_written(writers, 20), "writes go on", 120)
         wait_for(lambda: upgrade_of(first)[0] == NEWEST_FORMAT, "the upgrade is complete", 120)
         with Session(first.address, dialect="current") as session:
             session.execute("ORDER HISTORY")

@@ -37,7 +37,6 @@ LAST_DAY_MS = BEGIN_MS + (DAYS - 1) * DAY_MS
 ROWS_PER_DAY = 1_440
 PARTITION_CELLS = 100_000
 DEVICES = ("plc", "changes")
-NEW_VERSIONS = {5, 6}
 
 
 @cache
@@ -135,7 +134,7 @@ def restart(machine, release, machines):
     wait_until_settled(machines)
 
 
-def test_old_and_new_files_mix_after_a_rolling_upgrade(tmp_path, monkeypatch, request):
+def test_old_and_new_files_mix_after_an_upgrade(tmp_path, monkeypatch, request):
     monkeypatch.setenv(QUICK_COMPARISONS, "1")
     monkeypatch.setenv(WITHOUT_PAUSES, "1")
     old = ShortPartitions(Release.unpacked(FORMAT_10, tmp_path).tree, FORMAT_10, PARTITION_CELLS)
@@ -151,15 +150,15 @@ def test_old_and_new_files_mix_after_a_rolling_upgrade(tmp_path, monkeypatch, re
     write_days(first, 0, 9)
     wait_for_tiles_before(machines, BEGIN_MS + 8 * DAY_MS)
 
-    for day, machine in enumerate((first, second), 9):
-        restart(machine, new, machines)
-        write_days(machine, day, day + 1)
-    assert not NEW_VERSIONS & set(versions_in(tmp_path).values()), "one node cannot read them yet"
-    restart(third, new, machines)
+    for machine in machines:
+        machine.stop()
+    for machine in machines:
+        machine.start(new, machines)
+    wait_until_settled(machines)
     wait_for(lambda: upgrade_of(first)[0] == NEWEST_FORMAT, "the upgrade is complete", 120)
 
     # The second span is ordered from files of both formats.
-    write_days(third, 11, DAYS)
+    write_days(third, 9, DAYS)
     wait_for_tiles_before(machines, LAST_DAY_MS)
     wait_until_found_equal(machines)
     for machine in machines:

@@ -122,7 +122,10 @@ def test_each_point_survives_the_conversion(tmp_path, node_count):
         write_history(first)
         for machine in machines:
             fill_to_80_percent(machine.directory)
-            restart(machine, new, machines, **SETTINGS)
+            machine.stop()
+        for machine in machines:
+            machine.start(new, machines, **SETTINGS)
+        wait_until_settled(machines)
         wait_for(lambda: upgrade_of(first)[0] == NEWEST_FORMAT, "the upgrade is complete", 120)
         assert_has_history(victim)
 

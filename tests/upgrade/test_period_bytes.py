@@ -26,7 +26,7 @@ from iotdb_cluster.storage.timeseries.history.disputes import Disputes
 from iotdb_cluster.storage.timeseries.history.periods import periods_of
 from iotdb_cluster.storage.timeseries.memory.deletions import Deletion
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile, Manifest
-from iotdb_cluster.types.formats import FORMAT_8, FORMAT_9
+from iotdb_cluster.types.formats import FORMAT_9
 from iotdb_cluster.types.periods import Checksum, PeriodSummary
 from iotdb_cluster.types.schema import DataType
 from iotdb_cluster.types.spans import MarkedSpan
@@ -112,8 +112,7 @@ def test_disputes_keep_their_bytes():
     assert {"root.sg": (MarkedSpan(-1, 2),)} == Disputes(disk, "data/7").by_database()
 
 
-def test_recent_deletions_are_stored_from_format_9_on():
-    old, new = (Manifest(format=number, recent_deletions=(DELETION,)) for number in (FORMAT_8, FORMAT_9))
-    assert b"recent" not in old.encode()
+def test_recent_deletions_are_stored():
+    new = Manifest(format=FORMAT_9, recent_deletions=(DELETION,))
     assert b'"recent_deletions": [[2, "root.sg.d", 7]]' in new.encode()
     assert new == Manifest.decode(new.encode())

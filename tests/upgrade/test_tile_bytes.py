@@ -12,8 +12,7 @@ from iotdb_cluster.cluster.metagroup.snapshot import decode_state, encode_state
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile, file_from_json, file_json
 from iotdb_cluster.storage.timeseries.parquet.series_range import SeriesRange
-from iotdb_cluster.types.formats import FORMAT_9
-from tests.storage.timeseries.ordered import order, pumps
+from tests.storage.timeseries.ordered import order, pumps, pumps_in_format_9
 
 TILE = DataFile(
     "1.parquet", "root.sg", 1, 0, 4, 0, 3, 900, b"\7", (5,), series=SeriesRange("root.sg.a", "root.sg.c", "s", "t")
@@ -40,7 +39,7 @@ def marks_in_footers(bench):
 
 
 def test_only_files_of_format_10_have_a_range_and_a_mark():
-    earlier, present = pumps(format=FORMAT_9), pumps()
+    earlier, present = pumps_in_format_9(), pumps()
     order(present)
     assert {None} == marks_in_footers(earlier) == {file.series for file in earlier.store.files.data_files()}
     assert {False, True} == marks_in_footers(present)

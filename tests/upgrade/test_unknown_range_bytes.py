@@ -4,7 +4,7 @@ from iotdb_cluster.protocol.payloads.periods import OfferHead, decode_message
 from iotdb_cluster.protocol.payloads.records import encode_record
 from iotdb_cluster.storage.timeseries.epochs import Epoch
 from iotdb_cluster.storage.timeseries.parquet.manifest import Manifest
-from iotdb_cluster.types.formats import FORMAT_9, FORMAT_10
+from iotdb_cluster.types.formats import FORMAT_10
 from iotdb_cluster.types.unknown_ranges import UnknownCause, UnknownRange
 
 
@@ -19,9 +19,8 @@ def test_the_unknown_ranges_of_an_offer():
     assert {"DECAYED": 1, "INVALID": 2, "OUTVOTED": 3} == {cause.name: cause.value for cause in UnknownCause}
 
 
-def test_epochs_are_stored_from_format_10_on():
+def test_epochs_are_stored():
     epochs = {"root.sg": (Epoch(7, ((1, 2), (5, 6))),)}
-    old, new = (Manifest(format=number, epochs=epochs) for number in (FORMAT_9, FORMAT_10))
-    assert b"epochs" not in old.encode()
+    new = Manifest(format=FORMAT_10, epochs=epochs)
     assert b'"epochs": {"root.sg": [[7, [[1, 2], [5, 6]]]]}' in new.encode()
     assert new == Manifest.decode(new.encode())

@@ -43,7 +43,7 @@ class CompactionTiming:
         self._sweep_at_ms = now_ms + SWEEP_INTERVAL_MS
 
     def reopen(self, *searches: Search) -> None:
-        """Make these searches due again, after a change of the files, the format, a plan or the free disk space."""
+        """Make these searches due again, after a change of the files, a plan or the free disk space."""
         self._open.update(searches)
 
     def is_open(self, search: Search) -> bool:

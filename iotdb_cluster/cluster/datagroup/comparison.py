@@ -7,9 +7,8 @@ points all the while, including at the entry at which the peer looked. In those 
 
 The first pass compares the saved checksums of whole *periods*, which are sets of files with overlapping time ranges. It
 *skips* a range that has rows in memory, a damaged file or no saved checksum. In a partition that is being written, the
-periods of both replicas form one chain up to the rows in memory, so the second pass, in a format with
-`Feature.DISPUTE_VERDICTS`, reads the skipped ranges up to their first row in memory, within limits on time and size.
-The rest is left to a later comparison.
+periods of both replicas form one chain up to the rows in memory, so the second pass reads the skipped ranges up to
+their first row in memory, within limits on time and size. The rest is left to a later comparison.
 
 A difference is reported only after both replicas have saved its time range as *disputed*, which protects their files
 from being dropped by a copy. `tests/models/disputes.py` searches these rules.
@@ -37,7 +36,6 @@ from iotdb_cluster.storage.timeseries.history.checksums import PeriodChecksums
 from iotdb_cluster.storage.timeseries.history.periods import Period
 from iotdb_cluster.storage.timeseries.store_history import PresentDatabase
 from iotdb_cluster.types.disputes import Comparison, Difference
-from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.identity import LogIndex, Node
 from iotdb_cluster.types.periods import Checksum, PeriodSummary, sum_of
@@ -117,8 +115,7 @@ async def compare_with(
 
     Both replicas have saved the times of each difference as disputed. The peer did so before it listed its periods, so
     no copy has destroyed the points that differ. That takes a second comparison if the difference is new.
-    In a format with `Feature.DISPUTE_VERDICTS`, `compare_whole` takes over if the saved checksums do not cover the
-    disputed times.
+    `compare_whole` takes over if the saved checksums do not cover the disputed times.
     """
     disputed = joined(_spans_of(earlier))
     known = earlier
@@ -175,8 +172,6 @@ async def _compare(
 ) -> Comparison:
     request = PresentRequest(database, LEAST_TIME, 0, tuple(DisputedTimes(span.first, span.last) for span in disputed))
     comparison, in_memory = await _compare_periods(peer, member, request)
-    if not supports(member.cluster_format, Feature.DISPUTE_VERDICTS):
-        return comparison
     all_disputed = member.store.history.disputes.by_database().get(database, ())
     if compare_whole is not None and overlapping(all_disputed, comparison.skipped):
         spans = joined([*all_disputed, *_spans_of(comparison.differences)])

@@ -7,8 +7,8 @@ of the way.
 
 The source is not always right, so a copy must never destroy what may be the only copy of some rows. Before it replaces
 files that are damaged, disputed, or of a time range that the source has lost, it links them into the directory
-`damaged`. If it replaces one side of a dispute without a person's choice, it also writes a note that `status` shows,
-if the format allows. See docs/internals/storage.md, "Copies".
+`damaged`. If it replaces one side of a dispute without a person's choice, it also writes a note that `status` shows.
+See docs/internals/storage.md, "Copies".
 """
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
@@ -36,7 +36,7 @@ from iotdb_cluster.storage.timeseries.history.periods import Period, periods_of
 from iotdb_cluster.storage.timeseries.parquet.aside import keep_aside
 from iotdb_cluster.storage.timeseries.parquet.manifest import DatabaseContent, DataFile, Manifest
 from iotdb_cluster.storage.timeseries.store import GroupStore
-from iotdb_cluster.types.formats import Feature, supports
+from iotdb_cluster.types.formats import MINIMUM_FORMAT
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.identity import GroupId, Node
 from iotdb_cluster.types.periods import Checksum
@@ -103,7 +103,8 @@ class CopyAttempt:
         self._staging = StagingArea(context.disk, directory)
         self._report = report
         self._granted_bytes = granted_bytes
-        self._earlier = EarlierFiles(context.disk, store.history, offer.manifest.format, self._note_compared)
+        cluster_format = max(offer.manifest.format, MINIMUM_FORMAT)
+        self._earlier = EarlierFiles(context.disk, store.history, cluster_format, self._note_compared)
         self._progress = SnapshotReport(0)
         self._installed_bytes = 0
         """What the earlier steps of this attempt have fetched."""
@@ -251,11 +252,8 @@ class CopyAttempt:
         is intact there.
 
         Such a file may have the last copy of the lost rows. As in any dispute, the replica then keeps its side if it
-        can, and otherwise writes a note that `status` shows. Nothing is marked in a format without
-        `Feature.DISPUTE_VERDICTS`.
+        can, and otherwise writes a note that `status` shows.
         """
-        if not supports(after.format, Feature.DISPUTE_VERDICTS):
-            return
         damaged = self._store.health.damaged_paths
         for path, spans in _new_losses(own, after).items():
             intact = [file for file in files if file.database == path and file.directory_path not in damaged]
@@ -266,8 +264,7 @@ class CopyAttempt:
         history = self._store.history
         # Without its catalog, a store does not know the index of its files. A later one would need its schema.
         is_earlier = history.knows_generations and own.covered.index <= self._offer.manifest.covered.index
-        keeps_side = supports(self._offer.manifest.format, Feature.DISPUTE_VERDICTS)
-        disputed = history.disputes.by_database() if keeps_side else {}
+        disputed = history.disputes.by_database()
         if self._offer.is_own or not (self._offer.unknown or disputed) or not is_earlier:
             return RangeSources(self._offer, self._helpers)
         offer = RemoteHistory.of_manifest(own, history.directory)
@@ -347,8 +344,7 @@ class CopyAttempt:
         """Link the disputed files that the copy replaces, and files that may have the only copy of some rows, into the
         directory `damaged`.
 
-        Also write a note for `status` about each dispute whose files the copy replaces without a person's choice, if
-        the format allows.
+        Also write a note for `status` about each dispute whose files the copy replaces without a person's choice.
 
         This comes last, because a peer may name a dispute while the files are being fetched.
         """
@@ -361,12 +357,11 @@ class CopyAttempt:
         """Write a note for `status` about each disputed time range whose files the copy replaces without a person's
         choice.
 
-        A person has chosen if the offer is made from this replica's own store, and marks a range as outvoted. No note
-        is written in a format without `Feature.DISPUTE_VERDICTS`.
+        A person has chosen if the offer is made from this replica's own store, and marks a range as outvoted.
         """
         offer, history = self._offer, self._store.history
         is_chosen = offer.is_own and any(each.cause is UnknownCause.OUTVOTED for each in offer.unknown)
-        if is_chosen or not supports(after.format, Feature.DISPUTE_VERDICTS):
+        if is_chosen:
             return
         for database, spans in history.disputes.by_database().items():
             replaced = [file for file in self._disputed_files(own, after) if file.database == database]

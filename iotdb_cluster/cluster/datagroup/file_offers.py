@@ -8,7 +8,7 @@ from iotdb_cluster.clock import Deadline
 from iotdb_cluster.cluster.datagroup import flushing
 from iotdb_cluster.cluster.datagroup.entries import staged_content
 from iotdb_cluster.cluster.datagroup.flushing import Flusher
-from iotdb_cluster.cluster.datagroup.snapshots import SnapshotSender, file_snapshots, unknown_ranges
+from iotdb_cluster.cluster.datagroup.snapshots import SnapshotSender, file_snapshots
 from iotdb_cluster.cluster.transfer.offered_history import OfferedHistory
 from iotdb_cluster.errors import Busy, UnknownGroup
 from iotdb_cluster.protocol.payloads.moves import GroupStep
@@ -19,7 +19,6 @@ from iotdb_cluster.storage.columns.widening import WidenedSeries
 from iotdb_cluster.storage.timeseries.jobs.move_content import MoveContent, with_staged_names
 from iotdb_cluster.storage.timeseries.store_moves import MoveOffer, widened_in
 from iotdb_cluster.topology.moves import Move, MoveRecord, MoveStep, Role
-from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.identity import LogIndex
 
@@ -37,7 +36,9 @@ class OfferedMove(NamedTuple):
     """The response to `pullMove`."""
 
     data: bytes
-    """An encoded `MoveContent`. From format 9 on, `PAGED_OFFER` and an `OfferHead`, which names no file."""
+    """`PAGED_OFFER` and an `OfferHead`, which names no file. It is an encoded `MoveContent` if the move has no data, or
+    if its install is from before format 9.
+    """
     paths: tuple[str, ...] = ()
     """The path of each file of a `MoveContent`, for `readFile`."""
 
@@ -68,19 +69,17 @@ class FileOffers:
         self._sender.offer(self._member, snapshot)
         return {slot: encode_file_snapshot(files) for slot, files in file_snapshots(snapshot, self._member.context.me)}
 
-    async def offer_store(self, at_least: LogIndex, deadline: Deadline, *, is_paged: bool = False) -> bytes:
+    async def offer_store(self, at_least: LogIndex, deadline: Deadline) -> bytes:
         """Flush up to the log index `at_least`, let the caller read all files of the replica, and return the encoded
         snapshot.
 
-        With `is_paged`, the snapshot lists no files, and the caller asks for them by `listPeriods`. Before cluster
-        format 9, the snapshot always lists all files.
+        The snapshot lists no files. The caller asks for them by `listPeriods`.
         """
         await self._member.flushing.flush_up_to(at_least, deadline)
-        is_paged &= supports(self._member.cluster_format, Feature.PERIOD_CHECKSUMS)
-        _, image = self._sender.offer_store(self._member, is_paged=is_paged)
+        _, image = self._sender.offer_store(self._member)
         return encode_data_snapshot(image)
 
-    def offer_install(self, install: GroupStep, *, is_paged: bool = False) -> OfferedMove:
+    def offer_install(self, install: GroupStep, *, is_paged: bool = True) -> OfferedMove:
         """Let another member read the files of a move's install entry in this member's log. Any thread may call it.
 
         The result and `is_paged` are as in `offer_move`, but `is_paged` is ignored if the entry names its files.
@@ -112,7 +111,7 @@ class FileOffers:
         return OfferedMove(PAGED_OFFER + encode_record(head))
 
     async def offer_move(
-        self, record: MoveRecord, deadline: Deadline, *, fenced: bool, is_paged: bool = False
+        self, record: MoveRecord, deadline: Deadline, *, fenced: bool, is_paged: bool = True
     ) -> OfferedMove:
         """Let the caller read the files of a slot move, and describe them. With `is_paged`, the caller lists them by
         `listPeriods`.
@@ -150,6 +149,8 @@ class FileOffers:
             self._offering.release()
         if is_paged:
             return self._offer_pages(record.move, offer, widened_in(member.store.schema.widened, parts))
+        # A node of 0.12.0 asks for the whole list until it has applied its meta log.
+        # Delete when the minimum format is 13, with the parameter `is_paged` of the public methods.
         member.moves.offer(record.move, offer.snapshot, None)
         paths_here = {file.directory_path: file.path for file in offer.snapshot.files}
         paths = tuple(paths_here[file.directory_path] for file in offer.content.files)
@@ -165,6 +166,6 @@ class FileOffers:
             offer.content.as_manifest(),
             lambda database: store.history.checksums_of(database.path, widened),
             tells_keys=True,
-            unknown=unknown_ranges(self._member, offer.content.as_manifest()),
+            unknown=store.history.unknown_ranges(offer.content.as_manifest()),
         )
         return self._paged(self._member.moves.offer(move, offer.snapshot, history).number, history, widened)

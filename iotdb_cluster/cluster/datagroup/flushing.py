@@ -31,6 +31,10 @@ class Member(snapshots.Member, Protocol):
     log_keeper: LogKeeper
     applied: EntryId
 
+    @property
+    def cluster_format(self) -> int:
+        """The storage format version that all nodes of the cluster can read."""
+
     async def wait_applied(self, index: LogIndex, deadline: Deadline) -> None:
         """Return once everything up to `index` is applied."""
 
@@ -147,8 +151,7 @@ class Flusher:
     def _update_store(self) -> None:
         """Tell the store the format and the planned moves, which decide how it writes its files."""
         member, store = self._member, self._member.store
-        if store.files.use_format(member.cluster_format):
-            self._compactions.reopen(Search.ALL_WORK)
+        store.files.use_format(member.cluster_format)
         has_new_splits = store.files.use_splits(self._splits(member.group))
         # A file that was too large to be split may fit now.
         if has_new_splits or (store.files.needs_split and member.room.copy_room_bytes() > self._checked_room):

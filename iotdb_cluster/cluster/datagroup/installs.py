@@ -23,7 +23,6 @@ from iotdb_cluster.cluster.raft.log import RaftLog
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.protocol.payloads.moves import GroupStep, install_in, read_step
 from iotdb_cluster.types.entries import Entry
-from iotdb_cluster.types.formats import Feature
 from iotdb_cluster.types.identity import EntryId, LogIndex, NodeId
 
 
@@ -72,13 +71,6 @@ class LoggedInstalls:
                 each for each in self._installs if each.id.index >= log.first_index and log.contains(each.id)
             )
 
-    @property
-    def least_format(self) -> int:
-        """The lowest cluster format that can read the install entries in the log, or 0. Their entry kind does not show
-        it.
-        """
-        return 0 if all(each.step.names_files for each in self._installs) else Feature.OWN_INSTALLS.first_format
-
     def has_move(self, move: int) -> bool:
         return any(each.step.move == move for each in self._installs)
 
@@ -89,14 +81,16 @@ class LoggedInstalls:
     def find(self, move: int, digest: bytes | None, caller: NodeId | None) -> GroupStep | None:
         """Return the install entry of a move whose files a node asks for, or None if the log does not hold it.
 
-        Before format 5 a request has no digest. The caller then gets the installs of the move in turn. It compares the
-        files with those of its entry, and asks again if they differ.
+        A request without a digest gets the installs of the move in turn.
         """
         steps = [each.step for each in self._installs if each.step.move == move]
         if digest is not None:
             return next((step for step in steps if digest_of(step) == digest), None)
         if not steps:
             return None
+        # A node of 0.12.0 names no digest until it has applied its meta log. It compares the files with those of its
+        # entry, and asks again if they differ. Any install suits the other callers, so the first one would do.
+        # Delete when the minimum format is 13.
         self._requests[caller] += 1
         return steps[(self._requests[caller] - 1) % len(steps)]
 

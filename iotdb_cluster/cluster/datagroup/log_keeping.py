@@ -103,7 +103,7 @@ class LogKeeper:
             seen.match_index + 1
             for seen in raft.progress.values()
             if max(1, raft.log.snapshot.index) <= seen.match_index < min(raft.commit_index, raft.log.last_index - 1)
-            if is_worth_a_flush(member, raft.log.bytes_behind(seen.match_index))
+            if is_worth_a_flush(raft.log.bytes_behind(seen.match_index))
             if member.context.clock.now_ms() - seen.last_contact_ms > member.context.settings.election_timeout_max_ms
         ]
         has_room = bool(missed) and self._has_room_for(raft.log.bytes_behind(min(missed) - 1))

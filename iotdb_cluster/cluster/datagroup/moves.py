@@ -21,7 +21,6 @@ from iotdb_cluster.storage.timeseries.jobs.snapshots import StoreSnapshot
 from iotdb_cluster.storage.timeseries.store import GroupStore
 from iotdb_cluster.topology.moves import LAST_RANK, RANK, GroupSlots, Move, MoveStep
 from iotdb_cluster.types.entries import Entry, EntryKind
-from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import EntryId, LogIndex
 from iotdb_cluster.types.plans import PlanKind
 
@@ -166,13 +165,11 @@ class GroupMoveState:
     def _note_undecided(self, fence: GroupStep) -> None:
         """Write a note for `status` about each database that a move takes away while its replicas disagree.
 
-        The target may get the points of only one replica, and then knows nothing of the disagreement. No note is
-        written in a format without `Feature.DISPUTE_VERDICTS`.
+        The target may get the points of only one replica, and then knows nothing of the disagreement.
         """
         member, history = self._member, self._member.store.history
         for database, verdict in history.disputes.verdicts.items():
-            is_moved = database in self._slots.in_slots(fence.slots)
-            if is_moved and supports(member.cluster_format, Feature.DISPUTE_VERDICTS):
+            if database in self._slots.in_slots(fence.slots):
                 member.context.submit(partial(history.undecided.add, database, verdict.times, "the data was moved"))
 
     @property

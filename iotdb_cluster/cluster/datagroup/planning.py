@@ -33,8 +33,8 @@ from iotdb_cluster.storage.timeseries.schema.tree import DeviceKinds, device_kin
 from iotdb_cluster.system.large_requests import turn_of
 from iotdb_cluster.types import paths
 from iotdb_cluster.types.block import Block, BlockColumn, must_be_divided
-from iotdb_cluster.types.entries import PLAN_FORMATS, EntryKind, Payload
-from iotdb_cluster.types.formats import Feature, supports
+from iotdb_cluster.types.entries import PLAN_KINDS, EntryKind, Payload
+from iotdb_cluster.types.formats import MINIMUM_FORMAT
 from iotdb_cluster.types.generations import OLD_GENERATION, Generation, Named, named
 from iotdb_cluster.types.helpers.frozen import value
 from iotdb_cluster.types.identity import Slot
@@ -147,22 +147,11 @@ class Prepared:
         data = self.encode(plan)
         return cast(_Blocks, decode_plan(data, named_generations(data)[1])), data
 
-    def check_format(self, blocks: Sequence[Block]) -> None:
-        """Refuse sparse blocks if the cluster's format does not support them yet. No node of such a cluster sends
-        them.
-        """
-        if not supports(PLAN_FORMATS[self.plan_kind], Feature.SPARSE_BLOCKS) and any(each.is_sparse for each in blocks):
-            raise must_be_divided()
-
-    def check_undivided(self, data: bytes, feature: Feature) -> None:
-        """Raise `BlockMustBeSplit` if the cluster's format lacks `feature`, or if the plan `data` is too large for one
-        entry.
-
-        The sender then divides the plan.
-        """
+    def check_undivided(self, data: bytes) -> None:
+        """Raise `BlockMustBeSplit` if the plan `data` is too large for one entry. The sender then divides the plan."""
         # The slots come before the plan, and count towards the size of the entry.
         size = len(in_slots(self.slots, b"")) + len(data)
-        if not supports(PLAN_FORMATS[self.plan_kind], feature) or size > self.entry_max_bytes:
+        if size > self.entry_max_bytes:
             raise must_be_divided()
 
     def add(self, plan: Plan, data: bytes | None = None) -> int:
@@ -177,13 +166,7 @@ class Prepared:
                 f"{len(body)} bytes are too many for one entry of the log, which frame_max_mb limits to "
                 f"{self.entry_max_bytes}: send fewer rows at once"
             )
-        # A generation proves that the cluster has format 5, even if the meta log lags here.
-        kind = max(self.plan_kind, EntryKind.PLAN_5) if self.generations else self.plan_kind
-        if type(plan) is WidenPlan or (type(plan) is ExpirePlan and plan.allows_exceptions):
-            kind = max(kind, EntryKind.PLAN_7)  # Its sender has seen that format.
-        if isinstance(plan, DeletePlan | DeleteTimeseriesPlan) and plan.named is not None:
-            kind = max(kind, EntryKind.PLAN_9)
-        self.payloads.append(Payload(kind, body))
+        self.payloads.append(Payload(self.plan_kind, body))
         self.plans.append(routed(self.slots, self.generations, plan))
         return len(self.payloads) - 1
 
@@ -237,7 +220,7 @@ class Planner:
     find_series: SeriesLookup = lambda _: None
 
     def prepare(
-        self, plans: Iterable[bytes], full: RequestError | None = None, plan_kind: int = EntryKind.PHYSICAL_PLAN
+        self, plans: Iterable[bytes], full: RequestError | None = None, plan_kind: int = PLAN_KINDS[MINIMUM_FORMAT]
     ) -> Prepared:
         """Prepare payloads for `plans`, each after the entries that it needs. A bad plan is refused alone.
 
@@ -254,8 +237,6 @@ class Planner:
                 plan = decode_plan(data, offset)
                 if full is not None and _needs_room(plan):
                     raise full
-                if isinstance(plan, BlockPlan | BlockListPlan):
-                    prepared.check_format(plan.blocks)
                 if isinstance(plan, BlockPlan):
                     prepared.results.append(self._add_block(plan, data, prepared))
                     continue
@@ -267,7 +248,7 @@ class Planner:
                     continue
                 self._add_requirements(plan, prepared)
                 if isinstance(plan, DeletePlan | DeleteTimeseriesPlan):
-                    prepared.results.append(prepared.add(_with_named_series(plan, plan_kind)))
+                    prepared.results.append(prepared.add(_with_named_series(plan)))
                     continue
                 prepared.results.append(prepared.add(plan, data))
             except RequestError as refusal:
@@ -296,7 +277,7 @@ class Planner:
         if plan.database == paths.ROOT:
             if found.creations or found.refusals:
                 raise must_be_divided()
-            prepared.check_undivided(data, Feature.MULTI_DATABASE_BLOCKS)
+            prepared.check_undivided(data)
         for creation in found.creations:
             prepared.add(creation)
         return PlannedBlock(None if found.plan is None else prepared.add(plan, data), found)
@@ -313,7 +294,7 @@ class Planner:
             if any(each.is_changed for each in found):
                 blocks = tuple([each.plan.block for each in found if each.plan])
                 plan, data = prepared.in_own_bytes(BlockListPlan(plan.database, blocks))
-        prepared.check_undivided(data, Feature.BLOCK_LISTS)
+        prepared.check_undivided(data)
         for creation in creations:
             prepared.add(creation)
         return prepared.add(plan, data)
@@ -358,8 +339,7 @@ class Planner:
         """Add a tablet (rows of one device, from the IoTDB 0.10 interface) as a block, and return the position of its
         payload.
 
-        The sender does not convert it, because a block cannot tell leaders of earlier releases to refuse it as a
-        whole.
+        The sender does not convert it, because a tablet is refused as a whole, and a block row by row.
         """
         block = block_of_tablet(tablet)
         database = self._open_database(block.devices[0], prepared)
@@ -454,17 +434,13 @@ class Planner:
         return named([self.generation_of(database)]) == prepared.generations
 
 
-def _with_named_series(plan: DeletePlan | DeleteTimeseriesPlan, plan_kind: int) -> Plan:
-    """Return a delete plan whose field `named` says which series its statement named, if the cluster's format allows
-    that.
+def _with_named_series(plan: DeletePlan | DeleteTimeseriesPlan) -> Plan:
+    """Return a delete plan whose field `named` says which series its statement named.
 
-    Only a delete with this field is recorded as exact. So from format 9 on, the deletes of the 2020 interface get it,
-    too.
+    Only a delete with this field is recorded as exact. So the deletes of the 2020 interface get it, too.
     """
     if plan.named is not None:
         Pattern.of_statement(plan.named.pattern)
-        return plan
-    if not supports(PLAN_FORMATS[plan_kind], Feature.EXACT_DELETES):
         return plan
     return replace(plan, named=NamedSeries(plan.path, matches_below=True, by_alias=False))
 
@@ -490,7 +466,7 @@ def check_first(data: bytes) -> None:
         database_of=lambda path: path,
         auto_create=True,
     )
-    (result,) = nothing_there.prepare((data,), plan_kind=max(PLAN_FORMATS)).results
+    (result,) = nothing_there.prepare((data,)).results
     if isinstance(result, PlannedBlock) and result.position is None:
         result = result.prepared.refusals[0][0]
     if isinstance(result, RequestError):

@@ -31,7 +31,7 @@ from iotdb_cluster.errors import (
     UnknownGroup,
 )
 from iotdb_cluster.pending import Pending, backoff_ms
-from iotdb_cluster.protocol.payloads.periods import PAGED_OFFER, DisputedRange, OfferHead
+from iotdb_cluster.protocol.payloads.periods import PAGED_OFFER, DisputedRange
 from iotdb_cluster.protocol.payloads.records import encode_record
 from iotdb_cluster.protocol.payloads.snapshots import decode_data_snapshot, encode_data_snapshot
 from iotdb_cluster.storage.timeseries.jobs.leftovers import STAGED_DIRECTORY
@@ -39,13 +39,11 @@ from iotdb_cluster.storage.timeseries.jobs.snapshots import StoreSnapshot
 from iotdb_cluster.storage.timeseries.parquet.manifest import Manifest
 from iotdb_cluster.storage.timeseries.store import GroupStore
 from iotdb_cluster.topology.hashing import slot_of
-from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.identity import EntryId, GroupId, LogIndex, Node, NodeId
 from iotdb_cluster.types.membership import Membership
 from iotdb_cluster.types.snapshots import DataSnapshot, FileSnapshot, RemoteFile
 from iotdb_cluster.types.status.report import SnapshotReport
-from iotdb_cluster.types.unknown_ranges import UnknownRange
 
 log = structlog.get_logger()
 
@@ -76,10 +74,6 @@ class Member(Protocol):
     def flush_soon(self) -> None:
         """Flush after this turn."""
 
-    @property
-    def cluster_format(self) -> int:
-        """The storage format version that all nodes of the cluster can read."""
-
     def transfer_watch(self, to: NodeId, *, is_snapshot: bool = False) -> OnProgress:
         """Return the progress callback for a call in which this leader sends entries or a snapshot."""
 
@@ -92,19 +86,9 @@ class Member(Protocol):
         """Replace the content of the store by a snapshot whose files are staged."""
 
 
-def unknown_ranges(member: Member, manifest: Manifest) -> tuple[UnknownRange, ...]:
-    """Return the time ranges of a manifest that this replica cannot vouch for, because it is damaged or outvoted there.
-
-    An offer of the files names them, so that the receiver asks other replicas. Older cluster formats get none.
-    """
-    unknown = member.store.history.unknown_ranges(manifest)
-    return unknown if unknown and supports(member.cluster_format, Feature.UNKNOWN_RANGES) else ()
-
-
 def _disputed_ranges(member: Member) -> tuple[DisputedRange, ...]:
     by_database = sorted(member.store.history.disputes.by_database().items())
-    disputed = tuple(DisputedRange(path, span.first, span.last) for path, spans in by_database for span in spans)
-    return disputed if disputed and supports(member.cluster_format, Feature.DISPUTE_VERDICTS) else ()
+    return tuple(DisputedRange(path, span.first, span.last) for path, spans in by_database for span in spans)
 
 
 def other_members(context: Context, group: GroupId, offer: RemoteHistory) -> list[Helper]:
@@ -119,7 +103,7 @@ def other_members(context: Context, group: GroupId, offer: RemoteHistory) -> lis
     async def ask(node: Node) -> RemoteHistory:
         at_least = offer.manifest.covered.index
         timeout_ms = context.settings.connection_time_out_ms
-        data = await context.peers.offer_store(node, group, at_least, is_paged=True, timeout_ms=timeout_ms)
+        data = await context.peers.offer_store(node, group, at_least, timeout_ms=timeout_ms)
         return RemoteHistory.of(data, context.peers.list_periods)
 
     membership, _ = Membership.decode(offer.manifest.context)
@@ -127,32 +111,19 @@ def other_members(context: Context, group: GroupId, offer: RemoteHistory) -> lis
     return [partial(ask, node) for node in map(context.address_book.find, sorted(others)) if node is not None]
 
 
-def file_snapshots(
-    snapshot: StoreSnapshot, source: Node, *, only_files: bool = False
-) -> tuple[tuple[int, FileSnapshot], ...]:
+def file_snapshots(snapshot: StoreSnapshot, source: Node) -> tuple[tuple[int, FileSnapshot], ...]:
     """Return the series and files of a snapshot by slot, as IoTDB 0.10's interface lists them. The files can be read at
     `source`.
-
-    `only_files` leaves out the series, and the first and last time of each device, which take many megabytes after
-    years.
     """
     by_slot: dict[int, FileSnapshot] = {}
     for database in snapshot.databases:
         slot = slot_of(database)
         earlier = by_slot.get(slot, FileSnapshot())
         files = tuple(
-            RemoteFile(
-                source,
-                b"",
-                file.path,
-                () if only_files else file.start_times,
-                () if only_files else file.end_times,
-                file.has_deletions,
-            )
+            RemoteFile(source, b"", file.path, file.start_times, file.end_times, file.has_deletions)
             for file in snapshot.files_of(database)
         )
-        schemas = () if only_files else snapshot.schemas(database)
-        by_slot[slot] = FileSnapshot(earlier.schemas + schemas, earlier.files + files)
+        by_slot[slot] = FileSnapshot(earlier.schemas + snapshot.schemas(database), earlier.files + files)
     return tuple(sorted(by_slot.items()))
 
 
@@ -228,9 +199,8 @@ class SnapshotSender:
             self._note_outcome(member.group, to, error)
             self._context.runtime.post(member.group, SnapshotSent(to.identifier, covered, error is None))
 
-        is_paged = supports(member.cluster_format, Feature.PERIOD_CHECKSUMS)
         try:
-            offer, image = self.offer_store(member, is_paged=is_paged, log_bytes=log_bytes)
+            offer, image = self.offer_store(member, log_bytes=log_bytes)
         except FileDamaged as damage:
             report(member.store.covered, damage)
             return
@@ -258,31 +228,23 @@ class SnapshotSender:
         is_passing = isinstance(error, RequestError) and error.code in (Busy.code, OutcomeUnknown.code)
         self._refusals[group, to] = Refusal(reason, count + 1, retry_at_ms, is_passing)
 
-    def offer_store(self, member: Member, *, is_paged: bool, log_bytes: int = 0) -> tuple[Offer, DataSnapshot]:
+    def offer_store(self, member: Member, *, log_bytes: int = 0) -> tuple[Offer, DataSnapshot]:
         """Offer all files of a replica, and return the snapshot that tells of them. Raise `FileDamaged`.
 
-        With `is_paged`, the snapshot names no file, and the receiver asks for those that it lacks. Otherwise it is the
-        list of all files in IoTDB 0.10's form, followed by the manifest, which has all that our nodes need.
+        The snapshot names no file. The receiver asks for the list by `listPeriods`, and then for the files it lacks.
         """
-        snapshot = member.store.snapshots.take()
-        covered = snapshot.covered
-        if is_paged:
-            offer, head = self._offer_pages(member, snapshot)
-            head = replace(head, disputed=_disputed_ranges(member), log_bytes=log_bytes)
-            return offer, DataSnapshot((), covered.index, covered.term, PAGED_OFFER + encode_record(head))
-        slots = file_snapshots(snapshot, self._context.me, only_files=True)
-        return self.offer(member, snapshot), DataSnapshot(slots, covered.index, covered.term, snapshot.encode())
-
-    def _offer_pages(self, member: Member, snapshot: StoreSnapshot) -> tuple[Offer, OfferHead]:
         store = member.store
-        manifest = snapshot.manifest
+        snapshot = store.snapshots.take()
+        manifest, covered = snapshot.manifest, snapshot.covered
         history = OfferedHistory(
             manifest,
             lambda database: store.history.checksums_of(database.path, database.widened),
-            unknown=unknown_ranges(member, manifest),
+            unknown=store.history.unknown_ranges(manifest),
         )
         offer = self.offer(member, snapshot, history)
-        return offer, history.head(offer.number, self._context.me, store.history.directory)
+        head = history.head(offer.number, self._context.me, store.history.directory)
+        head = replace(head, disputed=_disputed_ranges(member), log_bytes=log_bytes)
+        return offer, DataSnapshot((), covered.index, covered.term, PAGED_OFFER + encode_record(head))
 
     def offer(self, member: Member, snapshot: StoreSnapshot, history: OfferedHistory | None = None) -> Offer:
         """Allow `readFile` for the files of a snapshot, until they have not been read for a while.
@@ -421,9 +383,6 @@ class SnapshotReceiver:
         copy = CopyAttempt(context, member.group, store, offer, directory, report, granted_bytes, helpers=helpers)
 
         async def may_take_step() -> bool:
-            # The meta log of a node that returns may lag, but the offer proves a format, too.
-            if not supports(max(member.cluster_format, offer.manifest.format), Feature.COPIES_IN_STEPS):
-                return False
             return await self._in_time(context.runtime.run_in_turn(partial(member.may_copy_in_steps, offered)))
 
         while True:

@@ -13,7 +13,6 @@ from enum import Enum
 
 from iotdb_cluster.cluster.datagroup.snapshots import Member, SnapshotSender
 from iotdb_cluster.cluster.raft.progress import Progress
-from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.identity import LogIndex, Node, Term
 
@@ -36,11 +35,11 @@ OFFERS_MAX = 5
 """The number of snapshots that may fail temporarily, before the leader sends the archived entries instead."""
 
 
-def is_worth_a_flush(member: Member, entry_bytes: int) -> bool:
+def is_worth_a_flush(entry_bytes: int) -> bool:
     """Tell whether a follower has missed so many bytes of entries that the leader should flush and offer a snapshot
-    first. Always False before `Feature.DECLINED_COPIES`.
+    first.
     """
-    return entry_bytes > SMALL_LOG_BYTES and supports(member.cluster_format, Feature.DECLINED_COPIES)
+    return entry_bytes > SMALL_LOG_BYTES
 
 
 class Way(Enum):
@@ -95,7 +94,7 @@ class WayChooser:
         The caller has no earlier append or snapshot under way to this follower.
         """
         member = self._member
-        if not is_worth_a_flush(member, missed_bytes):
+        if not is_worth_a_flush(missed_bytes):
             self._returns.pop(to, None)
             return Way.LOG
         now_ms = member.context.clock.now_ms()
@@ -111,7 +110,7 @@ class WayChooser:
         """Tell whether the snapshot for a follower that no kept entries can catch up should wait for the leader's
         flush.
         """
-        if not is_worth_a_flush(self._member, unflushed_bytes):
+        if not is_worth_a_flush(unflushed_bytes):
             return False
         now_ms = self._member.context.clock.now_ms()
         return self._awaits_flush(self._current_return(to, now_ms), now_ms)

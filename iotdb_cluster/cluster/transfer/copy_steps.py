@@ -13,7 +13,6 @@ from iotdb_cluster.storage.timeseries.history.joining import ChosenPeriod, joine
 from iotdb_cluster.storage.timeseries.history.periods import Period, deletions_of, periods_of
 from iotdb_cluster.storage.timeseries.memory.deletions import Deletion
 from iotdb_cluster.storage.timeseries.parquet.manifest import DatabaseContent, DataFile, Manifest
-from iotdb_cluster.types.formats import Feature
 from iotdb_cluster.types.spans import pair_up
 
 
@@ -118,7 +117,6 @@ class CopySteps:
             databases=tuple(databases),
             deletions=tuple(deletions),
             next_deletion=len(deletions) + 1,
-            format=max(self._target.format, Feature.COPIES_IN_STEPS.first_format),
         )
 
 

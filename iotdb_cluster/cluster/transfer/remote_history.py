@@ -51,9 +51,7 @@ class RemoteHistory:
 
     manifest: Manifest
     node: Node | None
-    """The node that offers the files. It is None if an offer of format 8 or earlier has no file, and after
-    `of_manifest`.
-    """
+    """The node that offers the files. It is None after `of_manifest`, and if a snapshot lists no file and no page."""
     directory: str
     number: int
     get_page: Callable[[PeriodsRequest], Awaitable[PeriodsPage]]
@@ -69,7 +67,7 @@ class RemoteHistory:
 
     @classmethod
     def of(cls, snapshot: bytes, ask: Ask) -> "RemoteHistory":
-        """Decode the bytes of `sendSnapshot` or `offerStore`, in any format. Raise `MalformedInput`."""
+        """Decode the bytes of `sendSnapshot` or `offerStore`. Raise `MalformedInput`."""
         image = decode_data_snapshot(snapshot)
         if not image.extension:
             raise MalformedInput("a data snapshot without a manifest cannot be installed")
@@ -112,7 +110,9 @@ class RemoteHistory:
 
     @classmethod
     def _whole(cls, image: DataSnapshot) -> "RemoteHistory":
-        """Decode a snapshot from before format 9, which lists all files itself and has no checksums."""
+        """Decode a snapshot that lists all files itself and has no checksums."""
+        # A node of 0.12.0 sends one if its manifest is from before format 9, until it has applied its meta log.
+        # Delete when the minimum format is 13.
         manifest = decode_snapshot(image.extension)
         remote = [file for _, slot in image.slots for file in slot.files]
         node = remote[0].source if remote else None
@@ -174,11 +174,7 @@ class RemoteHistory:
         return periods
 
     def withdrawal(self, database: str) -> PeriodsRequest:
-        """Return the request that tells the other node to stop keeping the files that it has offered for a copy.
-
-        A node older than version 0.9.1 takes it for an ordinary request to list the offered files of `database`. So
-        `database` must be one of the offered databases.
-        """
+        """Return the request that tells the other node to stop keeping the files that it has offered for a copy."""
         detail = Detail.KNOWN_CHECKSUMS
         return PeriodsRequest(self.number, database, GREATEST_TIME, GREATEST_TIME, detail, withdraws=True)
 

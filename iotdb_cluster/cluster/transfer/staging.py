@@ -19,12 +19,7 @@ from iotdb_cluster.types.paths import ROOT
 _SOURCE_PREFIX = "from-"
 
 _OWN_NAME = "copy"
-"""The name of the staging directory within its parent.
-
-Releases before 0.8 stage their files in other directories of the same parent, and fail on any other layout there.
-
-A node may change its release in the middle of a copy. Each release then removes the directories of the other whole.
-"""
+"""The name of the staging directory within its parent. Releases before 0.8 may have left other directories there."""
 
 
 class StagingArea:

@@ -1,4 +1,4 @@
-"""The messages by which replicas compare and list their periods, from format 9 on (docs/internals/wire/payloads.md).
+"""The messages by which replicas compare and list their periods (docs/internals/wire/payloads.md).
 
 A *period* is a set of data files of one database whose times overlap. An *offer* is the state of a store (the files and
 schema of a replica) or of a slot move, which a node keeps available for others to copy.
@@ -72,11 +72,11 @@ class OfferHead:
     marks: Annotated[tuple[HistoryMark, ...], 6] = ()
     """For a move: digests of the files up to certain times, at most nine for each database."""
     log_bytes: Annotated[int, 7] = 0
-    """For a snapshot: the size of the entries that the leader can send instead, or 0. `Feature.DECLINED_COPIES`."""
+    """For a snapshot: the size of the entries that the leader can send instead, or 0."""
     unknown: Annotated[tuple[UnknownRange, ...], 8] = ()
-    """The time ranges that must not be copied from this node. They need `Feature.UNKNOWN_RANGES`."""
+    """The time ranges that must not be copied from this node."""
     disputed: Annotated[tuple[DisputedRange, ...], 9] = ()
-    """For a store: the time ranges in which replicas were found to differ. They need `Feature.DISPUTE_VERDICTS`."""
+    """For a store: the time ranges in which replicas were found to differ."""
 
 
 class Detail(IntEnum):
@@ -101,8 +101,7 @@ class PeriodsRequest:
     last: Annotated[int, 4]
     detail: Annotated[Detail, 5]
     withdraws: Annotated[bool, 6] = False
-    """True if the caller has finished, so the offer ends. Releases before 0.9.1 ignore this, and let the offer expire.
-    """
+    """True if the caller has finished, so the offer ends."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -162,7 +161,7 @@ class PresentRequest:
     """The time ranges in which the caller has found different points. The replica saves that before it responds."""
     last: Annotated[int, 5] = GREATEST_TIME
     is_exact: Annotated[bool, 6] = False
-    """From format 10 on: the response has one period from `first` to `last`. The replica reads its files for that."""
+    """If true, the response has one period from `first` to `last`. The replica reads its files for that."""
 
     def disputed_spans(self) -> list[MarkedSpan]:
         """Return the disputed time ranges as spans.

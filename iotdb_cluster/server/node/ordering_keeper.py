@@ -28,7 +28,6 @@ from iotdb_cluster.storage.timeseries.parquet.partitions import ordered_before
 from iotdb_cluster.storage.timeseries.store_ordering import OrderingPlan
 from iotdb_cluster.system.background_time import Work
 from iotdb_cluster.types.disk_floors import DiskFloors
-from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.paths import is_prefix
 from iotdb_cluster.types.patterns import BELOW
 from iotdb_cluster.types.ttl_rules import expired_for, rule_for
@@ -91,11 +90,11 @@ class OrderingKeeper:
         """The next file version of each store when the previous round began. Only older files are sorted by series."""
 
     async def run(self) -> None:
-        """Sort old files by series whenever some are due and the format allows it, until `end` is resolved."""
+        """Sort old files by series whenever some are due, until `end` is resolved."""
         with suppress(_Stopped):
             while True:
                 await self._pause(IDLE_MS)
-                if self._may_order and self._has_news():
+                if self._cluster.member is not None and self._has_news():
                     await self.order_due_spans()
 
     async def order_due_spans(self) -> None:
@@ -112,10 +111,6 @@ class OrderingKeeper:
                     await self._pause(wait_ms)
                 plan = self._plan(member, database)
                 has_worked |= plan is not None and await self._order(member, plan)
-
-    @property
-    def _may_order(self) -> bool:
-        return self._cluster.member is not None and supports(self._cluster.state.format, Feature.TILES)
 
     def _has_news(self) -> bool:
         is_newly_asked = self._cluster.state.orders_earlier_history and not self._takes_earlier_releases

@@ -17,7 +17,6 @@ from iotdb_cluster.server.query.scan.summaries.upkeep import unfolded_files, uns
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.system.background_time import Work
 from iotdb_cluster.types.disk_floors import DiskFloors
-from iotdb_cluster.types.formats import Feature, supports
 
 IDLE_MS = 10_000
 
@@ -46,7 +45,7 @@ class SummaryKeeper:
             if not has_worked:
                 await pause(Deadline.after(clock, IDLE_MS), self._end)
             has_worked = False
-            members = list(self._groups) if self._may_write else []
+            members = list(self._groups) if self._cluster.member is not None else []
             self._count_pending(members)
             for member in members:
                 begun_at_ms = clock.now_ms()
@@ -68,14 +67,6 @@ class SummaryKeeper:
         background.charge(Work.SUMMARIES, spent_ms)
         while not self._end.done and (wait_ms := background.wait_ms(Work.SUMMARIES)):
             await pause(Deadline.after(self._context.clock, wait_ms), self._end)
-
-    @property
-    def _may_write(self) -> bool:
-        """True once the cluster's format allows summaries.
-
-        Until then a node may go back to an earlier release, which would refuse to start if it found their directory.
-        """
-        return self._cluster.member is not None and supports(self._cluster.state.format, Feature.SUMMARIES)
 
     def _write_next(self, member: DataGroupMember) -> bool:
         optional = self._context.optional_jobs[Work.SUMMARIES]

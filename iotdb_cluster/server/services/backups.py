@@ -109,8 +109,8 @@ class BackupService:
         `bucket` is a hash bucket, and selects the data group that owns it.
 
         Each replica has different files. The `preferred` node is asked first, because an earlier backup already has
-        most of its files. A negated identifier names a node to ask last. With `is_paged`, the response may leave the
-        list of files to `list_periods`.
+        most of its files. A negated identifier names a node to ask last. The response leaves the list of files to
+        `list_periods`. Each supported release asks for that with `is_paged`, so the flag is ignored.
         """
         with audited("CopyDatabase", database, session.user, session.login.address):
             deadline, me = self._admitted(session), self._context.me.identifier
@@ -124,7 +124,7 @@ class BackupService:
             refusal: RequestError | None = None
             for node in members:
                 try:
-                    snapshot = await self._offer(node, group, index, deadline, is_paged=bool(is_paged))
+                    snapshot = await self._offer(node, group, index, deadline)
                     return structs.OfferAnswer(node=node.identifier, snapshot=snapshot)
                 except RequestError as error:
                     refusal = error
@@ -143,13 +143,13 @@ class BackupService:
 
         return await self._node.group_client.any_member(group, ask, deadline)
 
-    async def _offer(self, node: Node, group: GroupId, index: LogIndex, deadline: Deadline, *, is_paged: bool) -> bytes:
+    async def _offer(self, node: Node, group: GroupId, index: LogIndex, deadline: Deadline) -> bytes:
         if node.identifier != self._context.me.identifier:
-            return await self._context.peers.offer_store(node, group, index, is_paged=is_paged)
+            return await self._context.peers.offer_store(node, group, index)
         member = self._node.groups.serving(group)
         if member is None:
             raise FilesUnavailable(f"the replica of {node} is still empty")
-        return await member.offers.offer_store(index, deadline, is_paged=is_paged)
+        return await member.offers.offer_store(index, deadline)
 
     async def list_periods(self, session_id: int, identifier: int, request: bytes, session: Session) -> bytes:
         """Return one page of the list of data files that the node with this identifier has offered for a backup.

@@ -17,7 +17,7 @@ from iotdb_cluster.types.schema import DataType
 
 
 def as_tables(block: Block) -> list[Selection]:
-    """The rows of a block in blocks that are not sparse, such as a node from before format 8 needs."""
+    """The rows of a block in blocks that are not sparse, and so have a cell for each row and column."""
     return rearranged([block], allows_sparse=False) if block.is_sparse else [(block, np.arange(block.rows))]
 
 

@@ -33,8 +33,6 @@ class ChangesUnreported(ChangeRunning):
 class ChangedRanges:
     """The changed time ranges of a database that the meta group may not know yet.
 
-    Recording them needs a cluster format with `Feature.CONTINUOUS_QUERIES`.
-
     The manifest stores them, so they stay with the database through snapshots and moves.
     """
 

@@ -26,7 +26,7 @@ class DeviceExpiry:
     It applies even while the deletion of these points waits for continuous queries to read them.
     """
     number: int = 0
-    """The highest number of an `ExpirePlan` so far. `refused` and `number` need `Feature.WAITING_EXPIRY`."""
+    """The highest number of an `ExpirePlan` so far."""
 
     def until(self, device: str, database_until: int) -> int:
         """Return the last timestamp that clients can no longer write to a device, given its database's expiry."""

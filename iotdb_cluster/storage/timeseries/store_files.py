@@ -20,6 +20,7 @@ from iotdb_cluster.storage.timeseries.schema.file import load_schema
 from iotdb_cluster.storage.timeseries.state import StoreState
 from iotdb_cluster.storage.timeseries.store_moves import StoreMoves
 from iotdb_cluster.types.buckets import BucketSplit
+from iotdb_cluster.types.formats import MINIMUM_FORMAT
 
 Submit = Callable[[Callable[[], None]], None]
 
@@ -107,16 +108,15 @@ class StoreFiles:
 
     # -- the layout of new files
 
-    def use_format(self, number: int) -> bool:
-        """Write future files in this version of the storage format. Return True if that is a change.
+    def use_format(self, number: int) -> None:
+        """Let future jobs write in this format, which the cluster has reached.
 
-        The format never falls below that of the manifest. After a start, the node may not have applied the meta log
-        yet, and an older format would make compaction rewrite sparse files with all their empty cells.
+        The format never falls below the minimum, or below that of the manifest. After a start, the node may not have
+        applied the meta log yet.
         """
-        number = max(number, self.manifest.format)
-        if is_new := number != self.place.settings.format:
+        number = max(number, self.manifest.format, MINIMUM_FORMAT)
+        if number != self.place.settings.format:
             self.place = replace(self.place, settings=replace(self.place.settings, format=number))
-        return is_new
 
     def use_splits(self, splits: Mapping[str, BucketSplit]) -> bool:
         """From now on, keep buckets that will move to different groups in separate files. Return True on a change.

@@ -157,7 +157,7 @@ class StoreHistory:
         """Return the time ranges that other replicas must not copy from this store.
 
         Their files are damaged, or a majority of the replicas has other points there. An offer of a snapshot names
-        these ranges if the cluster's format has `Feature.UNKNOWN_RANGES`.
+        these ranges.
         """
         outvoted = [
             UnknownRange(database.path, span.first, span.last, UnknownCause.OUTVOTED)

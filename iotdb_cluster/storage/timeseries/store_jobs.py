@@ -41,7 +41,6 @@ from iotdb_cluster.storage.timeseries.store_moves import StoreMoves, own_files
 from iotdb_cluster.storage.timeseries.store_space import StoreSpace
 from iotdb_cluster.types.buckets import Buckets
 from iotdb_cluster.types.disk import WaitingSpace
-from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.identity import EntryId
 
@@ -116,10 +115,9 @@ class StoreJobs:
     def remember_checksums(self, widened: WidenedSeries, database: str, written: FileChecksums, files: FileSet) -> None:
         """Save the checksums that a job has computed while verifying its new files. A job's thread calls this.
 
-        Copies and comparisons then need not read these files. Nothing is saved before `Feature.PERIOD_CHECKSUMS`.
+        Copies and comparisons then need not read these files.
         """
-        if supports(self._files.place.settings.format, Feature.PERIOD_CHECKSUMS):
-            self._history.checksums_of(database, widened).remember_proved(written, files)
+        self._history.checksums_of(database, widened).remember_proved(written, files)
 
     # -- flushes
 
@@ -138,10 +136,6 @@ class StoreJobs:
         state = self._state
         # Each delete ends a block in memory, and is compared with all blocks before it.
         full = state.active_bytes > self.memtable_limit_bytes or state.deletes >= _DELETES_IN_MEMORY
-        if not supports(self._files.place.settings.format, Feature.SPARSE_FILES):
-            # Without sparse files, a flush pays for each empty cell.
-            empty_cells = sum([database.active.empty_cells for database in state.databases.values()])
-            full |= 8 * empty_cells > self.memtable_limit_bytes
         is_worth = worth_bytes is not None and (
             self._space.is_worth_flush(worth_bytes) or bool(self._health.catalog.damage)
         )
@@ -350,8 +344,7 @@ class StoreJobs:
     def _begin_survey(self, survey: IndexSurvey, *, has_room: bool) -> SurveyJob:
         owner = self._state.databases[survey.database]
         before = owner.files
-        may_save = has_room and supports(self._files.place.settings.format, Feature.STORED_PARTITIONS)
-        task = SurveyTask(self._files.catalog, survey, before, may_save)
+        task = SurveyTask(self._files.catalog, survey, before, may_save=has_room)
 
         def finish() -> None:
             self._chooser.note_surveyed(task.indexes)

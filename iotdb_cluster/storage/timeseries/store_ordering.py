@@ -24,7 +24,6 @@ from iotdb_cluster.storage.timeseries.store_files import StoreFiles
 from iotdb_cluster.storage.timeseries.store_history import StoreHistory
 from iotdb_cluster.storage.timeseries.store_jobs import StoreJobs
 from iotdb_cluster.storage.timeseries.store_moves import StoreMoves
-from iotdb_cluster.types.formats import Feature, supports
 
 
 @dataclass(frozen=True, slots=True)
@@ -156,7 +155,7 @@ class StoreOrdering:
 
         See `CompactionJob` for `should_stop`.
         """
-        if self.is_running or not supports(self._files.place.settings.format, Feature.TILES) or not self._holds(plan):
+        if self.is_running or not self._holds(plan):
             return None
         # The result of that compaction would outdate the plan, and all tiles would be written in vain.
         if self._jobs.is_compacting(plan.choice.database, *span_of(plan.choice.files)):

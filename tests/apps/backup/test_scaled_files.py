@@ -4,10 +4,6 @@ import numpy as np
 import pyarrow.parquet as pq
 import pytest
 
-from iotdb_cluster.types.formats import FORMAT_4
-from tests.apps.backup.conftest import Server
-from tests.nodes.rig import one_node
-
 MINUTE = 60_000
 TIMES = list(range(0, 600 * MINUTE, MINUTE))
 VALUES = [
@@ -26,17 +22,6 @@ def backup(server, tmp_path):
     (file,) = (tmp_path / "backup").rglob("*.parquet")
     assert {b"iotdb_cluster.digits", b"iotdb_cluster.hours"} <= pq.read_metadata(file).metadata.keys()
     return file
-
-
-def test_a_cluster_of_format_4_gets_the_values_and_writes_its_own_files(backup, tmp_path, monkeypatch):
-    monkeypatch.setattr("iotdb_cluster.cluster.metagroup.peers.introductions.NEWEST_FORMAT", FORMAT_4)
-    with one_node(tmp_path / "old") as node:
-        old = Server(node.client_address, node)
-        old.run("restore", tmp_path / "backup")
-        assert repr(VALUES) == repr([value for _, value in old.sql("FLUSH", "SELECT v FROM root.plant.d")])
-    (file,) = (tmp_path / "old").rglob("*.parquet")
-    footer = pq.read_metadata(file).metadata
-    assert footer[b"iotdb_cluster.format"].endswith(b" 2") and b"iotdb_cluster.hours" not in footer
 
 
 def test_other_tools_get_the_values_or_an_error(server, backup, tmp_path):

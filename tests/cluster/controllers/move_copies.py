@@ -12,7 +12,7 @@ from iotdb_cluster.pending import drive
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.storage.timeseries.store import GroupStore
 from iotdb_cluster.topology.moves import GroupSlots, MoveBook, MoveStep
-from iotdb_cluster.types.formats import FORMAT_9, NEWEST_FORMAT
+from iotdb_cluster.types.formats import NEWEST_FORMAT
 from iotdb_cluster.types.identity import EntryId, GroupId, Node, NodeId
 from tests.storage.timeseries.replicas import SETTINGS, Source
 from tests.storage.timeseries.timeseries_disk import MemoryDisk
@@ -28,11 +28,10 @@ class MoveSourceNode(Source):
 
     def __init__(self, bench, number=2, buckets=None, **options):
         super().__init__(bench.store, bench.disk, number, **options)
-        self.node = Node(f"10.0.0.{number}", 9003, NodeId(number), 40010)
+        self.is_paged = True
         fenced, _ = GroupSlots.bootstrapped([1]).after(MoveStep.FENCE, MOVE, [1])
         member = SimpleNamespace(
             group=SOURCE,
-            cluster_format=NEWEST_FORMAT,
             store=bench.store,
             context=SimpleNamespace(me=self.node),
             slots=SimpleNamespace(states=fenced, in_slots=lambda slots: {"root.sg": buckets}),
@@ -49,8 +48,8 @@ class MoveSourceNode(Source):
         self._last_offer = self.sender.offer(member, snapshot, history)
         return self._last_offer
 
-    async def pull_move(self, node, group, move, timeout_ms, *, fenced, digest, is_paged):
-        data, paths = await self.offers.offer_move(RECORD, None, fenced=fenced, is_paged=is_paged)
+    async def pull_move(self, node, group, move, timeout_ms, *, fenced, digest):
+        data, paths = await self.offers.offer_move(RECORD, None, fenced=fenced, is_paged=self.is_paged)
         self.messages.append(len(data))
         return data, paths
 
@@ -63,7 +62,6 @@ class MoveTarget:
 
     def __init__(self, disk=None):
         self.disk = MemoryDisk() if disk is None else disk
-        self.format = FORMAT_9
         self.restart()
 
     def restart(self):
@@ -80,12 +78,12 @@ class MoveTarget:
         context = SimpleNamespace(
             me=ME, disk=self.disk, peers=source, settings=SETTINGS, clock=MonotonicClock(), may_expiry_wait=False
         )
-        state = SimpleNamespace(format=self.format, members_of=lambda header: [source.node])
+        state = SimpleNamespace(format=NEWEST_FORMAT, members_of=lambda header: [source.node])
         state.generation_of = source.store.schema.generation_of
         chooser = SourceChooser(context, SimpleNamespace(state=state), {SOURCE: source}, source.offered, 1_000)
         offer = await (chooser.for_rest if fenced else chooser.for_bulk)(RECORD, CopyProgress())
         member = SimpleNamespace(
-            group=TARGET, store=self.store, cluster_format=self.format, room=Mock(copy_room_bytes=lambda: 1 << 40)
+            group=TARGET, store=self.store, cluster_format=NEWEST_FORMAT, room=Mock(copy_room_bytes=lambda: 1 << 40)
         )
         copier = MoveCopier(context, source.offered, MoveSettings(mb_per_second=1 << 40), AsyncMock())
         fetch = await copier.planned(Fetch(member, MOVE, offer, self.progress, Pace.AT_ONCE if fenced else Pace.BULK))

@@ -29,7 +29,7 @@ from iotdb_cluster.storage.timeseries.jobs.move_staging import MoveStaging, reco
 from iotdb_cluster.storage.timeseries.parquet.manifest import DatabaseContent, DataFile
 from iotdb_cluster.storage.timeseries.parquet.writer import Checksums
 from iotdb_cluster.topology.moves import Decision, GroupSlots, MoveBook, MoveStep
-from iotdb_cluster.types.formats import FORMAT_4, FORMAT_5, FORMAT_9
+from iotdb_cluster.types.formats import NEWEST_FORMAT
 from iotdb_cluster.types.identity import EntryId, GroupId, Node, NodeId
 from iotdb_cluster.types.membership import Membership
 
@@ -69,7 +69,7 @@ class Source:
         then()
         return self.files[int(path)][1][offset : offset + length]
 
-    async def pull_move(self, node, group, move, timeout_ms, *, fenced, digest, is_paged):
+    async def pull_move(self, node, group, move, timeout_ms, *, fenced, digest):
         self.digests.append(digest)
         self.answers(node, timeout_ms)
         if node.identifier in (2, 3) and node.identifier not in self.complete_at:
@@ -101,7 +101,6 @@ class World:
         self.now_ms = 0
         self.members_of_source = [7]
         clock = SimpleNamespace(now_ms=lambda: self.now_ms)
-        self.format = FORMAT_5
         self.logged_moves = set()
         self.ended_moves = []
         self.context = SimpleNamespace(
@@ -139,7 +138,7 @@ class World:
     @property
     def state(self):
         members = [NODES[number] for number in self.members_of_source]
-        return SimpleNamespace(moves=self.book, format=self.format, node=NODES.get, members_of=lambda header: members)
+        return SimpleNamespace(moves=self.book, format=NEWEST_FORMAT, node=NODES.get, members_of=lambda header: members)
 
     def get(self, group):
         return self.target if group == TARGET else self.own_source
@@ -305,13 +304,12 @@ def wanted_install(world, move):
     return step
 
 
-@pytest.mark.parametrize("cluster_format", [FORMAT_4, FORMAT_5])
-def test_the_files_of_an_install_are_pulled_though_the_meta_log_does_not_know_the_move(world, cluster_format):
-    world.format, world.book = cluster_format, MoveBook()
+def test_the_files_of_an_install_are_pulled_though_the_meta_log_does_not_know_the_move(world):
+    world.book = MoveBook()
     world.source.offer(1, pieces=2)
     step = wanted_install(world, 1)
     assert [("offer", 1, 3), ("read", 1, 0), ("read", 1, 1)] == world.look()
-    assert [digest_of(step) if cluster_format == FORMAT_5 else None] == world.source.digests
+    assert [digest_of(step)] == world.source.digests
     assert world.target.store.moves.staging(1).is_complete(MoveContent.decode(step.content))
 
 
@@ -446,7 +444,7 @@ class OwnSource:
 
     def __init__(self, world):
         only_move(world, pieces=1)
-        world.format, world.members_of_source, world.own_source = FORMAT_9, [7, 1], self
+        world.members_of_source, world.own_source = [7, 1], self
         self.store = SimpleNamespace(schema=SimpleNamespace(databases=list))
         self.offers = self
         self.refusal = None
@@ -456,7 +454,7 @@ class OwnSource:
         world.source.files[1] = remote
         world.disk.write_durably("data/7/own", data)
 
-    async def offer_move(self, record, deadline, *, fenced, is_paged):
+    async def offer_move(self, record, deadline, *, fenced):
         if self.refusal is not None:
             raise self.refusal
         return OfferedMove(self.content.encode(), ("data/7/own",))
@@ -473,15 +471,6 @@ def test_a_member_of_both_groups_links_its_own_files_and_needs_no_room(world, tm
     assert own.content == staging.sealed()
     install = world.copies.install_of(1)
     assert (False, ()) == (install.names_files, MoveContent.decode(install.content).files)
-
-
-def test_before_format_9_all_members_take_the_same_source_and_the_install_names_its_files(world):
-    OwnSource(world)
-    world.format = FORMAT_5
-    world.book = world.book.report_copied(1)
-    assert ("read", 1, 0) in world.look()
-    assert world.source.files[1][0] == MoveContent.decode(world.copies.install_of(1).content)
-    assert world.target.store.moves.staging(1).sealed() is None
 
 
 def test_a_member_waits_for_its_own_replica_while_that_is_busy_but_not_while_it_is_full(world):

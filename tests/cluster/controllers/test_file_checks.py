@@ -8,7 +8,6 @@ import pytest
 
 from iotdb_cluster.cluster.controllers.repairs.file_checks import POSITION_FILE, SAVE_MS, checked_blocks
 from iotdb_cluster.system.background_time import BackgroundTime, Work
-from iotdb_cluster.types.formats import FORMAT_8, NEWEST_FORMAT
 from tests.sim.disk import SimDisk
 
 ALL = [(group, time) for group in (1, 2) for time in (10, 20, 30)]
@@ -17,11 +16,10 @@ ALL = [(group, time) for group in (1, 2) for time in (10, 20, 30)]
 class Node:
     """Two groups with three files of one block each."""
 
-    def __init__(self, file_ms=SAVE_MS, cluster_format=NEWEST_FORMAT, capacity_bytes=1 << 30):
+    def __init__(self, file_ms=SAVE_MS, capacity_bytes=1 << 30):
         self.disk = SimDisk(Random(1), capacity_bytes=capacity_bytes)
         self.clock = self
         self.background = BackgroundTime(SimpleNamespace(now_ms=lambda: 0))
-        self.runtime = SimpleNamespace(journal=SimpleNamespace(format=cluster_format))
         self.files = list(ALL)
         self._file_ms = file_ms
         self._now_ms = 0
@@ -88,8 +86,8 @@ def test_all_files_are_read_whatever_the_position_is(content):
     assert ALL == node.start_and_read()
 
 
-@pytest.mark.parametrize("options", [{"file_ms": 1}, {"cluster_format": FORMAT_8}, {"capacity_bytes": 1 << 20}])
-def test_nothing_is_saved_in_a_short_pass_or_before_format_9_or_on_a_full_disk(options):
+@pytest.mark.parametrize("options", [{"file_ms": 1}, {"capacity_bytes": 1 << 20}])
+def test_nothing_is_saved_in_a_short_pass_or_on_a_full_disk(options):
     node = Node(**options)
     assert ALL == node.start_and_read()
     assert [] == node.disk.files()

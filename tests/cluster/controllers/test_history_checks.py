@@ -14,7 +14,6 @@ from iotdb_cluster.pending import Pending, drive
 from iotdb_cluster.protocol.payloads.periods import DisputedTimes, PresentRequest, decode_message
 from iotdb_cluster.protocol.payloads.records import encode_record
 from iotdb_cluster.system.background_time import BackgroundTime
-from iotdb_cluster.types.formats import Feature
 from iotdb_cluster.types.identity import EntryId, Node, NodeId
 from iotdb_cluster.types.membership import Membership
 from iotdb_cluster.types.precision import LEAST_TIME
@@ -37,7 +36,6 @@ class Member:
     """A replica of three days. It always stands at the same entry as its peer."""
 
     group = GROUP
-    cluster_format = Feature.PERIOD_CHECKSUMS.first_format
     raft = SimpleNamespace(membership=Membership(frozenset(NODES)))
     room = SimpleNamespace(copy_room_bytes=lambda: 1 << 20)
     applied = EntryId(1, 1)
@@ -123,7 +121,13 @@ def replicas(uncompared):
     return uncompared
 
 
-def test_a_difference_stays_while_its_times_cannot_be_compared(replicas):
+@pytest.fixture
+def only_saved_checksums(monkeypatch):
+    """Files without a checksum are too large to be read during a comparison."""
+    monkeypatch.setattr("iotdb_cluster.cluster.datagroup.comparison.EXACT_READ_BYTES", 0)
+
+
+def test_a_difference_stays_while_its_times_cannot_be_compared(replicas, only_saved_checksums):
     for member in replicas.both:
         member.bench.write(day(1, value=3))
     assert [(100, 109)] == replicas.compare()
@@ -173,7 +177,7 @@ def test_a_difference_is_not_reported_during_a_copy_of_the_peer(uncompared):
     assert [(100, 109)] == uncompared.peer.disputed_times()
 
 
-def test_a_dispute_ends_only_when_its_times_are_found_equal(replicas):
+def test_a_dispute_ends_only_when_its_times_are_found_equal(replicas, only_saved_checksums):
     peer = replicas.peer
     for member in replicas.both:
         member.flush(day(1, value=3))

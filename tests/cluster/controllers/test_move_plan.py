@@ -12,7 +12,7 @@ from iotdb_cluster.protocol.payloads.periods import WideSeries
 from iotdb_cluster.storage.timeseries.history.checksums import PeriodChecksums
 from iotdb_cluster.storage.timeseries.jobs.move_content import MoveContent
 from iotdb_cluster.types.buckets import bucket_of
-from iotdb_cluster.types.formats import FORMAT_8, NEWEST_FORMAT
+from iotdb_cluster.types.formats import NEWEST_FORMAT
 from iotdb_cluster.types.plans import DeletePlan, WidenPlan, WidenStep
 from iotdb_cluster.types.schema import DataType
 from tests.cluster.controllers.move_copies import MOVE, MoveSourceNode, MoveTarget
@@ -258,9 +258,9 @@ def test_linked_files_stay_when_the_own_replica_fails(read):
 
 def test_a_bulk_from_before_format_9_is_kept(read):
     move = Move()
-    move.target.format = FORMAT_8
-    move.target.copy(MoveSourceNode(move.first))
-    move.target.format = MoveTarget().format
+    source = MoveSourceNode(move.first)
+    source.is_paged = False
+    move.target.copy(source)
     assert 0 == move.finish(move.first)
     assert [] == read
 

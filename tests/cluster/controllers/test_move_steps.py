@@ -8,7 +8,6 @@ from iotdb_cluster.cluster.controllers.moves.controller import RELEASE_WAIT_MS, 
 from iotdb_cluster.protocol.payloads.moves import GroupStep, MetaStep, read_step
 from iotdb_cluster.topology.hashing import SlotMap
 from iotdb_cluster.topology.moves import Decision, GroupSlots, MoveBook, MoveStep
-from iotdb_cluster.types.formats import FORMAT_8, FORMAT_9
 
 SOURCE, TARGET, SLOT = 7, 1, 5
 INTENDED = MoveBook().plan(SOURCE, TARGET, [SLOT])
@@ -25,7 +24,7 @@ class Leader:
         for step in steps:
             states, _ = states.after(step, 1, [SLOT])
         self.has_majority, self.without_bulk, self.copying = False, set(), set()
-        self.install, self.is_install_logged, self.format = None, False, FORMAT_9
+        self.install, self.is_install_logged = None, False
         self.splitting = set()
         self.member = SimpleNamespace(
             group=group,
@@ -54,7 +53,7 @@ class Leader:
 
     def check(self, book, now_ms=0):
         """The steps that it enters, and those that it reports."""
-        state = SimpleNamespace(moves=book, format=self.format, table=SimpleNamespace(slot_map=SlotMap()))
+        state = SimpleNamespace(moves=book, table=SimpleNamespace(slot_map=SlotMap()))
         state.members_of = lambda header: [SimpleNamespace(identifier=node) for node in (1, 2, 3)]
         self._done = []
         self._controller.check_data_group(SimpleNamespace(state=state), self.member, now_ms)
@@ -119,14 +118,10 @@ def test_the_target_opens_at_once_but_reports_the_end_only_when_its_followers_ha
     assert [MetaStep.ENDED] == opened.check(FLIPPED)
 
 
-@pytest.mark.parametrize(
-    ("book", "now_ms", "cluster_format"),
-    [(FLIPPED.report_ended(1, TARGET), 1, FORMAT_9), (FLIPPED, RELEASE_WAIT_MS, FORMAT_9), (FLIPPED, 1, FORMAT_8)],
-)
-def test_the_release_waits_for_the_target_for_a_limited_time(book, now_ms, cluster_format):
+@pytest.mark.parametrize(("book", "now_ms"), [(FLIPPED.report_ended(1, TARGET), 1), (FLIPPED, RELEASE_WAIT_MS)])
+def test_the_release_waits_for_the_target_for_a_limited_time(book, now_ms):
     source = Leader(SOURCE, MoveStep.FENCE)
     assert [] == source.check(FLIPPED)
-    source.format = cluster_format
     assert [MoveStep.RELEASE] == source.check(book, now_ms)
 
 

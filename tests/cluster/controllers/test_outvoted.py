@@ -14,7 +14,6 @@ from iotdb_cluster.pending import drive
 from iotdb_cluster.protocol.payloads.periods import PresentRequest, decode_message
 from iotdb_cluster.protocol.payloads.records import encode_record
 from iotdb_cluster.storage.timeseries.history.undecided import count_undecided
-from iotdb_cluster.types.formats import FORMAT_9, NEWEST_FORMAT
 from iotdb_cluster.types.identity import Node, NodeId
 from iotdb_cluster.types.membership import Membership
 from iotdb_cluster.types.plans import DeletePlan, DeleteStorageGroupPlan
@@ -27,8 +26,6 @@ from tests.storage.timeseries.timeseries_model import block
 
 
 class Voter(Member):
-    cluster_format = NEWEST_FORMAT
-
     def __init__(self, number, voters):
         super().__init__(1)
         self._voters = voters
@@ -123,15 +120,6 @@ def test_both_sides_keep_their_files_aside_while_the_third_replica_is_dead(voter
         assert any(path.startswith("damaged/") for path in voter.bench.disk.files())
 
 
-def test_the_files_of_a_difference_that_was_found_during_an_upgrade_are_kept_aside(voters):
-    voters[0].flush(day(1, value=2))
-    voters[0].settle()
-    for cluster_format in (FORMAT_9, NEWEST_FORMAT):
-        voters[0].cluster_format = cluster_format
-        assert 2 == len(voters[0].compare())
-    assert any(path.startswith("damaged/") for path in voters[0].bench.disk.files())
-
-
 def test_equal_replicas_outvote_another_one_although_their_files_have_other_borders(voters):
     voters[0].flush(day(1, value=2))
     voters[1].flush(day(0), day(1))
@@ -217,19 +205,6 @@ def test_a_dropped_database_ends_its_verdict(outvoted):
     outvoted.flush(DeleteStorageGroupPlan("root.sg"))
     assert [] == outvoted.compare()
     assert not outvoted.bench.opened().history.disputes.is_outvoted
-
-
-def test_format_9_saves_no_verdict_and_asks_for_no_exact_range(voters):
-    requests = []
-    voters[0].cluster_format = FORMAT_9
-    voters[0].before_request = requests.append
-    voters[0].flush(day(1, value=2))
-    voters[0].settle()
-    write_steadily(voters)
-    assert 2 == len(voters[0].compare())
-    assert {} == voters[0].bench.opened().history.disputes.verdicts
-    assert not voters[0].disputes.is_outvoted
-    assert not any(request.is_exact for request in requests)
 
 
 @pytest.mark.parametrize("time", [301, 304, 307])

@@ -14,7 +14,6 @@ from iotdb_cluster.pending import drive
 from iotdb_cluster.storage.timeseries.jobs.snapshots import StoreSnapshot
 from iotdb_cluster.storage.timeseries.parquet.manifest import Manifest
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
-from iotdb_cluster.types.formats import FORMAT_8
 from iotdb_cluster.types.identity import EntryId, GroupId, Node, NodeId
 from iotdb_cluster.types.membership import Membership
 from iotdb_cluster.types.plans import InsertPlan
@@ -123,14 +122,17 @@ def test_a_refused_snapshot_is_sent_again_after_a_pause_that_grows() -> None:
         clock=SimpleNamespace(now_ms=lambda: now_ms),
         runtime=SimpleNamespace(call_soon=lambda work: work(), post=lambda group, event: answers.append(event)),
         submit=background.append,
+        draw=lambda low, high: low,
     )
-    offered: Any = SimpleNamespace(offer=lambda paths, release, *_: None, withdraw=lambda offer: None)
+    offered: Any = SimpleNamespace(
+        offer=lambda paths, release, *_: SimpleNamespace(number=1), withdraw=lambda offer: None
+    )
     covered = EntryId(1, 5)
     snapshots = SimpleNamespace(take=lambda: StoreSnapshot(Manifest(covered=covered), ()))
-    store = SimpleNamespace(covered=covered, snapshots=snapshots)
-    member: Any = SimpleNamespace(
-        store=store, group=GroupId(2), cluster_format=FORMAT_8, transfer_watch=lambda to, is_snapshot: None
-    )
+    disputes = SimpleNamespace(by_database=dict)
+    history = SimpleNamespace(directory="data/2", unknown_ranges=lambda manifest: (), disputes=disputes)
+    store = SimpleNamespace(covered=covered, snapshots=snapshots, history=history)
+    member: Any = SimpleNamespace(store=store, group=GroupId(2), transfer_watch=lambda to, is_snapshot: None)
     sender = SnapshotSender(context, offered)
     for now_ms in range(0, 10_000, 250):
         sender.send(member, SOURCE, 5)

@@ -119,13 +119,12 @@ def test_of_two_generations_that_meet_in_an_install_the_newer_one_stays(here, mo
 def prepared(plan, generation):
     """By a leader of format 4 that does not hold the database. Its meta log has generation 7."""
     planner = Planner(lambda _: False, lambda _: False, lambda _: "root.a", True, generation_of=lambda _: 7)
-    return planner.prepare([of_generations(named([generation]), encode_plan(plan))], None, EntryKind.PLAN_4)
+    return planner.prepare([of_generations(named([generation]), encode_plan(plan))])
 
 
-def test_all_entries_for_a_row_name_its_generation_and_have_format_5():
+def test_all_entries_for_a_row_name_its_generation():
     found = prepared(CHANGES[0], 7)
     assert [(7,)] * 3 == [decode_entry(Entry(1, 1, each.kind, each.body)).generations for each in found.payloads]
-    assert {EntryKind.PLAN_5} == {each.kind for each in found.payloads}
 
 
 @pytest.mark.parametrize(

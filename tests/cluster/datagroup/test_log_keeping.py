@@ -76,7 +76,7 @@ def test_the_log_keeps(state, last_dropped):
     ],
 )
 def test_the_first_entry_that_an_absent_follower_lacks_leaves_the_log_early(state, last_dropped, monkeypatch):
-    monkeypatch.setattr(log_keeping, "is_worth_a_flush", lambda member, entry_bytes: True)
+    monkeypatch.setattr(log_keeping, "is_worth_a_flush", lambda entry_bytes: True)
     member, keeper = replica(follower_at=95, **state)
     member.raft.progress[2].last_contact_ms = 0
     member.context.clock.now_ms.return_value = 60_000

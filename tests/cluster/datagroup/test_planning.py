@@ -19,14 +19,12 @@ from iotdb_cluster.protocol.payloads.plans import encode_plan
 from iotdb_cluster.storage.columns.blocks import packed_texts
 from iotdb_cluster.storage.timeseries.schema.tree import device_kinds
 from iotdb_cluster.types.block import Block, BlockColumn
-from iotdb_cluster.types.entries import EntryKind
 from iotdb_cluster.types.plans import (
     BlockListPlan,
     BlockPlan,
     CreateSeriesPlan,
     CreateTimeseriesPlan,
     DeletePlan,
-    ExpirePlan,
     InsertPlan,
     PlanKind,
     SetStorageGroupPlan,
@@ -210,13 +208,10 @@ def test_a_converted_block_keeps_only_the_bytes_of_its_entry_in_memory():
     assert all(data.obj is body for data in (plan.block.times, *(column.values for column in plan.block.columns)))
 
 
-@pytest.mark.parametrize(
-    ("kind", "entry_max_bytes", "is_taken"),
-    [(EntryKind.PLAN_4, 1_000, True), (EntryKind.PLAN_3, 1_000, False), (EntryKind.PLAN_4, 10, False)],
-)
-def test_a_block_for_several_databases_needs_format_4_and_one_entry(kind, entry_max_bytes, is_taken):
+@pytest.mark.parametrize(("entry_max_bytes", "is_taken"), [(1_000, True), (10, False)])
+def test_a_block_for_several_databases_needs_one_entry(entry_max_bytes, is_taken):
     plan = encode_plan(block_plan("root", [(DEVICE, 1, {("i", DataType.INT32): 1})]))
-    found = replace(planner(), entry_max_bytes=entry_max_bytes).prepare([plan], None, kind)
+    found = replace(planner(), entry_max_bytes=entry_max_bytes).prepare([plan])
     assert ([plan] if is_taken else []) == [payload.body for payload in found.payloads]
     assert is_taken != isinstance(found.results[0], StorageGroupUnknown)
 
@@ -233,29 +228,21 @@ OF_WRONG_TYPE = {("b", DataType.TEXT): b"text"}
 
 def test_a_list_of_blocks_follows_the_entries_that_create_its_series():
     plan = block_list("root.sg", OF_KNOWN, OF_NEW)
-    found = planner().prepare([plan], None, EntryKind.PLAN_5)
+    found = planner().prepare([plan])
     assert [created("new", DataType.DOUBLE)] == made_of(found.plans)
     assert ([1], plan) == (found.results, found.payloads[1].body)
 
 
 @pytest.mark.parametrize(
-    ("database", "cells", "kind", "entry_max_bytes"),
+    ("database", "cells", "entry_max_bytes"),
     [
-        ("root.sg", OF_NEW, EntryKind.PLAN_4, 1_000),
-        ("root.sg", OF_NEW, EntryKind.PLAN_5, 100),
-        ("root.sg", OF_WRONG_TYPE, EntryKind.PLAN_5, 1_000),
-        ("root", OF_NEW, EntryKind.PLAN_5, 1_000),
+        ("root.sg", OF_NEW, 100),
+        ("root.sg", OF_WRONG_TYPE, 1_000),
+        ("root", OF_NEW, 1_000),
     ],
-    ids=["format 4", "too large", "a refused row", "a new series in several databases"],
+    ids=["too large", "a refused row", "a new series in several databases"],
 )
-def test_a_list_of_blocks_that_cannot_be_logged_whole_has_no_effect(database, cells, kind, entry_max_bytes):
+def test_a_list_of_blocks_that_cannot_be_logged_whole_has_no_effect(database, cells, entry_max_bytes):
     plan = block_list(database, OF_KNOWN, cells)
-    found = replace(planner(), entry_max_bytes=entry_max_bytes).prepare([plan], None, kind)
+    found = replace(planner(), entry_max_bytes=entry_max_bytes).prepare([plan])
     assert ([], [BlockMustBeSplit]) == (found.payloads, list(map(type, found.results)))
-
-
-@pytest.mark.parametrize(("allows_exceptions", "kind"), [(False, EntryKind.PLAN_6), (True, EntryKind.PLAN_7)])
-def test_an_expiry_is_logged_with_its_own_format_although_the_meta_log_lags_here(allows_exceptions, kind):
-    plan = ExpirePlan("root.sg", 1, (("root.sg.**", 5), (DEVICE, 1)), allows_exceptions=allows_exceptions)
-    found = planner().prepare([encode_plan(plan)], plan_kind=EntryKind.PLAN_6)
-    assert [kind] == [payload.kind for payload in found.payloads]

@@ -7,7 +7,6 @@ import pytest
 from iotdb_cluster.cluster.datagroup.series_limit import Allowance
 from iotdb_cluster.errors import TooManySeries
 from iotdb_cluster.protocol.payloads.plans import encode_plan
-from iotdb_cluster.types.entries import EntryKind
 from iotdb_cluster.types.plans import CreateSeriesPlan
 from iotdb_cluster.types.schema import DataType, Measurement
 from tests.cluster.datagroup.test_planning import DEVICE, made_of, planner
@@ -18,7 +17,7 @@ OLD, NEW, MISTYPED = ("i", DataType.INT32), ("n", DataType.INT32), ("b", DataTyp
 
 def prepared_with(allowed_bytes, *plans):
     limited = replace(planner(), series_allowance=lambda: Allowance(allowed_bytes, "10.0.0.2:9003"))
-    return limited.prepare(map(encode_plan, plans), plan_kind=EntryKind.PLAN_8)
+    return limited.prepare(map(encode_plan, plans))
 
 
 def refusals_of(prepared):

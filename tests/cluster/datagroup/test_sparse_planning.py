@@ -9,10 +9,8 @@ import pytest
 from iotdb_cluster.cluster.datagroup.block_planning import BlockPlanner
 from iotdb_cluster.cluster.datagroup.planning import Planner
 from iotdb_cluster.cluster.datagroup.sparse_planning import SparsePlanner
-from iotdb_cluster.errors import BlockMustBeSplit
 from iotdb_cluster.protocol.payloads.plans import decode_plan, encode_plan
 from iotdb_cluster.storage.timeseries.schema.tree import device_kinds
-from iotdb_cluster.types.entries import EntryKind
 from iotdb_cluster.types.plans import BlockListPlan
 from iotdb_cluster.types.schema import DataType, Measurement
 from iotdb_cluster.types.write_rules import CURRENT_WRITES, V2020_WRITES
@@ -64,10 +62,9 @@ def test_each_new_series_gets_the_properties_of_its_first_value():
     assert [("at", (("k", "v"),)), ("n", ())] == [(each.name, each.props) for each in creation.measurements]
 
 
-def test_a_log_of_format_7_takes_no_sparse_block():
+def test_a_sparse_block_is_logged_alone_and_in_a_list():
     planner = Planner(lambda _: True, lambda _: False, lambda _: "root.g", auto_create=True)
     alone = sparse_block("root.g", [("root.g.a", 1, {("s", L): 5})])
     plans = [encode_plan(alone), encode_plan(BlockListPlan("root.g", (alone.block,)))]
-    old, new = (planner.prepare(plans, plan_kind=kind) for kind in (EntryKind.PLAN_7, EntryKind.PLAN_8))
-    assert ([], [BlockMustBeSplit] * 2) == (old.payloads, list(map(type, old.results)))
-    assert [None, None] == new.outcomes([None] * len(new.payloads))
+    prepared = planner.prepare(plans)
+    assert [None, None] == prepared.outcomes([None] * len(prepared.payloads))

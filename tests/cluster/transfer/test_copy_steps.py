@@ -68,8 +68,8 @@ class Return:
     """Two replicas have the same days in other files. The follower has room for so many more days."""
 
     def __init__(self, spare_days):
-        self.leader = Bench(MemoryDisk(), StoreSettings(format=10))
-        self.follower = Bench(SmallDisk(), StoreSettings(format=10))
+        self.leader = Bench(MemoryDisk(), StoreSettings())
+        self.follower = Bench(SmallDisk(), StoreSettings())
         for bench, days in ((self.leader, range(DAYS)), (self.follower, reversed(range(DAYS)))):
             bench.write(*SCHEMA)
             for number in days:
@@ -111,7 +111,7 @@ class Return:
     def restart(self):
         disk = SmallDisk(self.follower.disk.durable)
         disk.capacity_bytes = self.follower.disk.capacity_bytes
-        self.follower = Bench(disk, StoreSettings(format=10))
+        self.follower = Bench(disk, StoreSettings())
 
 
 def with_prices(spare_days=1.8):

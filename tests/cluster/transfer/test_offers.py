@@ -20,7 +20,7 @@ from tests.storage.timeseries.timeseries_disk import MemoryDisk
 @pytest.fixture
 def source():
     """It has one period, whose checksum it does not know."""
-    bench = Bench(MemoryDisk(), StoreSettings(format=10))
+    bench = Bench(MemoryDisk(), StoreSettings())
     bench.write(*SCHEMA, day(0))
     bench.flush()
     bench.store.history.cache.keep_only(())

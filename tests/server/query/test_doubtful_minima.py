@@ -2,23 +2,22 @@
 
 import math
 from contextlib import closing
-from dataclasses import replace
 from unittest.mock import Mock
 
-import numpy as np
 import pytest
 
 from iotdb_cluster.server.query.functions.partial_aggregates import Function
 from iotdb_cluster.server.query.functions.windows import Windows
-from iotdb_cluster.storage.columns.runs import Runs
 from iotdb_cluster.storage.timeseries.parquet.reader import FileReader
 from iotdb_cluster.types.devices import PartialFunction
 from iotdb_cluster.types.filters import Compare, CompareOp, FilterKind, Scalar, ValueClass
-from iotdb_cluster.types.formats import FORMAT_11
 from tests.server.query.aged_store import DAY, HEAT, HOUR, LOAD, PUMPS, SETTINGS, AgedStore
 from tests.server.query.test_summaries import summarize, total
+from tests.storage.timeseries.aged import CountingDisk
 from tests.storage.timeseries.aggregates import aggregated
+from tests.storage.timeseries.conftest import Bench
 from tests.storage.timeseries.timeseries_model import tablet
+from tests.upgrade.old_stores import old_files
 
 DAYS = 10
 SERIES = f"{PUMPS[0]}.heat"
@@ -32,27 +31,17 @@ class StoreWithNans(AgedStore):
         self.write(tablet(device, {"load": (LOAD[1], [-1 - time for time in times]), "heat": (HEAT[1], heat)}, times))
 
 
-def store_of_old_release(monkeypatch):
-    """The wrong minimum depends on the processor. Here, NaN hides all values before it, as in numpy's plain loop."""
-    reduced = Runs.reduced
+class OldStore(AgedStore):
+    """Such a store of `DAYS` days in format 11, with two summaries. In its minima, NaN hides all values before it."""
 
-    def faulty(runs, name, values):
-        right = reduced(runs, name, values)
-        if name != "least" or values.dtype.kind != "f":
-            return right
-        return np.where(np.isnan(reduced(runs, "greatest", values)), reduced(runs, "last", values), right)
-
-    with monkeypatch.context() as patch:
-        patch.setattr(Runs, "reduced", faulty)
-        store = StoreWithNans(DAYS, replace(SETTINGS, format=FORMAT_11))
-        assert 2 == summarize(store)
-    store.started()
-    return store
+    def __init__(self):
+        Bench.__init__(self, CountingDisk(old_files("hidden-minima-format11")), SETTINGS)
+        self.started()
 
 
 @pytest.fixture
-def old(monkeypatch):
-    return store_of_old_release(monkeypatch)
+def old():
+    return OldStore()
 
 
 @pytest.mark.parametrize("together", [True, False])
@@ -70,8 +59,6 @@ def test_a_filter_skips_no_matching_point(old):
 
 
 def test_only_a_summary_with_a_doubtful_minimum_is_written_again(old):
-    old.settings = SETTINGS
-    old.started()
     assert -DAYS * DAY == total(old, PartialFunction.LEAST, LOAD, combine=min)
     assert math.isnan(total(old, PartialFunction.GREATEST, HEAT))
     assert 0 == summarize(old)
@@ -80,12 +67,6 @@ def test_only_a_summary_with_a_doubtful_minimum_is_written_again(old):
     old.started()
     assert 0 == total(old, PartialFunction.LEAST, HEAT, combine=min)
     assert 0 == summarize(old)
-
-
-def test_a_summary_is_not_written_again_and_again_while_the_upgrade_is_incomplete(old):
-    for written_count in (2, 0):
-        assert 0 == total(old, PartialFunction.LEAST, HEAT, combine=min)
-        assert written_count == summarize(old)
 
 
 def test_the_statistics_of_new_files_are_trusted(monkeypatch):

@@ -170,7 +170,7 @@ def _fault_of_offer(member: DataGroupMember, step: GroupStep) -> str | None:
     sender = member._hooks.sender
     vars(sender)["offer_paths"] = lambda paths: None
     try:
-        data, paths = member.offers.offer_install(found)
+        data, paths = member.offers.offer_install(found, is_paged=False)
     except RequestError as refusal:
         return f"refuses: {refusal}"
     finally:

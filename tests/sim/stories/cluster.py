@@ -9,7 +9,6 @@ from iotdb_cluster.client.admin.health.problem import Severity
 from iotdb_cluster.client.admin.health.survey import HealthSurvey
 from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.cluster.datagroup.compaction_timing import FOLD_DELAY_MS
-from iotdb_cluster.types.formats import FORMAT_9
 from tests.sim.cluster.clients import CLIENT_PORT
 from tests.sim.cluster.moving_scene import MovingScene
 from tests.sim.stories.model import HOUR_MS
@@ -47,7 +46,6 @@ class Cluster(MovingScene):
         self.watch.attach = lambda member, incarnation, removes_replaced: None
         for node in self.nodes:
             node.longest_job_ms = setup.job_ms
-            node.old_starts, node.old_format = int(setup.is_upgraded), FORMAT_9
         self._sessions = {}
         self.before_healing = []
         """Functions that the next `heal` calls once, before it starts any node."""

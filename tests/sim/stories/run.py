@@ -5,12 +5,13 @@ import hashlib
 import traceback
 from collections import defaultdict
 from contextlib import ExitStack, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import lru_cache
 from tempfile import TemporaryDirectory
 from unittest.mock import patch
 
 from iotdb_cluster.apps.line_protocol.writer import LineWriter
+from iotdb_cluster.storage.timeseries.parquet.writer import _Writer
 from tests.sim.cluster.real_clients import real_clients_in
 from tests.sim.stories.backups import Backups
 from tests.sim.stories.cluster import Cluster
@@ -80,9 +81,23 @@ def play(story, show=None):
         stack.enter_context(story.setup.constants())
         stack.enter_context(run.meetings.watching())
         stack.enter_context(patch.object(hashlib, "scrypt", _remembered_scrypt))
+        if story.setup.is_upgraded:
+            stack.enter_context(_first_files_without_ranges(cluster))
         stack.callback(cluster.close)
         cluster.boot()
         return Outcome(_first_failure(run, story.steps), run.meetings, cluster.trace.digest)
+
+
+def _first_files_without_ranges(cluster):
+    """Until a node restarts, list new files as the releases before format 10 did. Only ORDER HISTORY orders those."""
+    finish = _Writer._finish
+
+    def finish_without_range(writer):
+        file = finish(writer)
+        is_old = not file.is_tile and all(node.starts <= 1 for node in cluster.nodes)
+        return replace(file, series=None) if is_old else file
+
+    return patch.object(_Writer, "_finish", finish_without_range)
 
 
 def _first_failure(run, steps):

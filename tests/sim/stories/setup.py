@@ -63,7 +63,7 @@ class Setup:
     job_ms: int = 1
     """The longest duration of a job. With long ones, later steps meet jobs that have not finished."""
     is_upgraded: bool = False
-    """If true, each node has format 9 until its first restart, so its first files are neither ordered nor compact."""
+    """If true, the files from before the first restart have no range of series, like those from before format 10."""
     keeps_deletions: bool = False
     """If true, deleted rows cause no job before a sweep. In real files, they are mostly too few for one."""
     is_sparse: bool = False

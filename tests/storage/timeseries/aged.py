@@ -5,11 +5,11 @@ from dataclasses import replace
 from functools import cache
 
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
-from iotdb_cluster.types.formats import NEWEST_FORMAT
 from iotdb_cluster.types.schema import DataType
 from tests.storage.timeseries.conftest import Bench
 from tests.storage.timeseries.timeseries_disk import MemoryDisk
 from tests.storage.timeseries.timeseries_model import read_all, tablet
+from tests.upgrade.old_stores import old_store
 
 ROWS = 4
 """A partition has so many rows of each device, one for each millisecond."""
@@ -89,8 +89,8 @@ def times_of(bench, series):
 
 
 @cache
-def _history(partitions, cluster_format):
-    bench = Bench(MemoryDisk(), replace(SETTINGS, format=cluster_format))
+def _history(partitions):
+    bench = Bench(MemoryDisk(), SETTINGS)
     for device in ("a", "b"):
         bench.device(f"root.sg.{device}", v=DataType.INT64)
     for first in range(0, partitions * ROWS, ROWS):
@@ -102,10 +102,15 @@ def _history(partitions, cluster_format):
     return bench
 
 
-def aged(partitions, cluster_format=NEWEST_FORMAT, **settings):
+def aged(partitions, **settings):
     """A store that was just opened. The devices `a` and `b` share one file in each of so many partitions."""
-    history = _history(partitions, cluster_format)
+    history = _history(partitions)
     disk = CountingDisk({path: bytes(data) for path, data in history.disk.files.items()})
     bench = Bench(disk, replace(history.settings, **settings))
     bench.index = history.index
     return bench
+
+
+def aged_in_format_8(partitions, **settings):
+    """The same store with a plain manifest, which has no partitions and no facts of its files."""
+    return old_store(f"aged-{partitions}-format8", replace(SETTINGS, **settings), CountingDisk)

@@ -9,6 +9,7 @@ from tests.storage.timeseries.aged import settle, write_rows
 from tests.storage.timeseries.conftest import Bench, run
 from tests.storage.timeseries.timeseries_disk import MemoryDisk
 from tests.storage.timeseries.timeseries_model import read_all, tablet
+from tests.upgrade.old_stores import old_store
 
 PUMPS = [f"pump{number}" for number in range(4)]
 TAGS = [f"t{number}" for number in range(8)]
@@ -30,6 +31,11 @@ def pumps(**settings):
         bench.flush()
     settle(bench)
     return bench
+
+
+def pumps_in_format_9():
+    """The same store, whose files have no range of series."""
+    return old_store("pumps-format9", SETTINGS)
 
 
 def controller(times_of_tag, **settings):

@@ -5,15 +5,15 @@ from types import SimpleNamespace
 
 from iotdb_cluster.clock import MonotonicClock
 from iotdb_cluster.cluster.datagroup.copy_attempt import CopyAttempt
-from iotdb_cluster.cluster.datagroup.snapshots import SnapshotSender
+from iotdb_cluster.cluster.datagroup.snapshots import SnapshotSender, file_snapshots
 from iotdb_cluster.cluster.transfer.offers import OfferedFiles
 from iotdb_cluster.cluster.transfer.remote_history import RemoteHistory
 from iotdb_cluster.errors import OutcomeUnknown, RequestError
 from iotdb_cluster.pending import drive
 from iotdb_cluster.protocol.payloads.snapshots import encode_data_snapshot
 from iotdb_cluster.settings import Settings
-from iotdb_cluster.types.formats import NEWEST_FORMAT
 from iotdb_cluster.types.identity import EntryId, GroupId, Node, NodeId
+from iotdb_cluster.types.snapshots import DataSnapshot
 
 GROUP = GroupId(7)
 STAGED = "data/7/staged"
@@ -31,20 +31,26 @@ class Source:
         self.file_bytes = 0
         self.messages = []
         self.offered = OfferedFiles(disk, MonotonicClock(), 60_000)
-        node = Node(f"10.0.0.{number}", 9003, NodeId(number), 40010)
-        self.sender = SnapshotSender(SimpleNamespace(me=node, draw=lambda low, high: number), self.offered)
+        self.node = Node(f"10.0.0.{number}", 9003, NodeId(number), 40010)
+        self.sender = SnapshotSender(SimpleNamespace(me=self.node, draw=lambda low, high: number), self.offered)
 
     @contextlib.contextmanager
     def offer(self, *, is_paged=True):
-        offer, image = self.sender.offer_store(
-            SimpleNamespace(store=self.store, cluster_format=NEWEST_FORMAT), is_paged=is_paged
-        )
+        member = SimpleNamespace(store=self.store)
+        offer, image = self.sender.offer_store(member) if is_paged else self._offer_with_all_files(member)
         data = encode_data_snapshot(image)
         self.messages.append(len(data))
         try:
             yield data
         finally:
             self.offered.withdraw(offer)
+
+    def _offer_with_all_files(self, member):
+        """Offer the store as a node of 0.12.0 may, until it has applied its meta log."""
+        snapshot = self.store.snapshots.take()
+        covered, slots = snapshot.covered, file_snapshots(snapshot, self.node)
+        image = DataSnapshot(slots, covered.index, covered.term, snapshot.manifest.encode())
+        return self.sender.offer(member, snapshot), image
 
     async def list_periods(self, node, request):
         page = self.offered.list_periods(request)

@@ -12,12 +12,11 @@ from iotdb_cluster.storage.timeseries.jobs.reclaim import Reclaim, Reclaimer
 from iotdb_cluster.storage.timeseries.parquet.file_facts import DeletedRows
 from iotdb_cluster.storage.timeseries.parquet.file_set import FileSet
 from iotdb_cluster.storage.timeseries.parquet.partitions import PartitionState
-from iotdb_cluster.types.formats import FORMAT_8, NEWEST_FORMAT
 from iotdb_cluster.types.identity import EntryId
 from iotdb_cluster.types.plans import DeletePlan, DeleteTimeseriesPlan, ExpirePlan
 from iotdb_cluster.types.precision import LEAST_TIME
 from iotdb_cluster.types.schema import DataType
-from tests.storage.timeseries.aged import ROWS, SETTINGS, aged, settle, times_of, write_rows
+from tests.storage.timeseries.aged import ROWS, SETTINGS, aged, aged_in_format_8, settle, times_of, write_rows
 from tests.storage.timeseries.timeseries_model import create, tablet
 
 YOUNG, OLD = 8, 48
@@ -153,10 +152,9 @@ def test_a_sweep_rewrites_only_a_share_of_the_history_for_a_deleted_series(bench
 
 
 def test_history_of_format_8_gains_its_facts_in_the_background_and_keeps_its_files():
-    bench = aged(OLD, FORMAT_8)
+    bench = aged_in_format_8(OLD)
     paths = bench.data_paths
     assert (2, []) == (len(bench.disk.opened_data_files), [path for path in bench.disk.files if "/files-" in path])
-    bench.store.files.use_format(NEWEST_FORMAT)
     write_rows(bench, "a", [OLD * ROWS])
     bench.flush()
     settle(bench)
@@ -252,7 +250,7 @@ def test_a_low_disk_looks_at_no_file_while_a_reader_holds_all(monkeypatch):
 
 def test_a_low_disk_looks_for_uncounted_rows_only_at_the_times_of_deletions(monkeypatch):
     def prepare(partitions):
-        bench = aged(partitions, FORMAT_8, start_files=0)
+        bench = aged_in_format_8(partitions, start_files=0)
         bench.write(ExpirePlan("root.sg", 0))
         bench.flush()
         return lambda: bench.store.jobs.begin_reclaim(Reclaim(1 / 64, 1 << 20), lambda: 1 << 20)

@@ -266,7 +266,7 @@ class World:
             }
             for file in snapshot.files:
                 receiver.disk.write_durably(staged[file.directory_path], sender.disk.read(file.path))
-            receiver.store.jobs.install(type(snapshot.manifest).decode(snapshot.encode()), staged)
+            receiver.store.jobs.install(type(snapshot.manifest).decode(snapshot.manifest.encode()), staged)
         self.happened["snapshot"] += 1
 
     def plan_move(self):

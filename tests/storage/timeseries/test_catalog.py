@@ -8,7 +8,6 @@ from iotdb_cluster.errors import Corruption
 from iotdb_cluster.storage.timeseries.schema.file import SchemaMark
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.storage.timeseries.store import GroupStore
-from iotdb_cluster.types.formats import NEWEST_FORMAT
 from iotdb_cluster.types.identity import EntryId
 from iotdb_cluster.types.plans import InsertPlan
 from iotdb_cluster.types.schema import DataType
@@ -21,7 +20,7 @@ MANIFEST = f"{DIRECTORY}/manifest"
 @pytest.fixture
 def bench():
     """A store after four flushes."""
-    bench = Bench(SimDisk(Random(1)), StoreSettings(format=NEWEST_FORMAT))
+    bench = Bench(SimDisk(Random(1)), StoreSettings())
     bench.device("root.sg.d", s=DataType.INT32)
     for value in range(4):
         bench.write(InsertPlan(1, "root.sg.d", ("s",), (str(value),)))

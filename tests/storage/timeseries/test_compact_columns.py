@@ -12,7 +12,6 @@ from iotdb_cluster.storage.timeseries.parquet.decimals import Scaling, split
 from iotdb_cluster.storage.timeseries.read.page_reader import PageLimits
 from iotdb_cluster.types.devices import DeviceScan, MeasurementTest, RowChoice
 from iotdb_cluster.types.filters import CompareOp
-from iotdb_cluster.types.formats import NEWEST_FORMAT
 from iotdb_cluster.types.plans import DeletePlan
 from iotdb_cluster.types.schema import DataType
 from tests.storage.timeseries.aggregates import EVER, aggregated
@@ -31,7 +30,6 @@ LIMITS = PageLimits(100_000, 1_000_000)
 def shared(bench_over):
     """One row group with all devices. The cache is too small for one of its columns in full width."""
     bench = bench_over(column_cache_bytes=8 * reader.SHARED_ROWS - 1)
-    bench.store.files.use_format(NEWEST_FORMAT)
     for device, walk in zip(DEVICES, WALKS, strict=True):
         bench.device(device, v=D)
         bench.write(tablet(device, {"v": (D, walk)}, range(ROWS)))

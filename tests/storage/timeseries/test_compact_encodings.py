@@ -1,4 +1,6 @@
-"""Data files of format 11 are smaller, return every value and timestamp bit for bit, and mix with earlier files."""
+"""Data files return every value and timestamp bit for bit. They are smaller than in format 10, and mix with those."""
+
+from types import SimpleNamespace
 
 import duckdb
 import numpy as np
@@ -16,7 +18,14 @@ from iotdb_cluster.storage.logstore.disk import RealDisk
 from iotdb_cluster.storage.timeseries.jobs.found_files import describe_file
 from iotdb_cluster.storage.timeseries.parquet.decimals import DIGITS_MAX
 from iotdb_cluster.storage.timeseries.parquet.file_health import FileHealth
-from iotdb_cluster.storage.timeseries.parquet.format import DIGITS_KEY, FORMAT_KEY, TIME_UNITS_KEY, FileForm, Footer
+from iotdb_cluster.storage.timeseries.parquet.format import (
+    DIGITS_KEY,
+    FORMAT_KEY,
+    TIME_UNITS_KEY,
+    FileForm,
+    Footer,
+    read_index,
+)
 from iotdb_cluster.storage.timeseries.parquet.opened_files import OpenedFiles
 from iotdb_cluster.storage.timeseries.parquet.read_caches import ReadCache
 from iotdb_cluster.storage.timeseries.parquet.reader import FileAccess, FileReader, index_in
@@ -24,11 +33,11 @@ from iotdb_cluster.storage.timeseries.parquet.time_units import from_ticks, to_t
 from iotdb_cluster.storage.timeseries.parquet.usable import checked_rows
 from iotdb_cluster.storage.timeseries.parquet.writer import FilePlan, _Writer, write_data_file
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
-from iotdb_cluster.types.formats import FORMAT_10, FORMAT_11
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.schema import DataType
 from tests.storage.timeseries.timeseries_disk import MemoryDisk
 from tests.storage.timeseries.timeseries_model import tablet
+from tests.upgrade.old_stores import old_data_file, old_files, old_store
 
 TYPES = {"float64": DataType.DOUBLE, "float32": DataType.FLOAT, "int64": DataType.INT64}
 ROWS = 8_000
@@ -60,10 +69,10 @@ def sparse_rows(times, values):
     return rows_of(times, **{f"s{number:02}": Column(values, turns == number) for number in range(40)})
 
 
-def plan_for(rows, name="1.parquet", file_format=FORMAT_11, precision=Precision.MS, scaled_rows=512, is_tile=False):
+def plan_for(rows, name="1.parquet", precision=Precision.MS, scaled_rows=512, is_tile=False):
     thresholds = StoreSettings(scaled_rows=scaled_rows)
     signature = tuple(rows.columns)
-    return FilePlan("data", "root.sg", name, 1, 0, signature, precision, {}, file_format, thresholds, is_tile=is_tile)
+    return FilePlan("data", "root.sg", name, 1, 0, signature, precision, {}, thresholds, is_tile=is_tile)
 
 
 def write(disk, *row_groups, **options):
@@ -81,7 +90,12 @@ def round_trip(*row_groups, **options):
     """Write a file, require that all its points come back, and return its catalog entry and its index."""
     disk = MemoryDisk()
     file, index = write(disk, *row_groups, **options)
-    expected = points_in(joined(list(row_groups)))
+    assert_points(joined(list(row_groups)), disk, file, index)
+    return file, index
+
+
+def assert_points(rows, disk, file, index):
+    expected = points_in(rows)
     assert expected == points_in(joined(list(checked_rows(disk, "data", file, index))))
     # The cache keeps the short row groups of a tile as small integers, which is a second way to decode them.
     access = FileAccess(OpenedFiles(disk, "data", 1 << 20, FileHealth()), ReadCache(1 << 24), ReadCache(0))
@@ -89,7 +103,6 @@ def round_trip(*row_groups, **options):
     for number in range(len(index.row_groups)):
         reader.whole_columns(number, [None, *index.keys], keep=True)
     assert expected == points_in(joined([reader.rows(number) for number in range(len(index.row_groups))]))
-    return file, index
 
 
 @st.composite
@@ -161,20 +174,21 @@ def test_odd_values_among_regular_ones_cost_only_their_own_bytes(source, charact
 
 
 @pytest.mark.parametrize(
-    ("rows", "share"),
+    ("name", "rows", "share"),
     [
-        (rows_of(WHOLE_SECONDS, v=SOURCES["widened"](COUNTS, 2)), 0.45),
-        (rows_of(REGULAR, v=SOURCES["register"](COUNTS, 1)), 0.6),
-        (rows_of(WHOLE_SECONDS, n=COUNTS), 0.8),
-        (rows_of(REGULAR, v=WALK), 0.8),
-        (rows_of(REGULAR, v=WALK[: ROWS // 2].repeat(2)), 0.8),
-        (rows_of(REGULAR, v=SOURCES["decimal"](COUNTS, 2)), 1.02),
-        (sparse_rows(WHOLE_SECONDS, SOURCES["widened"](COUNTS, 2)), 0.8),
+        ("widened", rows_of(WHOLE_SECONDS, v=SOURCES["widened"](COUNTS, 2)), 0.45),
+        ("register", rows_of(REGULAR, v=SOURCES["register"](COUNTS, 1)), 0.6),
+        ("whole-seconds", rows_of(WHOLE_SECONDS, n=COUNTS), 0.8),
+        ("all-digits", rows_of(REGULAR, v=WALK), 0.8),
+        ("each-value-twice", rows_of(REGULAR, v=WALK[: ROWS // 2].repeat(2)), 0.8),
+        ("decimal", rows_of(REGULAR, v=SOURCES["decimal"](COUNTS, 2)), 1.02),
+        ("sparse", sparse_rows(WHOLE_SECONDS, SOURCES["widened"](COUNTS, 2)), 0.8),
     ],
-    ids=["widened", "register", "whole seconds", "all digits", "each value twice", "decimal", "sparse"],
 )
-def test_a_file_is_smaller_than_in_format_10(rows, share):
-    assert round_trip(rows)[0].size < share * round_trip(rows, file_format=FORMAT_10)[0].size
+def test_a_file_is_smaller_than_in_format_10(name, rows, share):
+    disk, old_file, old_index = old_data_file(f"file-{name}-format10")
+    assert_points(rows, disk, old_file, old_index)
+    assert round_trip(rows)[0].size < share * old_file.size
 
 
 @pytest.mark.parametrize(("values", "is_by_bytes"), [(WALK, True), (WALK[: ROWS // 2].repeat(2), False)])
@@ -199,31 +213,37 @@ def test_a_file_without_its_catalog_tells_its_precision(precision):
 
 
 @pytest.mark.parametrize(
-    ("file_format", "key", "text"),
+    ("key", "text"),
     [
-        *[(FORMAT_11, TIME_UNITS_KEY, text) for text in ("", "ms", "ms 1 1", "s 1", "ms 0", "ms -1", "ms 7", "ms x")],
-        (FORMAT_11, DIGITS_KEY, "u"),
-        (FORMAT_10, DIGITS_KEY, "m"),
-        (FORMAT_10, FORMAT_KEY, "iotdb-cluster sealed 5"),
+        *[(TIME_UNITS_KEY, text) for text in ("", "ms", "ms 1 1", "s 1", "ms 0", "ms -1", "ms 7", "ms x")],
+        (DIGITS_KEY, "u"),
     ],
 )
-def test_an_impossible_footer_is_refused(monkeypatch, file_format, key, text):
+def test_an_impossible_footer_is_refused(monkeypatch, key, text):
     true_texts = Footer.texts
     monkeypatch.setattr(Footer, "texts", lambda footer: true_texts(footer) | {key: text})
     disk, rows = MemoryDisk(), rows_of(REGULAR, v=WALK)
-    plan = plan_for(rows, file_format=file_format)
+    plan = plan_for(rows)
     file = _Writer(disk, plan, frozenset()).run([rows], only_if_dense=False)
     with pytest.raises(MalformedInput):
         index_in(disk, plan.path, file.size)
 
 
-def test_earlier_files_stay_as_they_are_until_they_are_merged_with_new_ones(bench_over):
+@pytest.mark.parametrize(("key", "text"), [(DIGITS_KEY, "m"), (FORMAT_KEY, "iotdb-cluster sealed 5")])
+def test_a_file_of_format_10_with_a_later_footer_is_refused(key, text):
+    disk, file, _ = old_data_file("file-all-digits-format10")
+    true = pq.read_metadata(pa.BufferReader(disk.read(f"data/{file.directory_path}")))
+    names = ("metadata", "row_group", "num_row_groups", "num_columns")
+    footer = SimpleNamespace(**{name: getattr(true, name) for name in names})
+    assert ("-",) == read_index(footer, file.size).digits
+    footer.metadata |= {key.encode(): text.encode()}
+    with pytest.raises(MalformedInput):
+        read_index(footer, file.size)
+
+
+def test_earlier_files_stay_as_they_are_until_they_are_merged_with_new_ones():
     values = SOURCES["widened"](COUNTS, 2)
-    bench = bench_over(format=FORMAT_10, compact_at_tiers=2)
-    bench.device("root.sg.d", v=DataType.DOUBLE)
-    bench.write(tablet("root.sg.d", {"v": (DataType.DOUBLE, values[::2])}, WHOLE_SECONDS[::2].tolist()))
-    bench.flush()
-    bench.store.files.use_format(FORMAT_11)
+    bench = old_store("widened-format10", StoreSettings(compact_at_tiers=2))
     assert bench.store.jobs.begin_compaction(may_fold=True) is None
     bench.write(tablet("root.sg.d", {"v": (DataType.DOUBLE, values[1::2])}, WHOLE_SECONDS[1::2].tolist()))
     bench.flush()
@@ -239,7 +259,8 @@ def test_earlier_files_stay_as_they_are_until_they_are_merged_with_new_ones(benc
 def test_other_tools_get_an_error_instead_of_wrong_dates(tmp_path, form):
     rows = sparse_rows(WHOLE_SECONDS, COUNTS) if form is FileForm.SPARSE else rows_of(WHOLE_SECONDS, n=COUNTS)
     disk = RealDisk(tmp_path)
-    write(disk, rows, name="old.parquet", file_format=FORMAT_10)
+    old_files_of_form = old_files(f"file-{'sparse-integers' if form is FileForm.SPARSE else 'whole-seconds'}-format10")
+    disk.write_durably("data/root.sg/old.parquet", old_files_of_form["data/root.sg/1.parquet"])
     assert form is write(disk, rows, name="new.parquet")[1].form
     old, new = (str(tmp_path / f"data/root.sg/{name}.parquet") for name in ("old", "new"))
     with pytest.raises(pa.ArrowException, match="struct"):

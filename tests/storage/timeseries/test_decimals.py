@@ -17,9 +17,10 @@ from iotdb_cluster.storage.timeseries.parquet.decimals import (
     with_plain,
 )
 from iotdb_cluster.storage.timeseries.parquet.format import FileForm
-from iotdb_cluster.types.formats import FORMAT_4, FORMAT_5
+from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.types.schema import DataType
 from tests.storage.timeseries.timeseries_model import tablet
+from tests.upgrade.old_stores import old_store
 
 F, D = DataType.FLOAT, DataType.DOUBLE
 ODD = [np.nan, -np.nan, -0.0, np.inf, -np.inf, 1e30, 1e-30, 1 / 3, 2.0**53, -(2.0**63), 0.1 + 0.2]
@@ -114,11 +115,11 @@ def test_each_row_group_has_its_own_digits(bench_over):
     assert values.tobytes() == values_of(bench).tobytes()
 
 
-def test_files_are_scaled_from_format_5_on_and_old_ones_only_when_they_are_merged(bench_over):
+def test_files_of_format_4_are_scaled_only_when_they_are_merged():
     values = walk()
-    bench = written(bench_over(format=FORMAT_4, compact_at_tiers=2, hours_per_day=86_400), values)
+    bench = old_store("decimals-format4", StoreSettings(compact_at_tiers=2, hours_per_day=86_400))
     assert [(FileForm.PLAIN, None)] == [(index.form, index.hours) for index in bench.indexes]
-    bench.store.files.use_format(FORMAT_5)
+    assert values.tobytes() == values_of(bench).tobytes()
     assert bench.store.jobs.begin_compaction(may_fold=True) is None
     bench.write(tablet("root.sg.d", {"v": (D, values)}, range(ROWS)))
     bench.flush()

@@ -10,7 +10,6 @@ from iotdb_cluster.storage.timeseries.parquet import writer
 from iotdb_cluster.storage.timeseries.parquet.file_layout import shares_of_file
 from iotdb_cluster.storage.timeseries.parquet.format import Footer
 from iotdb_cluster.storage.timeseries.parquet.reader import load_index
-from iotdb_cluster.types.formats import FORMAT_9
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.schema import DataType
 from tests.storage.timeseries.timeseries_disk import MemoryDisk
@@ -22,9 +21,7 @@ I, L, D = DataType.INT32, DataType.INT64, DataType.DOUBLE  # noqa: E741
 def filled_columns(filled, empty):
     """Write a file as 0.8.0 did, and return the columns that a reader finds filled."""
     disk = MemoryDisk()
-    plan = writer.FilePlan(
-        "data", "root.sg", "1.parquet", 1, 0, tuple(sorted(filled | empty)), Precision.MS, {}, FORMAT_9
-    )
+    plan = writer.FilePlan("data", "root.sg", "1.parquet", 1, 0, tuple(sorted(filled | empty)), Precision.MS, {})
     rows = device_rows([("root.sg.d", time, {key: 1}) for time, key in enumerate(sorted(filled))])
     listed = tuple(dict(plan.signature).items())
     with patch.object(writer, "Footer", lambda **fields: Footer(**fields | {"signature": listed})):

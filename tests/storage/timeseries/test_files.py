@@ -24,7 +24,6 @@ from iotdb_cluster.storage.timeseries.parquet.manifest import CHECK_BLOCK_BYTES
 from iotdb_cluster.storage.timeseries.parquet.opened_files import OpenedFile, OpenedFiles
 from iotdb_cluster.storage.timeseries.parquet.read_caches import ReadCache
 from iotdb_cluster.storage.timeseries.parquet.reader import FileAccess, FileReader, load_index
-from iotdb_cluster.types.formats import NEWEST_FORMAT
 from iotdb_cluster.types.identity import EntryId
 from iotdb_cluster.types.plans import DeletePlan, DeleteStorageGroupPlan, DeleteTimeseriesPlan, SetStorageGroupPlan
 from iotdb_cluster.types.schema import DataType
@@ -401,7 +400,6 @@ def test_no_flipped_bit_changes_a_result_while_the_node_runs(
 ) -> None:
     """Parquet's own checksums leave out the footer and the headers of pages."""
     monkeypatch.setattr("iotdb_cluster.storage.timeseries.parquet.writer.is_sparse", lambda *_: is_sparse)
-    bench.store.files.use_format(NEWEST_FORMAT)
     bench.device("root.sg.d", a=I)
     bench.write(tablet("root.sg.d", {"a": (I, [time * time for time in range(12)])}, range(12)))
     bench.flush()

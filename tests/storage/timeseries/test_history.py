@@ -11,6 +11,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from iotdb_cluster.errors import JobFailed
+from iotdb_cluster.protocol.payloads.plans import decode_plan
 from iotdb_cluster.server.query.aggregate.aggregators import LAST_FUNCTIONS
 from iotdb_cluster.server.query.functions.partial_aggregates import Function
 from iotdb_cluster.server.query.functions.windows import Windows
@@ -22,7 +23,6 @@ from iotdb_cluster.storage.timeseries.parquet.reader import FileReader
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.storage.timeseries.store import GroupStore
 from iotdb_cluster.types.filters import And, CompareOp, Not, Or
-from iotdb_cluster.types.formats import FORMAT_3, FORMAT_4, NEWEST_FORMAT
 from iotdb_cluster.types.plans import DeletePlan, DeleteTimeseriesPlan, ExpirePlan
 from tests.sim.bugs.cluster.bugs import BUGS
 from tests.storage.timeseries.aggregates import EVER, PLAIN, D, I, T, aggregated
@@ -31,6 +31,7 @@ from tests.storage.timeseries.timeseries_disk import MemoryDisk
 from tests.storage.timeseries.timeseries_model import comparable, create, fulfils, read_all, tablet
 from tests.storage.timeseries.turning_world import TurningWorld
 from tests.storage.timeseries.world import World
+from tests.upgrade.old_stores import old_files, old_notes, old_store
 
 pytestmark = pytest.mark.slow
 
@@ -55,7 +56,6 @@ class Plant(World):
     """Time goes on. Most rows arrive in order, but some are late, replace others, or come from a wrong clock."""
 
     now = 0
-    format = FORMAT_3
 
     def __init__(self, random):
         super().__init__(random)
@@ -63,14 +63,26 @@ class Plant(World):
         for device in DEVICES:
             for name, kind in TYPES.items():
                 self.write(create(f"{device}.{name}", kind))
+        if old_format := random.choice([None, None, 3, 4, 8, 10]):
+            self.continue_old_history(f"plant-format{old_format}")
+
+    def continue_old_history(self, name):
+        """Take over the files of an earlier release, whose log begins as this one does."""
+        notes = old_notes(name)
+        for plan in notes["log"][len(self.log) :]:
+            self.write(decode_plan(bytes.fromhex(plan)))
+        self.now, self.disk = notes["now"], MemoryDisk(old_files(name))
+        self.store = self.opened()
+        assert len(self.log) == self.store.covered.index
+        self.check()
 
     def opened(self):
-        return GroupStore.open(self.disk, DIRECTORY, replace(SMALL, format=self.format), lambda work: work())
+        return GroupStore.open(self.disk, DIRECTORY, SMALL, lambda work: work())
 
     def play(self, steps):
         actions = {
             self.go_ahead: 10, self.late: 6, self.delete: 1.5, self.expire: 0.3, self.flush: 8, self.begin_flush: 1,
-            self.begin_compaction: 6, self.go_on: 8, self.fold: 1, self.crash: 1, self.upgrade: 2, self.ask: 4,
+            self.begin_compaction: 6, self.go_on: 8, self.fold: 1, self.crash: 1, self.ask: 4,
         }  # fmt: skip
         for action in self.random.choices(list(actions), list(actions.values()), k=steps):
             action()
@@ -107,10 +119,6 @@ class Plant(World):
 
     def expire(self):
         self.write(ExpirePlan("root.a", self.now // 4))
-
-    def upgrade(self):
-        self.format = min(self.format + 1, NEWEST_FORMAT)
-        self.store.files.use_format(self.format)
 
     def finish(self):
         while self.job is not None:
@@ -192,7 +200,6 @@ class Plant(World):
 def played(seed, steps=70):
     plant = Plant(Random(seed))
     plant.play(steps)
-    plant.upgrade()
     plant.flush()
     plant.fold()
     plant.ask()
@@ -249,8 +256,11 @@ def files_of(bench):
         return found
 
 
-def loaded(number=FORMAT_4):
-    bench = Bench(MemoryDisk(), replace(SMALL, rows_per_row_group=128, partition_cells=1000, format=number))
+LOADED = replace(SMALL, rows_per_row_group=128, partition_cells=1000)
+
+
+def loaded():
+    bench = Bench(MemoryDisk(), LOADED)
     for device in "def":
         bench.device(f"root.sg.{device}", s=I, t=I)
     for first in range(0, 1000, 128):
@@ -327,11 +337,10 @@ def test_the_last_point_needs_no_old_partition_even_if_that_has_the_newest_versi
     assert 1 == len(decoded)
 
 
-def test_files_get_statistics_only_once_the_format_allows_it():
-    bench = loaded(FORMAT_3)
+def test_files_of_format_3_get_statistics():
+    bench = old_store("loaded-format3", LOADED)
     assert not any(b"statistics" in data for data in bench.disk.files.values())
     expected = aggregated(bench.store, SERIES, set(PLAIN))
-    bench.store.files.use_format(FORMAT_4)
     fold(bench)
     assert all(b"statistics" in bench.disk.files[name] for name in bench.files if name.endswith(".parquet"))
     assert expected == aggregated(bench.store, SERIES, set(PLAIN))
@@ -339,12 +348,7 @@ def test_files_get_statistics_only_once_the_format_allows_it():
 
 def test_files_with_equal_rows_can_be_moved():
     """A move names files by their digest. These two are written again at the same entry of the log."""
-    bench = Bench(MemoryDisk(), replace(SMALL, compacted_max_cells=1, format=FORMAT_3))
-    bench.device("root.sg.d", s=I, t=I)
-    for _ in range(2):
-        bench.write(rows("d", range(5)))
-        bench.flush()
-    bench.store.files.use_format(FORMAT_4)
+    bench = old_store("equal-rows-format3", replace(SMALL, compacted_max_cells=1))
     fold(bench)
     content = bench.store.snapshots.offer_move({"root.sg": None}).content
     assert 2 == len(MoveContent.decode(content.encode()).files)

@@ -17,7 +17,6 @@ from iotdb_cluster.storage.timeseries.parquet.format import DIGITS_KEY, HOURS_KE
 from iotdb_cluster.storage.timeseries.parquet.packed_arrays import PackedArrays, pack
 from iotdb_cluster.storage.timeseries.parquet.reader import FileReader
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
-from iotdb_cluster.types.formats import FORMAT_4
 from iotdb_cluster.types.plans import DeletePlan, ExpirePlan
 from iotdb_cluster.types.schema import DataType
 from tests.storage.timeseries.aggregates import PLAIN, aggregated
@@ -58,11 +57,18 @@ def filled(column_cache_bytes=0, **settings):
     return bench
 
 
+def without_hours():
+    """The same points in a file in which no device has enough points per hour for hourly statistics."""
+    bench = filled(hour_points=len(TIMES))
+    assert bench.indexes[0].hours is None
+    return bench
+
+
 @pytest.fixture(scope="module")
 def with_and_without():
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(hours, "SEGMENT_HOURS", 100)
-        return filled(), filled(format=FORMAT_4)
+        return filled(), without_hours()
 
 
 @pytest.fixture
@@ -155,7 +161,7 @@ def test_other_queries_decode_the_points(with_and_without, decoded, windows, fun
     ids=["delete", "late points", "expiry", "earlier expiry"],
 )
 def test_only_parts_with_deleted_or_replaced_points_are_decoded(decoded, plan, touched):
-    new, old = filled(), filled(format=FORMAT_4)
+    new, old = filled(), without_hours()
     new.write(plan)
     old.write(plan)
     decoded.clear()

@@ -4,18 +4,15 @@ from dataclasses import replace
 
 import pytest
 
-from iotdb_cluster.storage.timeseries.parquet.catalog import save_catalog
-from iotdb_cluster.storage.timeseries.parquet.file_set import FileSet
-from iotdb_cluster.storage.timeseries.parquet.partitions import Partition, PartitionState
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
-from iotdb_cluster.types.formats import FORMAT_9
 from iotdb_cluster.types.precision import LEAST_TIME
 from iotdb_cluster.types.schema import DataType
 from tests.storage.timeseries.aged import settle, times_of, write_rows
-from tests.storage.timeseries.conftest import DIRECTORY, Bench
+from tests.storage.timeseries.conftest import Bench
 from tests.storage.timeseries.ordered import order, tiles_of
 from tests.storage.timeseries.timeseries_disk import MemoryDisk
 from tests.storage.timeseries.timeseries_model import create, read_all, tablet
+from tests.upgrade.old_stores import old_store
 
 PLCS = [f"plc{number}" for number in range(4)]
 END = 36
@@ -27,21 +24,7 @@ SETTINGS = StoreSettings(
 
 def plant():
     """Each device has a measurement of its own, and so a file of its own in each partition."""
-    bench = Bench(MemoryDisk(), replace(SETTINGS, format=FORMAT_9, partition_cells=1_000))
-    for plc in PLCS:
-        bench.device(f"root.sg.{plc}", **{f"{plc}_v": DataType.INT64})
-    partitions = []
-    for first, last in sorted(set(JOINED)):
-        for plc in PLCS:
-            write_rows(bench, plc, range(first, last + 1), f"{plc}_v")
-        bench.flush()
-        files = tuple(file for file in bench.store.files.data_files() if file.min_time == first)
-        partitions.append(Partition(first, last, files, PartitionState.JOINED))
-    joined = FileSet(SETTINGS).with_partitions((), partitions)
-    save_catalog(bench.disk, DIRECTORY, bench.store.files.catalog.with_files("root.sg", joined))
-    bench.settings = SETTINGS
-    bench.reopen()
-    return bench
+    return old_store("joined-format9", SETTINGS)
 
 
 def spans_of(bench):

@@ -17,7 +17,6 @@ from iotdb_cluster.storage.timeseries.parquet.manifest import Manifest
 from iotdb_cluster.storage.timeseries.parquet.series_range import SeriesRange
 from iotdb_cluster.storage.timeseries.parquet.usable import Miswritten, check_whole
 from iotdb_cluster.types.buckets import BUCKETS, bucket_of
-from iotdb_cluster.types.formats import FORMAT_9, NEWEST_FORMAT
 from iotdb_cluster.types.periods import Checksum
 from iotdb_cluster.types.plans import (
     DeletePlan,
@@ -44,6 +43,7 @@ from tests.storage.timeseries.ordered import (
     order,
     own_time,
     pumps,
+    pumps_in_format_9,
     tiles_of,
 )
 from tests.storage.timeseries.timeseries_disk import MemoryDisk
@@ -161,11 +161,8 @@ def test_a_disputed_damaged_or_expiring_span_is_left_out(obstacle):
     assert [(16, 31)] == times_of_tiles(bench)
 
 
-def test_history_of_earlier_releases_needs_the_format_the_statement_and_its_checksums():
-    bench = pumps(format=FORMAT_9)
-    assert 0 == order(bench)
-    bench.reopen()
-    bench.store.files.use_format(NEWEST_FORMAT)
+def test_history_of_earlier_releases_needs_the_statement_and_its_checksums():
+    bench = pumps_in_format_9()
     assert 0 == order(bench)
     periods, checksums = periods_with_checksums(bench)
     for period in periods:
@@ -409,7 +406,7 @@ def test_a_plain_manifest_and_the_footers_give_the_same_ranges():
     order(bench)
     files = list(bench.store.files.data_files())
     with bench.store_snapshot() as snapshot:
-        assert set(files) == set(Manifest.decode(snapshot.encode()).files)
+        assert set(files) == set(Manifest.decode(snapshot.manifest.encode()).files)
     assert files == [describe_file(bench.disk, DIRECTORY, file.directory_path).file for file in files]
 
 

@@ -6,9 +6,8 @@ import pytest
 
 from iotdb_cluster.errors import Corruption, FileDamaged
 from iotdb_cluster.storage.timeseries.jobs.check import damage_in
-from iotdb_cluster.types.formats import FORMAT_8, NEWEST_FORMAT
 from iotdb_cluster.types.identity import EntryId
-from tests.storage.timeseries.aged import ROWS, aged, settle, times_of, write_rows
+from tests.storage.timeseries.aged import ROWS, aged, aged_in_format_8, settle, times_of, write_rows
 from tests.storage.timeseries.conftest import DIRECTORY
 from tests.storage.timeseries.timeseries_disk import Crash
 
@@ -77,7 +76,7 @@ def test_the_damaged_footer_of_an_old_file_is_found_when_it_is_first_read():
 
 
 def test_a_survey_notes_a_damaged_file_and_ends():
-    bench = aged(PARTITIONS, FORMAT_8)
+    bench = aged_in_format_8(PARTITIONS)
     oldest = bench.data_paths[0]
     bench.disk.files[oldest][-20] ^= 1
     settle(bench)
@@ -115,8 +114,7 @@ def test_a_reader_keeps_only_the_files_of_its_own_state():
 @pytest.mark.slow
 def test_a_crash_at_any_step_of_the_first_catalog_loses_nothing():
     for step in range(1_000):
-        bench = aged(PARTITIONS, FORMAT_8)
-        bench.store.files.use_format(NEWEST_FORMAT)
+        bench = aged_in_format_8(PARTITIONS)
         job = bench.store.jobs.begin_flush(EntryId(1, bench.index), b"")
         bench.disk.crash_in = step
         has_ended = False

@@ -5,13 +5,19 @@ import pytest
 from iotdb_cluster.storage.timeseries.ordering.planning import OrderingLimits
 from iotdb_cluster.storage.timeseries.parquet.reader import FileAccess
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
-from iotdb_cluster.types.formats import FORMAT_9, NEWEST_FORMAT
 from iotdb_cluster.types.plans import DeletePlan, ExpirePlan
 from iotdb_cluster.types.precision import LEAST_TIME
 from iotdb_cluster.types.schema import DataType
 from tests.storage.timeseries.aged import settle, write_rows
 from tests.storage.timeseries.conftest import Bench, run
-from tests.storage.timeseries.ordered import PUMPS, all_points, begin_ordering, order, pumps, tiles_of
+from tests.storage.timeseries.ordered import (
+    PUMPS,
+    all_points,
+    begin_ordering,
+    order,
+    pumps_in_format_9,
+    tiles_of,
+)
 from tests.storage.timeseries.timeseries_disk import MemoryDisk
 from tests.storage.timeseries.timeseries_model import tablet
 
@@ -118,11 +124,9 @@ def test_late_rows_stay_beside_their_tile_until_they_are_a_64th_of_it():
     assert 20 * 32 + 20 == rows_written(bench, sweeps=True)
 
 
-@pytest.mark.parametrize(
-    ("ordered_day", "storage_format", "files"), [(16, NEWEST_FORMAT, 4), (15, NEWEST_FORMAT, 1), (16, FORMAT_9, 1)]
-)
-def test_an_import_is_not_merged_just_before_it_is_ordered(ordered_day, storage_format, files):
-    bench = plant(16, 4, many_device_rows=16, format=storage_format)
+@pytest.mark.parametrize(("ordered_day", "files"), [(16, 4), (15, 1)])
+def test_an_import_is_not_merged_just_before_it_is_ordered(ordered_day, files):
+    bench = plant(16, 4, many_device_rows=16)
     settle(bench, ordered_before=ordered_day * DAY)
     assert files == len(bench.data_paths)
 
@@ -153,8 +157,10 @@ def test_a_long_partition_is_ordered_if_it_gains_bands():
 
 
 def test_ordering_does_not_wait_for_the_checksum_of_an_expiring_period():
-    bench = pumps(format=FORMAT_9)
-    bench.store.files.use_format(NEWEST_FORMAT)
+    bench = pumps_in_format_9()
+    present = bench.store.history.present("root.sg")
+    for period in present.periods_from(LEAST_TIME):
+        bench.store.history.checksums_of("root.sg", present.widened).computed(period)
     bench.write(ExpirePlan("root.sg", LEAST_TIME, ((f"root.sg.{PUMPS[0]}", 1),)))
     assert 2 == order(bench)
 

@@ -6,10 +6,9 @@ from typing import Any
 
 import pytest
 
-from iotdb_cluster.cluster.datagroup.snapshots import file_snapshots
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.storage.timeseries.jobs.snapshots import StoreSnapshot, decode_snapshot
-from iotdb_cluster.types.identity import EntryId, Node, NodeId
+from iotdb_cluster.types.identity import EntryId
 from iotdb_cluster.types.plans import DeletePlan, InsertPlan, SetStorageGroupPlan
 from iotdb_cluster.types.schema import DataType
 from tests.storage.timeseries.content_hash import content_hash
@@ -54,21 +53,7 @@ def test_a_snapshot_names_everything_up_to_what_is_covered(source: Any) -> None:
         assert [False] * 3 == [file.has_deletions for file in snapshot.files_of("root.other")]
         assert first.path.endswith(first.directory_path)
         assert (16, source.disk.size(first.path)) == (len(first.file.digest), first.file.size)
-        assert snapshot.manifest == decode_snapshot(snapshot.encode())
-
-
-def test_between_our_nodes_the_files_are_named_without_what_the_manifest_has(source: Any) -> None:
-    with source.store_snapshot() as snapshot:
-        here = Node("10.0.0.1", 9003, NodeId(1), 40010)
-        whole, short = (
-            [content for _, content in file_snapshots(snapshot, here, only_files=only_files)]
-            for only_files in (False, True)
-        )
-    assert all(content.schemas and file.start_times and file.end_times for content in whole for file in content.files)
-    assert [[file.path for file in content.files] for content in whole] == [
-        [file.path for file in content.files] for content in short
-    ]
-    assert not any(content.schemas or file.start_times or file.end_times for content in short for file in content.files)
+        assert snapshot.manifest == decode_snapshot(snapshot.manifest.encode())
 
 
 def test_install_replaces_everything_and_survives_a_restart(source: Any, bench: Any) -> None:
@@ -212,7 +197,7 @@ def test_a_snapshot_that_is_none_is_refused(body: bytes) -> None:
 def test_a_snapshot_cannot_name_a_file_outside_its_directory(source: Any) -> None:
     with source.store_snapshot() as snapshot:
         name = snapshot.files[0].file.name.encode()
-        data = snapshot.encode()
+        data = snapshot.manifest.encode()
     body = data.partition(b"\n")[2].replace(name, b"../" + name[3:])
     head = json.dumps(
         {"format": "iotdb-cluster manifest", "version": 2, "crc32": zlib.crc32(body), "bytes": len(body)}

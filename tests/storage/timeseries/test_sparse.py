@@ -10,12 +10,13 @@ from hypothesis import strategies as st
 
 from iotdb_cluster.storage.columns import sparse
 from iotdb_cluster.storage.timeseries.parquet import writer
-from iotdb_cluster.types.formats import FORMAT_2, FORMAT_3, FORMAT_4, FORMAT_10, NEWEST_FORMAT
+from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.types.plans import CreateSeriesPlan, DeletePlan, InsertPlan
 from iotdb_cluster.types.schema import DataType, Measurement
 from tests.storage.timeseries.timeseries_model import block, comparable, read_all, tablet
 from tests.storage.timeseries.turning_world import TurningWorld, layouts
 from tests.storage.timeseries.world import SPECIAL
+from tests.upgrade.old_stores import old_store
 
 D = DataType.DOUBLE
 
@@ -58,15 +59,15 @@ def write_sparse(bench: Any, names: list[str], times: range) -> None:
 
 def test_ten_times_the_measurements_take_about_the_same_space(bench_over: Any) -> None:
     sizes = []
-    for columns, file_format in ((100, FORMAT_10), (1_000, FORMAT_10), (1_000, NEWEST_FORMAT)):
-        bench = bench_over(format=file_format)
+    for columns in (100, 1_000):
+        # Without zstd, which makes these regular values so small that a narrow file is no yardstick for the footer.
+        bench = bench_over(scaled_rows=10_000)
         write_sparse(bench, wide_device(bench, columns), range(5_120))
         in_memory = bench.store.memory_bytes
         bench.flush()
         sizes.append((in_memory, sum(file.size for file in bench.store.snapshots.take().manifest.files)))
         assert [(time, time) for time in range(7, 5_120, columns)] == read_all(bench.store, "root.sg.d.s7")
-    # From format 11 on, these regular values compress so well that a narrow file is no yardstick for the footer.
-    assert all(newest <= wide < 2 * narrow for narrow, wide, newest in zip(*sizes, strict=True))
+    assert all(wide < 2 * narrow for narrow, wide in zip(*sizes, strict=True))
 
 
 def test_a_read_of_many_series_joins_the_blocks_also_if_the_newest_is_small(bench: Any) -> None:
@@ -99,39 +100,13 @@ def test_a_file_is_sparse_once_its_dense_rows_are_deleted(bench: Any) -> None:
     assert [(7, 7), (57, 57)] == read_all(bench.store, "root.sg.d.s7")
 
 
-def test_sparse_files_wait_for_format_4_and_compaction_converts_the_older_ones(bench_over: Any) -> None:
-    bench = bench_over(format=FORMAT_3, compact_at_tiers=2)
-    names = wide_device(bench, 50)
-    for first in (0, 100):
-        write_sparse(bench, names, range(first, first + 100))
-        bench.flush()
+def test_compaction_makes_the_files_of_format_3_sparse() -> None:
+    bench = old_store("empty-cells-format3", StoreSettings(compact_at_tiers=2))
     assert {"dense": 2} == layouts(bench.disk)
-    bench.store.files.use_format(FORMAT_4)
     while bench.compact():
         pass
     assert {"sparse"} == set(layouts(bench.disk))
     assert [(time, time) for time in range(7, 200, 50)] == read_all(bench.store, "root.sg.d.s7")
-
-
-@pytest.mark.parametrize("number", [FORMAT_3, FORMAT_4])
-def test_empty_cells_fill_the_memory_as_long_as_files_must_have_them(bench_over: Any, number: int) -> None:
-    bench = bench_over(format=number, memtable_limit_bytes=1 << 20)
-    write_sparse(bench, wide_device(bench, 500), range(512))
-    assert (number == FORMAT_3) is bench.store.jobs.wants_flush()
-    bench.flush()
-    assert not bench.store.jobs.wants_flush()
-
-
-def test_files_stay_sparse_while_a_started_node_has_not_applied_its_meta_log(bench_over: Any) -> None:
-    bench = bench_over(compact_at_tiers=2)
-    names = wide_device(bench, 50)
-    for first in (0, 100):
-        write_sparse(bench, names, range(first, first + 100))
-        bench.flush()
-    bench.reopen()
-    bench.store.files.use_format(FORMAT_2)
-    assert bench.compact()
-    assert {"sparse": 1} == layouts(bench.disk)
 
 
 def test_a_sparse_file_takes_bytes_in_a_measurement_that_is_named_like_a_type(bench: Any) -> None:

@@ -340,7 +340,7 @@ def unpacked(column: bytes, data_type: DataType) -> list[Any]:
         values, at = [], 0
         while at < len(column):
             size = int.from_bytes(column[at : at + 4], "big")
-            values.append(column[at + 4 : at + 4 + size])
+            values.append(bytes(column[at + 4 : at + 4 + size]))
             at += 4 + size
         return values
     if data_type is DataType.BOOLEAN:

@@ -26,7 +26,6 @@ from iotdb_cluster.topology.moves import (
     due_steps,
 )
 from iotdb_cluster.types.entries import Payload
-from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import GroupId, NodeId
 
 RELEASE_WAIT_MS = 2 * INSTALL_WAIT_MS
@@ -49,8 +48,8 @@ class MoveController:
     - The fence waits for the members of the target that are still copying the bulk, or whose source is still splitting
       it. Otherwise the moved data would have fewer replicas for as long as they need. It also waits while a member
       lacks the memory for the series.
-    - From format 9 on, the release waits until the members of the target have the install, because the source has their
-      last files. It waits for `RELEASE_WAIT_MS` at most.
+    - The release waits until the members of the target have the install, because the source has their last files. It
+      waits for `RELEASE_WAIT_MS` at most.
     """
 
     def __init__(
@@ -125,14 +124,12 @@ class MoveController:
     def _awaits_target(self, state: MetaState, move: Move, now_ms: int) -> bool:
         """Return True while the source delays dropping the moved data, because the target has not reported the end of
         the move.
-
-        Before format 9, a late member of the target pulls from its leader, and needs nothing of the source.
         """
         record = state.moves.record(move.number)
         if record is None or record.decision is None or move.target in record.ended:
             return False
         release_at_ms = self._release_at_ms.setdefault(move.number, now_ms + RELEASE_WAIT_MS)
-        return supports(state.format, Feature.OWN_INSTALLS) and now_ms < release_at_ms
+        return now_ms < release_at_ms
 
     def _report(self, step: MetaStep, move: Move, group: GroupId, now_ms: int) -> None:
         self._reports.report((group, step, move.number), progress_payload(step, move.number, group), now_ms)

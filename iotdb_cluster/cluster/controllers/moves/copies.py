@@ -264,18 +264,17 @@ class CopyController:
         move, progress = record.move, self.progress[record.move.number]
         source = await self._sources.for_rest(record, progress)
         check_install(member.store, self._cluster.state, source.content)
-        has_own_files = self._sources.may_choose_own_files
         fetch = Fetch(member, move.number, source, progress, Pace.AT_ONCE)
         # Another source may cost as much as the whole history, and attempts that keep failing are no progress.
         progress.is_fetching_rest = source.node == progress.source and not progress.has_begun_rest
         progress.has_begun_rest = True
         try:
-            fetched = await self._fetch(fetch, move.slots, seals=has_own_files)
+            fetched = await self._fetch(fetch, move.slots, seals=True)
         finally:
             progress.is_fetching_rest = False
-        content = fetched.without_files() if has_own_files else fetched
+        content = fetched.without_files()
         fence_index = content.covered.index
-        install = GroupStep(MoveStep.INSTALL, move.number, move.slots, fence_index, content.encode(), not has_own_files)
+        install = GroupStep(MoveStep.INSTALL, move.number, move.slots, fence_index, content.encode(), names_files=False)
         progress.note_all(source.node, install)
 
     async def _copy_for_install(self, group: GroupId, step: GroupStep) -> None:

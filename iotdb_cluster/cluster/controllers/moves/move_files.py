@@ -87,7 +87,7 @@ class MoveCopier:
     async def planned(self, fetch: Fetch) -> Fetch:
         """Return `fetch` with the files to keep and to fetch, if the source lists its files in pages.
 
-        An offer from before format 9 names all files itself, so `fetch` is returned unchanged.
+        If the offer names all files itself, as for an install from before format 9, `fetch` is returned unchanged.
         """
         if fetch.source.history is None:
             return fetch

@@ -28,7 +28,6 @@ from iotdb_cluster.topology.rebalancing import missing_transfers, next_moves
 from iotdb_cluster.topology.roster import Roster
 from iotdb_cluster.topology.table import PartitionTable, SlotTransfer
 from iotdb_cluster.types.entries import Payload
-from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import META_GROUP, GroupId, NodeId
 
 log = structlog.get_logger()
@@ -146,8 +145,7 @@ class MovePlanner:
         placement = state.placement
         # The next node on the ring would change the groups again, so regrouping waits for all that are joining.
         spare_bytes = {} if roster.joining else self._reachability.spare_bytes(roster.staying, now_ms)
-        has_links = supports(state.format, Feature.OWN_INSTALLS)
-        linkers = {group.header.identifier: group.members for group in roster.groups if has_links}
+        linkers = {group.header.identifier: group.members for group in roster.groups}
         wanted = placement.plan(roster.table, roster.staying, state.moves, spare_bytes, linkers)
         if placement.due or wanted != placement.wanted:
             payload = placement_payload(PlacementPlan(placement.round, wanted))
@@ -221,7 +219,7 @@ class MovePlanner:
         """Return how long a move's initial copy may show no progress before the move is aborted.
 
         Larger databases get longer, because the source must first split their files. A split reports no progress while
-        it waits for other jobs, or if it runs on an earlier release.
+        it waits for other jobs.
         """
         # The whole database counts, because all of its files are divided before any of its buckets is copied.
         slots = set(record.move.slots)

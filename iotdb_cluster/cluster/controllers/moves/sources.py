@@ -25,7 +25,6 @@ from iotdb_cluster.protocol.payloads.periods import PAGED_OFFER
 from iotdb_cluster.storage.timeseries.jobs.move_content import MoveContent
 from iotdb_cluster.topology.hashing import SLOT_COUNT
 from iotdb_cluster.topology.moves import MoveRecord
-from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.identity import GroupId, Node, NodeId
 
@@ -56,7 +55,7 @@ class MoveSource:
     content: MoveContent
     paths: tuple[str, ...]
     history: RemoteHistory | None = None
-    """The source's paged list of files, from format 9 on. `content` then has no files until `MovePlan` chooses them."""
+    """The source's paged list of files. `content` then has no files until `MovePlan` chooses them."""
     helpers: Sequence[Helper] = ()
     """Functions that ask the source group's other members for the time ranges that `history` cannot supply."""
     helper_nodes: Mapping[bytes, Node] = field(default_factory=dict)
@@ -67,11 +66,10 @@ class SourceChooser:
     """Chooses the cheapest member of a move's source group to copy from, and asks it to offer its files.
 
     Each replica of the source has the same points in other files, so a change of the node is expensive. Both sides may
-    have to read all files to compare them. Before format 9, all are copied again.
+    have to read all files to compare them.
 
     - A node that is in the source, too, takes its own replica, whose files it can link.
     - A member stays with the node that gave it the bulk, for as long as that node is likely to serve.
-    - Before format 9, an install names one set of files. Then all members ask the same nodes in the same order.
 
     Each `for_...` method returns an offer, or raises a `RequestError`, which is usually the refusal of the last node
     that it has asked.
@@ -90,10 +88,6 @@ class SourceChooser:
         self._groups = groups
         self._offered_files = offered_files
         self._call_timeout_ms = call_timeout_ms
-
-    @property
-    def may_choose_own_files(self) -> bool:
-        return supports(self._cluster.state.format, Feature.OWN_INSTALLS)
 
     async def for_bulk(self, record: MoveRecord, progress: CopyProgress) -> MoveSource:
         members = self._members_of_source(record)
@@ -130,18 +124,14 @@ class SourceChooser:
         leader = None if member.leader is None else self._context.address_book.find(member.leader)
         if leader is None or self._is_me(leader):
             raise Busy(f"data group {member.group} has no other leader that could serve its install")
-        digest = digest_of(step) if supports(self._cluster.state.format, Feature.INSTALL_DIGESTS) else None
-        is_paged = not step.names_files
-        return await self._ask(leader, member.group, step.move, self._call_timeout_ms, digest=digest, is_paged=is_paged)
+        return await self._ask(leader, member.group, step.move, self._call_timeout_ms, digest=digest_of(step))
 
     async def check_bulk_at(self, node: Node, record: MoveRecord) -> None:
         """Raise `RequestError` unless `node`, another member of the target group, has the move's initial copy.
 
         The timeout is short, because a move that blocks writes may need this thread.
         """
-        await self._ask(
-            node, record.move.target, record.move.number, ASK_TIMEOUT_MS, is_paged=self.may_choose_own_files
-        )
+        await self._ask(node, record.move.target, record.move.number, ASK_TIMEOUT_MS)
 
     def _members_of_source(self, record: MoveRecord) -> Sequence[Node]:
         return self._cluster.state.members_of(NodeId(record.move.source))
@@ -154,7 +144,7 @@ class SourceChooser:
         members = self._members_of_source(record)
         if progress.source in members:
             return progress.source
-        if not self.may_choose_own_files or self._groups.get(record.move.source) is None:
+        if self._groups.get(record.move.source) is None:
             return None
         return next((node for node in members if self._is_me(node) and node not in progress.damaged_sources), None)
 
@@ -175,7 +165,7 @@ class SourceChooser:
         is waited for only in a move of buckets, and only if it has responded.
         """
         is_busy = refusal.code == Busy.code
-        if self._is_me(node) and self.may_choose_own_files and (is_busy or isinstance(refusal, OutcomeUnknown)):
+        if self._is_me(node) and (is_busy or isinstance(refusal, OutcomeUnknown)):
             return True
         if not _has_buckets(record) or isinstance(refusal, Unreachable | OutcomeUnknown):
             return False
@@ -215,17 +205,16 @@ class SourceChooser:
 
     async def _single_offer(self, node: Node, record: MoveRecord, *, fenced: bool) -> MoveSource:
         group = record.move.source
-        is_paged = self.may_choose_own_files
         if not self._is_me(node):
             timeout_ms = self._call_timeout_ms
-            return await self._ask(node, group, record.move.number, timeout_ms, fenced=fenced, is_paged=is_paged)
+            return await self._ask(node, group, record.move.number, timeout_ms, fenced=fenced)
         here = self._groups.get(group)
         if here is None:
             raise Unreachable(f"this node has no replica of data group {group}")
         check_offer(here.store, self._cluster.state, record.move)
         deadline = Deadline.after(self._context.clock, self._call_timeout_ms)
-        offered = await here.offers.offer_move(record, deadline, fenced=fenced, is_paged=is_paged)
-        return self._source_of(node, group, offered, is_paged=is_paged)
+        offered = await here.offers.offer_move(record, deadline, fenced=fenced)
+        return self._source_of(node, group, offered)
 
     async def _ask(
         self,
@@ -234,17 +223,16 @@ class SourceChooser:
         move: int,
         timeout_ms: int,
         *,
-        is_paged: bool,
         fenced: bool = False,
         digest: bytes | None = None,
     ) -> MoveSource:
         peers = self._context.peers
-        response = await peers.pull_move(node, group, move, timeout_ms, fenced=fenced, digest=digest, is_paged=is_paged)
-        return self._source_of(node, group, OfferedMove(*response), is_paged=is_paged)
+        response = await peers.pull_move(node, group, move, timeout_ms, fenced=fenced, digest=digest)
+        return self._source_of(node, group, OfferedMove(*response))
 
-    def _source_of(self, node: Node, group: GroupId, offered: OfferedMove, *, is_paged: bool) -> MoveSource:
+    def _source_of(self, node: Node, group: GroupId, offered: OfferedMove) -> MoveSource:
         is_local = self._is_me(node)
-        if is_paged and offered.data.startswith(PAGED_OFFER):
+        if offered.data.startswith(PAGED_OFFER):
             history = RemoteHistory.paged(offered.data, lambda _, request: self._list_periods(node, request))
             content = MoveContent(history.manifest.covered, history.manifest.databases).without_files()
             return MoveSource(node, is_local, group, content, (), history)

@@ -16,7 +16,6 @@ from iotdb_cluster.cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.cluster.transfer.remote_history import RemoteHistory
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.storage.timeseries.parquet.manifest import Manifest
-from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import LogIndex
 from iotdb_cluster.types.unknown_ranges import UnknownRange
 
@@ -50,9 +49,8 @@ def own_offer(member: DataGroupMember, unknown_of: UnknownRangesOf) -> Iterator[
         offer = RemoteHistory.of_manifest(
             snapshot.manifest, history.directory, lambda each: history.checksums_of(each.path, each.widened)
         )
-        has_checksums = supports(member.cluster_format, Feature.PERIOD_CHECKSUMS)
         unknown = tuple(sorted(unknown_of(snapshot.manifest)))
-        yield replace(offer, unknown=unknown, is_own=True, has_checksums=has_checksums)
+        yield replace(offer, unknown=unknown, is_own=True)
     finally:
         store.snapshots.release(snapshot)
 

@@ -15,7 +15,6 @@ from iotdb_cluster.cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.errors import Busy, DiskNearlyFull, FileDamaged, RequestError
 from iotdb_cluster.storage.timeseries.parquet.aside import keep_aside
 from iotdb_cluster.types.disputes import Comparison, Verdict, majority_confirms
-from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import NodeId
 from iotdb_cluster.types.spans import MarkedSpan, overlapping
 from iotdb_cluster.types.status.report import ComparisonReport, DifferenceReport
@@ -34,8 +33,8 @@ class _Reach(NamedTuple):
 class ComparisonRounds:
     """Compares one replica with the other voters of its group, and keeps its *verdict* up to date.
 
-    The verdict lists the time ranges in which the replica differs from each peer. From format 10 on, it also lists
-    those in which a majority is against the replica, and is saved on disk.
+    The verdict lists the time ranges in which the replica differs from each peer, and those in which a majority is
+    against the replica. It is saved on disk.
 
     A difference stays in the verdict until a comparison with the same peer finds that time range equal, that peer
     leaves the group, or the group no longer has the database.
@@ -123,20 +122,15 @@ class ComparisonRounds:
     def _judge(self, database: str, comparisons: dict[NodeId, Comparison], peers: Sequence[NodeId]) -> None:
         before = self._disputes.verdict_on(database)
         verdict = before.after(comparisons, peers)
-        if not supports(self._member.cluster_format, Feature.DISPUTE_VERDICTS):
-            self._disputes.record(database, Verdict(verdict.differences), is_durable=False)
-            return
         if new := _new_in(verdict.outvoted, before.outvoted):
             times = [(span.first, span.last) for span in new[:LOGGED_RANGES]]
             log.error("replica_outvoted", group=self._member.group, database=database, times=times)
-        # A verdict from before format 10 was not saved, and has kept no file.
-        saved = self._disputes.saved_verdict_on(database)
-        if endangered := _newly_endangered(verdict, saved, comparisons, len(peers)):
+        if endangered := _newly_endangered(verdict, before, comparisons, len(peers)):
             self._keep_aside(database, endangered)
         departed = Verdict({peer: each for peer, each in before.differences.items() if peer not in peers})
         if ended := _new_in(departed.times, verdict.times):
             self._member.store.history.undecided.add(database, ended, "the node of the other side left the group")
-        self._disputes.record(database, verdict, is_durable=True)
+        self._disputes.record(database, verdict)
 
     def _keep_aside(self, database: str, spans: Sequence[MarkedSpan]) -> None:
         """Link or copy the files of some time ranges into the directory `damaged`.

@@ -1,8 +1,8 @@
 """Tests whether all data files of a node are usable, in passes that take hours if it has years of history.
 
 The files have a fixed order. A pass reads each of them once: from a position to the end, and then from the beginning.
-From format 9 on, the node saves its position, so the pass after a restart begins with the files that have waited
-longest. Otherwise a node that restarts every night would never reach some of them.
+The node saves its position, so the pass after a restart begins with the files that have waited longest.
+Otherwise a node that restarts every night would never reach some of them.
 
 The position is only a hint. Whatever it is, a pass reads all files.
 """
@@ -32,7 +32,6 @@ from iotdb_cluster.system.background_time import Work
 from iotdb_cluster.types.damage import may_exist, read_stored
 from iotdb_cluster.types.disk import Disk
 from iotdb_cluster.types.disk_floors import SMALL_FILES_FLOOR_BYTES
-from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import GroupId
 
 log = structlog.get_logger()
@@ -166,12 +165,9 @@ def _load_position(context: Context) -> _Position | None:
 
 
 def _save_position(context: Context, position: _Position) -> None:
-    """Save how far the check of all data files has got, if the cluster's format allows that.
+    """Save how far the check of all data files has got.
 
     A nearly full disk keeps the old position, because a failed write would stop the node.
     """
-    if (
-        supports(context.runtime.journal.format, Feature.CHECK_POSITION)
-        and context.disk.free_bytes() >= SMALL_FILES_FLOOR_BYTES
-    ):
+    if context.disk.free_bytes() >= SMALL_FILES_FLOOR_BYTES:
         context.disk.write_durably(POSITION_FILE, json.dumps(position).encode())

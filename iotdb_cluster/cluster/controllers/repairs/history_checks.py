@@ -22,7 +22,6 @@ from iotdb_cluster.storage.timeseries.history.periods import deletions_of
 from iotdb_cluster.storage.timeseries.history.settling import SettledPeriods
 from iotdb_cluster.storage.timeseries.history.undecided import count_undecided
 from iotdb_cluster.system.background_time import Work
-from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import NodeId
 from iotdb_cluster.types.precision import LEAST_TIME
 from iotdb_cluster.types.status.report import ComparisonReport, DifferenceReport
@@ -65,9 +64,8 @@ class _Replica:
 class HistoryChecks:
     """Computes missing checksums in the background, and schedules the comparisons of each replica.
 
-    The repair thread calls `step`. No checksum is computed before format 9. A group's only replica computes them from
-    format 10 on, so that backups can recognize unchanged points after the files were rewritten in the order of series
-    (as tiles).
+    The repair thread calls `step`. A group's only replica computes checksums too, so that backups can recognize
+    unchanged points after the files were rewritten in the order of series (as tiles).
     """
 
     def __init__(self, context: Context, groups: DataGroups) -> None:
@@ -120,9 +118,8 @@ class HistoryChecks:
         compare_at_ms = self._context.clock.now_ms() + FIRST_COMPARISON_MS
         self._replicas = {
             member: self._replicas.get(member) or _Replica(compare_at_ms, ComparisonRounds(member))
-            for member in self._members()
+            for member in self._groups
             if member.raft.membership is not None
-            if self._compares(member) or supports(member.cluster_format, Feature.TILES)
         }
 
     def _compares(self, member: DataGroupMember) -> bool:
@@ -131,9 +128,6 @@ class HistoryChecks:
         A replica that has become the only voter gets one more round, which ends its disputes.
         """
         return bool(self._peers_of(member) or member.store.history.disputes.by_database())
-
-    def _members(self) -> list[DataGroupMember]:
-        return [member for member in self._groups if supports(member.cluster_format, Feature.PERIOD_CHECKSUMS)]
 
     def _begin_round(self) -> None:
         for member, replica in self._replicas.items():
@@ -148,13 +142,13 @@ class HistoryChecks:
         # Those that are left from the last round keep their places, so each gets its turn even if no round ends.
         databases = [(member, path) for member, replica in self._replicas.items() for path in sorted(replica.databases)]
         self._unread = deque(dict.fromkeys([*self._unread, *databases]))
-        for member in self._members():
+        for member in self._groups:
             _limit_cache(member)
         self.save()
 
     def save(self) -> None:
         """Write the new checksums and records of tested files to disk, also for a group's only replica."""
-        for member in self._members():
+        for member in self._groups:
             if not member.is_closed:
                 member.store.history.cache.save(member.room.copy_room_bytes())
 

@@ -65,7 +65,7 @@ class IncompleteReplicas:
             return
         committed = CommittedHistory(history_of_snapshot((), awaited), awaited.index)
         try:
-            snapshot = await self._context.peers.offer_store(leader, group, awaited.index, committed, is_paged=True)
+            snapshot = await self._context.peers.offer_store(leader, group, awaited.index, committed)
             await member.receive_snapshot(snapshot)
         except RequestError as error:
             log.info("replica_not_complete_yet", group=group, source=str(leader), reason=str(error))

@@ -29,7 +29,6 @@ from iotdb_cluster.cluster.transfer.remote_history import RemoteHistory
 from iotdb_cluster.storage.columns.widening import NONE_WIDENED
 from iotdb_cluster.storage.timeseries.ordering.rebuild import Rebuild
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
-from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.periods import Checksum
 from iotdb_cluster.types.spans import overlapping
 from iotdb_cluster.types.unknown_ranges import UnknownCause, UnknownRange
@@ -71,7 +70,7 @@ class RangeOfferMaker:
         tries_twins: bool,
     ) -> None:
         self._tries_twins = tries_twins
-        self._may_rebuild = may_rebuild and supports(member.cluster_format, Feature.UNKNOWN_RANGES)
+        self._may_rebuild = may_rebuild
         self._member = member
         self._context = member.context
         self._ask = ask

@@ -63,7 +63,6 @@ from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile, Manifest
 from iotdb_cluster.storage.timeseries.store import GroupStore
 from iotdb_cluster.topology.moves import GroupSlots
 from iotdb_cluster.types.disputes import Difference
-from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.history import CommittedHistory
 from iotdb_cluster.types.identity import GroupId, LogIndex, Node, NodeId
 from iotdb_cluster.types.membership import Membership
@@ -454,7 +453,7 @@ class RepairController:
     ) -> RangeOfferMaker:
         """Return the object that finds the time ranges which `source` can repair.
 
-        If the format allows, it first checks that `source` has not committed other entries than this replica.
+        It first checks that `source` has not committed other entries than this replica.
 
         Ranges that `source` itself marks as unreliable are taken only if their cause is the `accepted` one.
         """
@@ -552,9 +551,7 @@ class RepairController:
     ) -> RemoteHistory:
         context = self._context
         recovered = await context.runtime.run_in_turn(lambda: self._log(group))
-        own_format = context.runtime.journal.format
-        committed = committed_in(recovered) if supports(own_format, Feature.COMMITS_FOR_REPAIRS) else None
-        data = await context.peers.offer_store(source, group, at_least, committed, is_paged=True, timeout_ms=timeout_ms)
+        data = await context.peers.offer_store(source, group, at_least, committed_in(recovered), timeout_ms=timeout_ms)
         offer = RemoteHistory.of(data, context.peers.list_periods)
         if offer.manifest.covered.index < at_least:
             raise MalformedInput(
@@ -565,12 +562,9 @@ class RepairController:
     async def _check_source(self, source: Node, group: GroupId) -> None:
         """Raise a `RequestError` if the source does not respond, or has committed other entries than this replica.
 
-        Its files would then replace the effects of entries that this replica has committed. In a format without
-        `Feature.LOG_CHECKS`, nothing is checked.
+        Its files would then replace the effects of entries that this replica has committed.
         """
         context = self._context
-        if not supports(context.runtime.journal.format, Feature.LOG_CHECKS):
-            return
         answer: Pending[CommittedHistory | None] = Pending()
         context.peers.ask_history(source, group, answer.resolve)
         theirs = await answer

@@ -38,7 +38,7 @@ async def compare_whole_periods(
     received: list[RemoteHistory] = []
 
     async def ask(at_least: LogIndex, timeout_ms: int) -> RemoteHistory:
-        data = await peers.offer_store(peer, member.group, at_least, is_paged=True, timeout_ms=timeout_ms)
+        data = await peers.offer_store(peer, member.group, at_least, timeout_ms=timeout_ms)
         received.append(RemoteHistory.of(data, peers.list_periods))
         return received[-1]
 

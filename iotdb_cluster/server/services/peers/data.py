@@ -134,7 +134,7 @@ class DataService(RaftService):
         member = self._member_here(header)
         if committed is not None:
             self._node.context.runtime.post(member.group, CommitReported(convert.history_of(committed)))
-        return await member.offers.offer_store(at_least, self._read_deadline(), is_paged=bool(is_paged))
+        return await member.offers.offer_store(at_least, self._read_deadline())
 
     def list_periods(self, request: bytes, caller: Caller) -> bytes:
         return self._parts.offered_files.list_periods(request)

@@ -4,7 +4,7 @@ See docs/internals/storage.md, "Replicas that differ". A *verdict* holds what th
 database: the differences with each peer, and the ranges in which a majority contradicts this replica.
 
 Layout of the file: the CRC-32 of the rest as u32, little-endian, then JSON with `[first, last]` pairs by database.
-From format 10 on, its key `verdicts` may have the `Verdict` of each database.
+Its key `verdicts` may have the `Verdict` of each database.
 The file is removed when the last dispute ends.
 """
 
@@ -57,7 +57,6 @@ class Disputes:
 
         Each of these databases has disputed ranges.
         """
-        self._saved_verdicts: Mapping[str, Verdict] = {}
         self._is_closed = False
         self.comparison_requests = 0
         self._last_choice_request = 0
@@ -71,9 +70,6 @@ class Disputes:
 
     def verdict_on(self, database: str) -> Verdict:
         return self.verdicts.get(database, Verdict())
-
-    def saved_verdict_on(self, database: str) -> Verdict:
-        return self._saved_verdicts.get(database, Verdict())
 
     @property
     def is_outvoted(self) -> bool:
@@ -105,20 +101,17 @@ class Disputes:
         """Mark time ranges as disputed, durably. If there are many, neighbours are joined, so they may cover more."""
         with self._lock:
             after = {**self._spans, database: joined([*self._spans.get(database, ()), *spans])}
-            self._save(after, self._saved_verdicts)
+            self._save(after, self.verdicts)
 
-    def record(self, database: str, verdict: Verdict, *, is_durable: bool) -> None:
-        """Replace the result of the comparisons for a database. Its disputed time ranges must have been added before.
-
-        Without `is_durable`, which needs format 10, the verdict stays in memory.
+    def record(self, database: str, verdict: Verdict) -> None:
+        """Replace the result of the comparisons for a database, durably. Its disputed time ranges must have been added
+        before.
         """
         with self._lock:
             verdicts = (
                 _without(self.verdicts, database) if verdict == Verdict() else {**self.verdicts, database: verdict}
             )
-            if is_durable:
-                self._save(self._spans, verdicts)
-            self.verdicts = verdicts
+            self._save(self._spans, verdicts)
 
     def end(self, database: str, seen: Spans) -> None:
         """Forget a database's disputed ranges and its verdict, unless `add` was called for it in the meantime.
@@ -127,8 +120,7 @@ class Disputes:
         """
         with self._lock:
             if self._spans.get(database) is seen:
-                self._save(_without(self._spans, database), _without(self._saved_verdicts, database))
-                self.verdicts = _without(self.verdicts, database)
+                self._save(_without(self._spans, database), _without(self.verdicts, database))
 
     def close(self) -> None:
         """Stop writing the file. A later write would create the directory of a dropped replica again."""
@@ -136,21 +128,20 @@ class Disputes:
             self._is_closed = True
 
     def _save(self, spans: Mapping[str, Spans], verdicts: Mapping[str, Verdict]) -> None:
-        if (spans, verdicts) != (self._spans, self._saved_verdicts) and not self._is_closed:
+        if (spans, verdicts) != (self._spans, self.verdicts) and not self._is_closed:
             if spans:
                 self._disk.write_durably(self._path, _encoded(spans, verdicts))
             else:
                 self._disk.remove(self._path)
         self._spans = spans
-        self._saved_verdicts = verdicts
+        self.verdicts = verdicts
 
     def _load(self) -> None:
         try:
-            self._spans, self._saved_verdicts = _decoded(read_stored(self._disk, self._path))
+            self._spans, self.verdicts = _decoded(read_stored(self._disk, self._path))
         except (Corruption, MalformedInput) as damage:
             # The next comparison of either replica notes these times again.
             log.warning("disputes_damaged", path=self._path, reason=str(damage))
-        self.verdicts = self._saved_verdicts
         self.request_comparison()
 
 

@@ -26,7 +26,6 @@ from iotdb_cluster.storage.timeseries.parquet.partitions import Partition, Parti
 from iotdb_cluster.storage.timeseries.read.database import Database
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.types.buckets import BucketSplit
-from iotdb_cluster.types.formats import Feature, supports
 
 _DOUBLINGS_MAX = 10
 """The most times that the wait of a rewrite is doubled when full memory keeps stopping it."""
@@ -170,7 +169,7 @@ class Chooser:
                 choices = chain(work.merges(), work.rewrites(most_bytes), work.folds(self._folds, most_bytes))
                 found = _survey_for(work) or next(choices, None)
                 if found is None:
-                    state = self._state_without_work(work, settings, most_bytes)
+                    state = self._state_without_work(work, most_bytes)
                     finished.setdefault(work.database, {})[partition] = state
                     self._round[work.database] = partition.first
             except _IndexMissing:
@@ -188,14 +187,14 @@ class Chooser:
             self._folds.end_sweep()
         return found
 
-    def _state_without_work(self, work: PartitionWork, settings: StoreSettings, most_bytes: float) -> PartitionState:
+    def _state_without_work(self, work: PartitionWork, most_bytes: float) -> PartitionState:
         """Return the new state of a partition in which no job was found.
 
         The partition stays deferred if a temporary cause, such as a lack of disk space, may have hidden a job.
         """
         had_room = most_bytes >= sum([file.size for file in work.files])
         was_limited = not (had_room and work.is_whole and self._merge_cells == self._most_cells)
-        if was_limited or work.is_filling or not supports(settings.format, Feature.STORED_PARTITIONS):
+        if was_limited or work.is_filling:
             return PartitionState.DEFERRED
         sweep = FoldPolicy()
         sweep.begin_sweep(inf)

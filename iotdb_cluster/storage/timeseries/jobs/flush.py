@@ -47,7 +47,6 @@ from iotdb_cluster.storage.timeseries.schema.file import (
     load_schema,
     write_schema,
 )
-from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.spans import Span
 
 _COUNTED_FILES_MAX = 1_024
@@ -136,8 +135,6 @@ class FlushJob(Job):
 
     def _epochs(self) -> dict[str, tuple[Epoch, ...]]:
         base = self._task.base
-        if not supports(base.format, Feature.UNKNOWN_RANGES):
-            return {}
         changed = {database.path: list(database.deleted_spans) for database in self._task.databases}
         for file, _ in self._written:
             changed[file.database].append((file.min_time, file.max_time))

@@ -39,6 +39,7 @@ from iotdb_cluster.storage.timeseries.parquet.writer import FilePlan, row_groups
 from iotdb_cluster.storage.timeseries.schema.file import runs_of, whole_schema, write_schema
 from iotdb_cluster.storage.timeseries.schema.tree import SeriesRun, measurement_of
 from iotdb_cluster.types.format_1 import old_nodes, old_pattern, respelled
+from iotdb_cluster.types.formats import MINIMUM_FORMAT
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.paths import WILDCARD, series_path, split_series, stored_node
 from iotdb_cluster.types.schema import DataType
@@ -78,6 +79,7 @@ def migrate(place: StoreDirectory, old: Manifest) -> Manifest:
         next_file=next(numbers),
         schema=schema,
         version=MANIFEST_VERSION,
+        format=MINIMUM_FORMAT,
     )
     save_manifest(disk, directory, new)
     remove_leftovers(disk, directory, new)

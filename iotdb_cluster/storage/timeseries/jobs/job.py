@@ -49,7 +49,6 @@ class StoreDirectory:
             precision=self.settings.precision,
             # Files with equal rows must differ by their version, because moves and backups name them by their digest.
             origin={"group": group, "covered_term": covered.term, "covered_index": covered.index, "version": version},
-            format=self.settings.format,
             thresholds=self.settings,
         )
 

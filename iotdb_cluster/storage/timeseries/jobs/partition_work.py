@@ -25,7 +25,6 @@ from iotdb_cluster.storage.timeseries.parquet.file_set import FileSet
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.storage.timeseries.parquet.partitions import ORDERING_DAYS_MAX, Partition, load_of
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
-from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.helpers.connected_sets import connected_sets
 from iotdb_cluster.types.precision import LEAST_TIME
 from iotdb_cluster.types.spans import Span
@@ -164,7 +163,7 @@ class PartitionWork:
         first, last = span_of(files)
         is_short = last - first < ORDERING_DAYS_MAX * self._settings.precision.per_day
         is_due = self._times.expired < first and last < self._times.ordered_before
-        return is_short and is_due and supports(self._settings.format, Feature.TILES)
+        return is_short and is_due
 
     @cached_property
     def _families(self) -> list[list[_Flush]]:
@@ -222,7 +221,7 @@ class PartitionWork:
         """Yield the less urgent compactions, which write much for a small change.
 
         The change may be to take in late points, to drop deleted ones, to cut a file at a new partition border, or to
-        convert a file of an earlier format.
+        give statistics to a file from before format 4.
         """
         for flushes in self._families:
             yield from self._folds_of(flushes, policy, most_bytes)
@@ -239,7 +238,7 @@ class PartitionWork:
         if is_due and fits and not any(flush.borders for flush in flushes):
             yield replace(self._choice(flushes), is_fold=True)
         for flush in (flush for flush in flushes if flush.left_bytes <= most_bytes):
-            if flush.borders > (0 if is_due else self._tolerated_borders(flush)) or self._has_earlier_format(flush):
+            if flush.borders > (0 if is_due else self._tolerated_borders(flush)) or _lacks_statistics(flush):
                 yield self._choice([flush])
             elif any(policy.wants_rewrite(file) or self._is_due_for_room(file, policy) for file in flush.files):
                 yield replace(self._choice([flush]), is_fold=True)
@@ -259,10 +258,6 @@ class PartitionWork:
         """
         is_earlier = any(file.series is None for file in flush.files)
         return 1 if is_earlier or len(self._families) > 1 else 0
-
-    def _has_earlier_format(self, flush: _Flush) -> bool:
-        lacks_statistics = any(file.facts is not None and not file.facts.has_statistics for file in flush.files)
-        return lacks_statistics and supports(self._settings.format, Feature.FILE_STATISTICS)
 
     def _choice(self, flushes: Sequence[_Flush]) -> Choice:
         files = tuple([each for flush in flushes for each in flush.files][::-1])
@@ -358,6 +353,10 @@ def _similar(flushes: Sequence[_Flush], start: int, settings: StoreSettings) -> 
 
 def _is_large(flush: _Flush, settings: StoreSettings) -> bool:
     return flush.size >= settings.large_flush_bytes or 2 * flush.cells >= settings.compacted_max_cells
+
+
+def _lacks_statistics(flush: _Flush) -> bool:
+    return any(file.facts is not None and not file.facts.has_statistics for file in flush.files)
 
 
 def _are_in_order(run: Sequence[_Flush], settings: StoreSettings, index_of: IndexOf) -> bool:

@@ -75,10 +75,6 @@ class StoreSnapshot:
         """The files of one database, oldest first."""
         return tuple(file for file in self.files if file.file.database == database)
 
-    def encode(self) -> bytes:
-        """Encode the snapshot without its files, for `decode_snapshot` on another member."""
-        return self.manifest.encode()
-
 
 def decode_snapshot(data: bytes) -> Manifest:
     """Decode the result of `StoreSnapshot.encode`. Raise `MalformedInput` if it is damaged."""

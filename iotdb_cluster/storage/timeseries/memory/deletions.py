@@ -43,7 +43,7 @@ class Deletion:
     exceptions: frozenset[str] = frozenset()
     """The devices, and the patterns with `**`, that the deletion spares because they have a longer TTL.
 
-    Only a deletion whose path ends in `DEVICES_BELOW` has exceptions. They need `Feature.DELETION_EXCEPTIONS`.
+    Only a deletion whose path ends in `DEVICES_BELOW` has exceptions.
     """
 
     @property

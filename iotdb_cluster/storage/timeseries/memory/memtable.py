@@ -272,7 +272,6 @@ class MemoryTable:
         self.rows: list[Row] = []
         self.clean = 0
         """The number of the last deletion before `rows`."""
-        self.empty_cells = 0
         self._row_devices: set[str] = set()
         self._row_bytes = 0
         self._new_blocks = 0
@@ -328,7 +327,6 @@ class MemoryTable:
         blocks, older.blocks = older.blocks, []
         self.blocks = [*blocks, *self.blocks]
         self._new_blocks = len(self.blocks)
-        self.empty_cells += older.empty_cells
         return sum([block.size_bytes for block in blocks])
 
     def _append(self, rows: DeviceRows, clean: int) -> int:
@@ -337,7 +335,6 @@ class MemoryTable:
             block.rows = copied(rows, 0, len(rows))
         self.blocks.append(block)
         self._new_blocks += 1
-        self.empty_cells += len(rows) * len(rows.columns) - block.points
         return block.size_bytes
 
     def view(

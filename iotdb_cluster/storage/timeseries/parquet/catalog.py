@@ -7,7 +7,7 @@ page of each database, and names a separate file for each earlier page, with its
 The file of a page never changes. A job writes the pages that it has changed under new names, and then replaces the
 root. So a crash leaves either the whole old catalog or the whole new one.
 
-Before `Feature.STORED_PARTITIONS`, the root is a plain `Manifest` with all files.
+A root from before format 9 is a plain `Manifest` with all files. The first job replaces it by a catalog.
 """
 
 import base64
@@ -39,7 +39,6 @@ from iotdb_cluster.storage.timeseries.parquet.manifest import (
     file_json,
     framed,
     manifest_from_json,
-    save_manifest,
     unframed,
     whole_number,
 )
@@ -47,7 +46,7 @@ from iotdb_cluster.storage.timeseries.parquet.partitions import Partition, Parti
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.types.damage import may_exist, read_stored
 from iotdb_cluster.types.disk import Disk
-from iotdb_cluster.types.formats import Feature, release_too_old, supports
+from iotdb_cluster.types.formats import MINIMUM_FORMAT, release_too_old
 from iotdb_cluster.types.precision import LEAST_TIME
 
 PAGE_PREFIX = "files-"
@@ -132,11 +131,7 @@ def save_catalog(disk: Disk, directory: str, catalog: Catalog) -> Catalog:
     The changed pages of the file lists are written first, under new names, and the root last. So a crash leaves the old
     catalog whole.
     """
-    root = replace(catalog.root, deletions=catalog.needed_deletions())
-    if not supports(root.format, Feature.STORED_PARTITIONS):
-        saved = Catalog(root, catalog.file_sets)
-        save_manifest(disk, directory, saved.plain())
-        return saved
+    root = replace(catalog.root, deletions=catalog.needed_deletions(), format=max(catalog.root.format, MINIMUM_FORMAT))
     next_file = root.next_file
     page_files: dict[CatalogPage, PageFile] = {}
     for path in sorted(catalog.file_sets):

@@ -43,8 +43,7 @@ def parquet_writer(
     `signature` has the measurement and type of each column. Strings, and the numbers of the measurements in
     `repeating`, get a dictionary. Of the other columns, the floats of the measurements in `by_bytes` get
     BYTE_STREAM_SPLIT, and integers are stored as differences. If the file stores its timestamps as ticks (multiples of
-    a unit), zstd compresses all but the strings. In other files, it compresses only the integers that stand for
-    decimals.
+    a unit), zstd compresses all but the strings. Other files are small, and get LZ4.
     """
     has_ticks = pa.types.is_struct(schema.field("time").type)
     number_codec = _SMALL_CODEC if has_ticks else _FAST_CODEC
@@ -59,7 +58,7 @@ def parquet_writer(
             encodings[numbers], codecs[numbers] = _DELTAS, number_codec
         elif pa.types.is_struct(column.type):
             numbers, name = (f"{name}.{each}" for each in SCALED_FIELDS)
-            encodings[numbers], codecs[numbers] = _DELTAS, _SMALL_CODEC
+            encodings[numbers], codecs[numbers] = _DELTAS, number_codec
         codecs[name] = _FAST_CODEC if data_type is DataType.TEXT else number_codec
         if data_type is DataType.TEXT or measurement in repeating:
             dictionaries.append(name)
@@ -70,7 +69,7 @@ def parquet_writer(
     return pq.ParquetWriter(
         sink,
         schema,
-        compression=codecs if _SMALL_CODEC in codecs.values() else _FAST_CODEC,
+        compression=codecs if has_ticks else _FAST_CODEC,
         use_dictionary=dictionaries,
         column_encoding=encodings,
         write_statistics=True,

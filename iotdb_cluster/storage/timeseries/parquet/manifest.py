@@ -29,7 +29,7 @@ from iotdb_cluster.storage.timeseries.schema.tree import Series, SeriesRun, sche
 from iotdb_cluster.types.backlog import Backlog
 from iotdb_cluster.types.disk import Disk
 from iotdb_cluster.types.format_1 import old_split, respelled
-from iotdb_cluster.types.formats import FORMAT_2, NEWEST_FORMAT, Feature, supports
+from iotdb_cluster.types.formats import FORMAT_2, NEWEST_FORMAT
 from iotdb_cluster.types.generations import OLD_GENERATION, Generation
 from iotdb_cluster.types.identity import BEFORE_FIRST, EntryId
 from iotdb_cluster.types.lost_files import FileLoss
@@ -169,9 +169,12 @@ class Manifest:
     schema: SchemaMark | None = None
     version: int = MANIFEST_VERSION
     format: int = FORMAT_2
-    """A version of the storage format that the cluster had reached when this was written. Stored from format 4 on."""
+    """A format that the cluster had reached when this was written.
+
+    The default is not stored. It stands for a manifest from before format 4, or for a mere list of files, as in a move.
+    """
     recent_deletions: tuple[Deletion, ...] = ()
-    """The latest deletions, even if no file needs them any more. They hide nothing, and are stored from format 9 on.
+    """The latest deletions, even if no file needs them any more. They hide nothing.
 
     A replica that has missed a deletion can apply it to its own files, instead of fetching all files that the deletion
     has changed.
@@ -185,8 +188,7 @@ class Manifest:
     """The committed log entry that a partly copied store still has to reach. None for a complete store.
 
     The time ranges of such a store are in the states of different entries, from `covered` up to this one, whose schema
-    it has. Nobody may read the store, and nothing may be applied to it, until a copy replaces its content. This needs
-    `Feature.COPIES_IN_STEPS`.
+    it has. Nobody may read the store, and nothing may be applied to it, until a copy replaces its content.
     """
 
     @property
@@ -220,16 +222,16 @@ class Manifest:
             "deletions": [deletion_json(deletion) for deletion in self.deletions],
             "ended_moves": list(self.ended_moves),
         }
-        if self.recent_deletions and supports(self.format, Feature.PERIOD_CHECKSUMS):
+        if self.recent_deletions:
             fixed["recent_deletions"] = [deletion_json(deletion) for deletion in self.recent_deletions]
-        if self.epochs and supports(self.format, Feature.UNKNOWN_RANGES):
+        if self.epochs:
             fixed["epochs"] = dict(sorted(self.epochs.items()))
         if self.awaited is not None:
             fixed["awaited"] = [self.awaited.term, self.awaited.index]
         if self.schema is not None:
             mark = self.schema
             fixed["schema"] = [mark.name, mark.size, mark.crc32, mark.compact_bytes]
-        if supports(self.format, Feature.MANIFEST_FORMAT):
+        if self.format != FORMAT_2:
             fixed["format"] = self.format
         yield json.dumps(fixed)[:-1] + ', "storage_groups": ['
         for number, database in enumerate(self.databases):

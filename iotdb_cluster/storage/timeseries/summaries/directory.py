@@ -1,7 +1,7 @@
 """Keeps the summaries of a store in `summaries/DATABASE/`. Each has the statistics of many data files, by series."""
 
 from collections.abc import Callable
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from functools import partial
 from threading import Lock, RLock
 
@@ -92,8 +92,6 @@ class SummaryDirectory:
             if summary is None:
                 own.unusable.append(path)
                 return
-            # Version 1 cannot record that its minima are right. Without this, each query would discard it again.
-            summary.index = replace(summary.index, has_sure_minima=True)
             replaced = [each for each in own.usable if overlaps(each.index, summary.index)]
             kept = [each for each in own.usable if each not in replaced]
             own.usable = tuple(sorted([*kept, summary], key=lambda each: each.index.first))

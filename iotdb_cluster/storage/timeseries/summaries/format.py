@@ -24,7 +24,6 @@ from iotdb_cluster.storage.timeseries.parquet.hours import HOUR_PARTIALS
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.storage.timeseries.parquet.packed_arrays import PackedArrays, pack
 from iotdb_cluster.storage.timeseries.summaries.stored_series import StoredSeries
-from iotdb_cluster.types.formats import NEWEST_FORMAT, Feature, supports
 
 SUMMARY_FORMAT = b"iotdb-cluster summary 2\n"
 SUMMARY_FORMAT_1 = b"iotdb-cluster summary 1\n"
@@ -159,8 +158,7 @@ def digest_of(data: bytes) -> bytes:
     return blake2b(data, digest_size=16).digest()
 
 
-def encode_summary(content: SummaryContent, cluster_format: int = NEWEST_FORMAT) -> bytes:
-    """Encode a summary in a version that every release of the cluster's format can read."""
+def encode_summary(content: SummaryContent) -> bytes:
     series = content.series.encode()
     totals = list(_packed_blocks(content.totals))
     hours = [] if content.hours is None else list(_packed_blocks(content.hours))
@@ -179,8 +177,7 @@ def encode_summary(content: SummaryContent, cluster_format: int = NEWEST_FORMAT)
     sources = [_SOURCE.pack(*each) for each in content.sources]
     sizes = [len(series), *(field for first, count, data in blocks for field in (first, count, len(data)))]
     index = b"".join([facts, *sources, np.array(sizes, _NUMBER).tobytes()])
-    version = SUMMARY_FORMAT if supports(cluster_format, Feature.SURE_MINIMA) else SUMMARY_FORMAT_1
-    head = _HEAD.pack(version, len(index), crc32(index))
+    head = _HEAD.pack(SUMMARY_FORMAT, len(index), crc32(index))
     return b"".join([head, index, series, *(data for _, _, data in blocks)])
 
 

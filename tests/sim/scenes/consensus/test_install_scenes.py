@@ -3,25 +3,29 @@
 import pytest
 
 from iotdb_cluster.cluster.controllers.moves import planner
+from iotdb_cluster.cluster.controllers.moves.copies import CopyController
+from iotdb_cluster.cluster.controllers.moves.move_files import Fetch, Pace
+from iotdb_cluster.protocol.payloads.moves import GroupStep, MoveStep
 from iotdb_cluster.storage.timeseries.parquet.catalog import load_manifest
-from iotdb_cluster.types.formats import FORMAT_4, NEWEST_FORMAT
 from tests.sim.cluster.install_scene import MOVE_TIMEOUT_S, InstallScene
 from tests.sim.cluster.moving_scene import MINUTE_MS
 
 pytestmark = pytest.mark.slow
 
 
+async def copy_rest_and_name_the_files(self, member, record):
+    """Make an install as the releases before format 9 did. Their logs may still hold one after the upgrade."""
+    move, progress = record.move, self.progress[record.move.number]
+    source = await self._sources.for_rest(record, progress)
+    content = await self._fetch(Fetch(member, move.number, source, progress, Pace.AT_ONCE), move.slots)
+    install = GroupStep(MoveStep.INSTALL, move.number, move.slots, content.covered.index, content.encode())
+    progress.note_all(source.node, install)
+
+
 @pytest.mark.long
-@pytest.mark.parametrize(
-    ("replicas", "cluster_format"),
-    [
-        (3, NEWEST_FORMAT),
-        pytest.param(2, NEWEST_FORMAT, marks=pytest.mark.long),
-        pytest.param(3, FORMAT_4, marks=pytest.mark.long),
-    ],
-)
+@pytest.mark.parametrize(("replicas", "names_files"), [(3, False), (2, False), (3, True)])
 def test_a_leader_that_restarts_with_an_uncommitted_install_serves_its_files(
-    replicas: int, cluster_format: int, monkeypatch: pytest.MonkeyPatch
+    replicas: int, names_files: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """It may have pulled other files since, or deleted them.
 
@@ -30,12 +34,11 @@ def test_a_leader_that_restarts_with_an_uncommitted_install_serves_its_files(
     # The restart may outlast the usual limit of a fence. A second move would then hide what becomes of this install.
     monkeypatch.setattr(planner, "LEAST_FENCE_MS", 1_000 * MOVE_TIMEOUT_S)
     scene = InstallScene(replica_num=replicas)
-    for node in scene.nodes:
-        node.old_starts, node.old_format = 2, cluster_format
+    if names_files:
+        monkeypatch.setattr(CopyController, "_copy_rest", copy_rest_and_name_the_files)
     scene.start_move()
     scene.restart_with_uncommitted_install()
     scene.await_commit()
-    assert cluster_format == scene.first.node.cluster.state.format
     assert 2 == len(set(scene.bucket_owners()))
     for dead in scene.followers[:-1]:
         scene.remove(dead)

@@ -14,7 +14,6 @@ from iotdb_cluster.cluster.datagroup.snapshots import SnapshotReceiver
 from iotdb_cluster.cluster.transfer import copy_limit
 from iotdb_cluster.cluster.transfer.offers import OfferedFiles
 from iotdb_cluster.errors import Busy, DiskNearlyFull
-from iotdb_cluster.types.formats import FORMAT_9
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.spans import MarkedSpan
 from tests.sim.scenes.consensus.test_archive_scenes import DEVICE, IN_MEMORY, AbsenceScene, small_logs  # noqa: F401
@@ -144,13 +143,6 @@ def test_the_log_serves_if_the_copy_does_not_work(scene, monkeypatch, errors, wa
 
 def test_the_log_serves_if_the_comparison_takes_too_long(scene, monkeypatch):
     monkeypatch.setattr(copy_limit, "LEAST_COMPARISON_MS", -1_000)
-    scene.begin().miss_new_rows()
-    assert {"entries"} == scene.ways_back()
-
-
-def test_in_format_9_the_log_serves_because_no_follower_would_decline(scene):
-    scene.nodes[0].old_starts = 9
-    scene.nodes[0].old_format = FORMAT_9
     scene.begin().miss_new_rows()
     assert {"entries"} == scene.ways_back()
 

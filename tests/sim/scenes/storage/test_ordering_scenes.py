@@ -5,7 +5,6 @@ from unittest.mock import patch
 import pytest
 
 from iotdb_cluster.cluster.controllers.repairs import history_checks
-from iotdb_cluster.errors import RequestError
 from iotdb_cluster.server.node import ordering_keeper
 from iotdb_cluster.system.background_time import Work
 from iotdb_cluster.types.disk_floors import DiskFloors
@@ -155,11 +154,6 @@ def test_ordering_waits_only_for_an_offer_whose_files_are_read(is_read):
 
 def test_history_of_an_earlier_release_waits_for_the_statement_which_outlasts_a_restart():
     @step_of
-    def ask_too_early(cluster):
-        with pytest.raises(RequestError, match="finish the upgrade"):
-            cluster.execute("ORDER HISTORY")
-
-    @step_of
     def ask(cluster):
         assert [set()] == hours_of_tiles(cluster)
         cluster.execute("ORDER HISTORY")
@@ -170,7 +164,7 @@ def test_history_of_an_earlier_release_waits_for_the_statement_which_outlasts_a_
         cluster.heal()
         assert [{6}] == hours_of_tiles(cluster)
 
-    check(Setup(is_upgraded=True, limits=LIMITS), *HISTORY, ask_too_early, Restart(), ask, Points("root.a"))
+    check(Setup(is_upgraded=True, limits=LIMITS), *HISTORY, Restart(), ask, Points("root.a"))
 
 
 @pytest.mark.long

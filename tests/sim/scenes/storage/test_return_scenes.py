@@ -11,7 +11,6 @@ from iotdb_cluster.storage.logstore.disk import RealDisk
 from iotdb_cluster.storage.logstore.earlier_node import set_node_aside
 from iotdb_cluster.storage.logstore.identity import Identity
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
-from iotdb_cluster.types.formats import FORMAT_9
 from iotdb_cluster.types.status.needed_members import group_that_needs
 from tests.sim.cluster.history_scene import DATABASE, DAY_MS, DEVICES
 from tests.sim.cluster.moving_scene import new_session
@@ -45,16 +44,6 @@ def test_deleted_files_go_first_and_the_replica_serves_nothing_until_it_is_compl
 
     scene.absent.disk.capacity_bytes = capacity_bytes
     scene.compare_all_replicas()
-
-
-@pytest.mark.long
-def test_before_format_10_the_node_waits_with_all_its_files():
-    scene = ReturnScene()
-    scene.nodes[0].old_starts, scene.nodes[0].old_format = 100, FORMAT_9
-    scene.begin().miss_an_expiry()
-    scene.come_back()
-    scene.until_it_waits_for_room()
-    assert scene.store.awaited is None
 
 
 @pytest.mark.long

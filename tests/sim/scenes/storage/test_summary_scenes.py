@@ -9,7 +9,6 @@ from iotdb_cluster.server.query.aggregate.scan_aggregator import ScanAggregator
 from iotdb_cluster.server.query.scan.finished_windows import FinishedWindows
 from iotdb_cluster.server.query.scan.summaries.reader import VisibleSummary
 from iotdb_cluster.storage.timeseries.parquet.reader import FileAccess
-from iotdb_cluster.types.formats import FORMAT_8
 from tests.sim.cluster.spread_scene import SpreadScene
 
 pytestmark = pytest.mark.slow
@@ -172,18 +171,15 @@ def test_explain_names_the_sources_that_a_query_then_reads():
 
 
 @pytest.mark.long
-def test_an_old_history_gets_summaries_only_after_the_upgrade():
+def test_a_history_without_summaries_gets_them_in_the_background():
     scene = SpreadScene()
-    for node in scene.nodes:
-        node.old_starts, node.old_format = 1, FORMAT_8
-    scene.begin()
-    fill(scene)
-    scene.run_ms(2 * IDLE_MS)
-    assert [[], [], []] == [summaries_of(node) for node in scene.nodes]
     with patch.object(summary_keeper, "write_next_summary", return_value=False):
+        scene.begin()
+        fill(scene)
         scene.restart_all()
         scene.settle()
         scene.run_ms(2 * IDLE_MS)
+    assert [[], [], []] == [summaries_of(node) for node in scene.nodes]
     before = [node.node.report().unprepared_files for node in scene.nodes]
     scene.run_ms(3 * IDLE_MS)
     check_answers(scene, list(TIMES))

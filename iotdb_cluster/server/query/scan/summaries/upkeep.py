@@ -76,7 +76,7 @@ def _write_next(
         # The store has noted the damage for its repair, and the next plan leaves that file out.
         with attempt(files.between(*span)), suppress(FileDamaged):
             content = build_summary(database, files, access, span, check)
-            data = encode_summary(content, store.files.place.settings.format)
+            data = encode_summary(content)
             if not has_room_for(len(data)):
                 summaries.refused_bytes = len(data)
                 return False
