@@ -1,7 +1,7 @@
 """Writes the figures in `bench/results/` into the marked tables of `docs/performance.md`.
 
 The page chooses what it shows: a table keeps its rows and columns, and gets new figures. An empty one gets all of them.
-No table gets a column for an earlier release.
+No table gets a column for an earlier release. A table names its release, date and cores only if the text does not.
 """
 
 import json
@@ -48,12 +48,14 @@ def _with_other_rows(partial: Result, recorded: Result) -> Result:
 
 def as_page() -> str:
     """The text of the page with the recorded figures."""
+    text = PAGE.read_text(encoding="utf-8")
+    prose = MARKED.sub("", text)
 
     def filled(match: re.Match[str]) -> str:
         result = json.loads((RESULTS / f"{match['workload']}.json").read_text(encoding="utf-8"))
-        return match["mark"] + as_table(_shown_in(match["table"], result))
+        return match["mark"] + as_table(_shown_in(match["table"], result), prose)
 
-    return MARKED.sub(filled, PAGE.read_text(encoding="utf-8"))
+    return MARKED.sub(filled, text)
 
 
 def _shown_in(table: str, result: Result) -> Result:
@@ -78,14 +80,17 @@ def _shown_in(table: str, result: Result) -> Result:
     return result | {"figures": shown}
 
 
-def as_table(result: Result) -> str:
-    """A Markdown table with a row for each case and a column for each system."""
+def as_table(result: Result, prose: str = "") -> str:
+    """A Markdown table with a row for each case and a column for each system. `prose` is the text around it."""
     about = result["about"]
     figures = result["figures"]
     systems = _systems_of(result)
     caption = f"{about['version']}, {about['measured_at'][:10]}, {about['cores']} cores"
-    if result.get("runs", 1) > 1:
-        caption += f", {result['runs']} runs"
+    runs = result.get("runs", 1)
+    if caption in prose:
+        caption = f"{runs} runs" if runs > 1 else "1 run"
+    elif runs > 1:
+        caption += f", {runs} runs"
     if result["scale"] != 1:
         caption += f", `--scale {result['scale']}`"
     lines = [f"| {' | '.join([caption, *systems])} |", "|---" + "|--:" * len(systems) + "|"]

@@ -54,6 +54,13 @@ def test_the_page_keeps_its_choice_of_rows_and_columns(small_page):
     assert f"<!-- bench some -->\n{table}\n<!-- end -->\n" == small_page.read_text()
 
 
+@pytest.mark.parametrize(("version", "caption"), [("9.0", "1 run"), ("8.0", "9.0, 2030-01-02, 2 cores")])
+def test_a_table_names_its_release_unless_the_text_does(small_page, version, caption):
+    small_page.write_text(f"Measured with {version}, 2030-01-02, 2 cores.\n{small_page.read_text()}")
+    page.record("some", {"about": ABOUT, "scale": 1, "figures": {"shown": {"ours": 3}}}, is_partial=False)
+    assert f"| {caption} | ours |" in small_page.read_text()
+
+
 @pytest.mark.parametrize(("figures", "missing"), [({"shown": {"theirs": 4}}, "ours"), ({"new": {"ours": 3}}, "shown")])
 def test_a_run_without_a_row_or_column_of_the_page_is_not_recorded(small_page, figures, missing):
     before = small_page.read_text()
