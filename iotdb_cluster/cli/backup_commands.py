@@ -12,7 +12,7 @@ import typer
 
 from iotdb_cluster.cli.file_commands import time_named
 from iotdb_cluster.cli.options import NodeOption, PasswordOption, UserOption, complain, say, zone_named
-from iotdb_cluster.errors import ClusterError, CommandRefused, Corruption, RemoteError
+from iotdb_cluster.errors import ClusterError, CommandRefused, Corruption
 from iotdb_cluster.system.option_defaults import DECODED_MAX_MB, DECODED_USUAL_MB
 from iotdb_cluster.types.dates.time_zones import zone_of
 from iotdb_cluster.types.helpers.sizes import size_text
@@ -431,18 +431,11 @@ def administrator_calls(node: Sequence[str] | None, user: str, password: str) ->
     from iotdb_cluster.cli.target import client_nodes, logged_in
     from iotdb_cluster.client.connections.cluster_secrets import tls_for
     from iotdb_cluster.client.connections.logins import Account
-    from iotdb_cluster.protocol.wire.codec import ApplicationError
     from iotdb_cluster.types.devices import STRONG_READS
 
     logged_in(node, user, password, needs_quorum=True).close()
-    try:
-        nodes = client_nodes(node)
-        # On a replica that lags, a merge would miss existing points, and overwrite them.
-        account = Account(user, password, "UTC", tls=tls_for(nodes[0]), configuration={STRONG_READS: "true"})
-        calls = ClusterCalls(nodes, account)
-    except RemoteError as error:
-        if error.type == ApplicationError.UNKNOWN_METHOD:
-            raise CommandRefused("this node runs a release without backups: upgrade it, or use --from-dir") from error
-        raise
-    with closing(calls):
+    nodes = client_nodes(node)
+    # On a replica that lags, a merge would miss existing points, and overwrite them.
+    account = Account(user, password, "UTC", tls=tls_for(nodes[0]), configuration={STRONG_READS: "true"})
+    with closing(ClusterCalls(nodes, account)) as calls:
         yield calls

@@ -147,6 +147,6 @@ def reset_password(meta: MetaOption = None) -> None:
             user = client.reset_password(password)
         except RemoteError as error:
             if error.type == ApplicationError.UNKNOWN_METHOD:
-                raise CommandRefused("this node runs a release before 0.4.0: upgrade it, or pass --meta") from error
+                raise CommandRefused("this is not the meta port of a current node: pass --meta") from error
             raise
     say(f"the password of {user} is now {password}")

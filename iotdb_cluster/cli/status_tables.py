@@ -152,7 +152,7 @@ def _nodes(status: ClusterStatus) -> Table:
     table.add_column("release", no_wrap=True, min_width=len("release"))
     for name in ("table", "slots", "share"):
         table.add_column(name, justify="right", no_wrap=True, min_width=len(name))
-    has_sizes = any(node.share for node in status.nodes)  # Earlier releases report none.
+    has_sizes = any(node.share for node in status.nodes)
     for node, identifier, address in zip(status.nodes, identifiers, addresses, strict=True):
         table.add_row(
             identifier,

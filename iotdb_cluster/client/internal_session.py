@@ -170,7 +170,6 @@ class InternalSession(BaseSession):
     ) -> Iterator[DeviceBlock]:
         """Read the rows or partial aggregates of any number of distinct devices. Paths and names are in stored form.
 
-        Until an upgrade to format 7 is finished, a scan that `has_clauses` raises `Unsupported` before its first block.
         After each page, even an empty one, `note_version` gets the `own_schema_version` of its database, or None.
         """
         return self._devices.query(scan, note_version)
@@ -202,7 +201,7 @@ class InternalSession(BaseSession):
         try:
             self._call(method, lambda at: (at, *arguments), check_answer=lambda answer: None)
         except RequestError as error:
-            # Nodes of earlier releases lack these methods. Most commands never log, and start faster without structlog.
+            # Most commands never log, and start faster without structlog.
             import structlog
 
             structlog.get_logger().debug("refusal_not_reported", method=method, reason=error.message)

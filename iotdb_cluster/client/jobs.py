@@ -8,7 +8,7 @@ from typing import NamedTuple
 import structlog
 
 from iotdb_cluster.client.internal_session import InternalSession
-from iotdb_cluster.errors import RequestError, Unsupported
+from iotdb_cluster.errors import RequestError
 from iotdb_cluster.types.messages.wording import printable
 from iotdb_cluster.types.status.jobs import NAME_MAX_CHARACTERS, Incident, JobState, JobStatus
 
@@ -125,12 +125,10 @@ class JobReporter:
             self._session.report_job(self._status(), within_ms=self._timeout_ms)
             self._report_drop_of_restart()
         except RequestError as error:
-            is_too_old = isinstance(error, Unsupported)
-            self._due_at_s = self._now_s() + (self._interval_s if is_too_old else min(RETRY_S, self._interval_s))
+            self._due_at_s = self._now_s() + min(RETRY_S, self._interval_s)
             if type(error) is not self._logged_failure:
                 self._logged_failure = type(error)
-                say = log.info if is_too_old else log.warning
-                say("job_not_reported", kind=self._kind, name=self._name, reason=error.message)
+                log.warning("job_not_reported", kind=self._kind, name=self._name, reason=error.message)
             return False
         self._due_at_s = self._now_s() + self._interval_s
         self._logged_failure = None

@@ -100,7 +100,7 @@ SPECIAL_KINDS_MAX = 256 - len(PLAIN_KINDS)
 
 @value
 class CellList:
-    """The values of a sparse block, row by row. It has no cost for a measurement that a row lacks. From format 8 on.
+    """The values of a sparse block, row by row. It has no cost for a measurement that a row lacks.
 
     All numbers are little-endian. `name_of`, `kind_of` and `values` have an item for each value.
     """

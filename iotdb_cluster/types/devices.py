@@ -158,7 +158,7 @@ class DeviceScan:
 
     Aggregates need `RowChoice.ALL`, and exclude `limit` and `resume`. `measurements` then has no effect.
 
-    From format 10 on, aggregates of series may choose `WITH_VALUES`. A window without points of these series may then
+    Aggregates of series may choose `WITH_VALUES`. A window without points of these series may then
     be missing.
     """
 
@@ -176,7 +176,7 @@ class DeviceScan:
 
     @property
     def has_clauses(self) -> bool:
-        """True if the scan has a condition, a limit or an aggregation, which nodes before format 7 cannot evaluate."""
+        """True if the scan has a condition, a limit or an aggregation."""
         return bool(self.condition) or self.limit is not None or self.aggregation is not None
 
 

@@ -27,8 +27,6 @@ class Membership:
     outgoing: frozenset[NodeId] = frozenset()
     demoted: frozenset[NodeId] = frozenset()
     """The outgoing voters that become learners when the joint change ends. Until then they are full voters.
-
-    Only nodes with `Feature.VOTE_SWAPS` can read a membership that has any.
     """
 
     def __post_init__(self) -> None:

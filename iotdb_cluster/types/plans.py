@@ -87,7 +87,7 @@ class InsertPlan:
 
 @value
 class NamedSeries:
-    """The series that a deleting statement names. It needs `Feature.EXACT_DELETES`.
+    """The series that a deleting statement names.
 
     Each replica finds the matching series when it applies the entry. So the entry means the same for a series that was
     created after the statement had been checked. The `path` of such a plan only finds the databases, and may match more
@@ -142,7 +142,7 @@ class TabletPlan:
 class BlockPlan:
     """An insert of rows of many devices of one database. A row that cannot be written is refused alone.
 
-    From format 4 on, `root` stands for several databases. Then all rows are written, or none.
+    `root` stands for several databases. Then all rows are written, or none.
     """
 
     database: str

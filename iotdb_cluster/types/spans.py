@@ -176,7 +176,7 @@ class SpanKind(Enum):
     match.
     """
     EXACT_DELETE = "="
-    """A delete of exactly these times and series. It needs `Feature.EXACT_DELETES`, as `DROPPED_SERIES` does."""
+    """A delete of exactly these times and series."""
     DROPPED_SERIES = "-"
     """The series themselves were deleted.
 
@@ -215,7 +215,7 @@ class MarkedSpan(NamedTuple):
     def blurred(self) -> "MarkedSpan":
         """Turn an exact delete into an approximate one (`SOME_DELETES`). Any other span is returned unchanged.
 
-        Every release reads approximate deletes, and they may be joined with others.
+        Approximate deletes may be joined with others.
         """
         return self._replace(deleted=self.pattern.wide) if self.kind is SpanKind.EXACT_DELETE else self
 

@@ -76,14 +76,12 @@ def widened_to(series: Measurement, data_type: DataType) -> Measurement:
     return replace(series, data_type=data_type, encoding=encoding, props=tuple(sorted(props.items())))
 
 
-def as_copy(series: Measurement, *, target_can_widen: bool) -> Measurement:
-    """Return a series as a restore or a pipe creates it. The target cluster may still lack `Feature.WIDENED_SERIES`.
+def as_copy(series: Measurement) -> Measurement:
+    """Return a series as a restore or a pipe creates it, which is without the watch of an unfinished widening.
 
-    All copied points have the present type, so the property `WIDENED_FROM` only serves to let writers keep sending the
-    old type. It is left out unless `target_can_widen`.
+    All copied points have the present type. The property `WIDENED_FROM` stays, so that writers may send the old type.
     """
-    left_out = (ROUNDING_WATCH,) if target_can_widen else (ROUNDING_WATCH, WIDENED_FROM)
-    props = tuple([pair for pair in series.props if pair[0] not in left_out])
+    props = tuple([pair for pair in series.props if pair[0] != ROUNDING_WATCH])
     return series if props == series.props else replace(series, props=props)
 
 

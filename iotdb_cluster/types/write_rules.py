@@ -107,7 +107,7 @@ V2020_WRITES = WriteRules(
     compression=Compression.SNAPPY,
 )
 EXACT_TEXT_WRITES = replace(V2020_WRITES, rounds_texts=False)
-"""The rules for values that our own client sends as texts, from format 4 on. They refuse to round a large integer.
+"""The rules for values that our own client sends as texts. They refuse to round a large integer.
 
 A block with these rules goes to the leader, but never into the log.
 """
@@ -121,7 +121,7 @@ CURRENT_WRITES = WriteRules(
     compression=Compression.LZ4,
 )
 RESULT_WRITES = replace(CURRENT_WRITES, passes_waiting_expiry=True)
-"""The rules for the results of a continuous query that another continuous query has yet to read, from format 5 on."""
+"""The rules for the results of a continuous query that another continuous query has yet to read."""
 
 
 def _need_int64(values: Sequence[object]) -> bool:

@@ -8,6 +8,7 @@ from typing import Any
 from iotdb_cluster.protocol.payloads.blocks import encode_positions
 from iotdb_cluster.protocol.payloads.plans import decode_plan
 from iotdb_cluster.protocol.rpc.listener import ThriftServer
+from iotdb_cluster.protocol.wire import structs
 from iotdb_cluster.protocol.wire.idl import STRUCTS
 from tests.protocol.rpc.rig import serving
 
@@ -49,7 +50,7 @@ class ClientPort:
                 status=self.answer("getTimeZone", None, session, c), timeZone=self.time_zone
             ),
             "setTimeZone": self.set_time_zone,
-            "executeQueryStatement": self.run_statement,
+            "query": self.run_query,
             "executeStatement": self.run_statement,
         }
 
@@ -83,6 +84,9 @@ class ClientPort:
         refused = [STRUCTS["RefusedRows"].make(plan=0, status=answer, rows=rows)]
         is_written = answer.statusType.code == 200
         return STRUCTS["InsertBlocksAnswer"].make(status=answer, refused=[] if is_written else refused)
+
+    def run_query(self, request: Any, left_ms: int, connection: Any) -> Any:
+        return structs.QueryAnswer(answer=self.run_statement(request, connection), isAll=False)
 
     def run_statement(self, request: Any, connection: Any) -> Any:
         answer = self.answer("statement", request, request.sessionId, connection)

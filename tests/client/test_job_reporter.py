@@ -3,7 +3,7 @@
 from structlog.testing import capture_logs
 
 from iotdb_cluster.client.jobs import JobReporter
-from iotdb_cluster.errors import NoLeader, Unsupported
+from iotdb_cluster.errors import NoLeader
 from iotdb_cluster.types.status.jobs import Incident, JobState
 
 
@@ -52,12 +52,11 @@ def test_only_the_first_of_many_drops_hastens_a_report():
 
 
 def test_a_failed_report_is_repeated_and_logged_once():
-    for error, times in ((NoLeader("away"), [0, 15, 30, 45, 60]), (Unsupported("too old"), [0, 60])):
-        cluster = Cluster()
-        cluster.error = error
-        with capture_logs() as logs:
-            cluster.run(61)
-        assert (times, ["job_not_reported"]) == (list(cluster.calls), [line["event"] for line in logs])
+    cluster = Cluster()
+    cluster.error = NoLeader("away")
+    with capture_logs() as logs:
+        cluster.run(61)
+    assert ([0, 15, 30, 45, 60], ["job_not_reported"]) == (list(cluster.calls), [line["event"] for line in logs])
 
 
 def test_long_names_fit_and_stay_different():

@@ -19,12 +19,10 @@ from iotdb_cluster.client.session import Session
 from iotdb_cluster.client.tables.arrow import with_blob_texts
 from iotdb_cluster.errors import CommandRefused, RequestError, RowsRefused, StatusError, ValueRefused
 from iotdb_cluster.protocol.rpc.caller import ThriftClient
-from iotdb_cluster.protocol.wire.idl import STRUCTS
 from iotdb_cluster.server.query.cursors import OpenQuery
 from iotdb_cluster.types.schema import DataType
-from tests.client.rig import ClientPort, client_ports, status
+from tests.client.rig import client_ports
 from tests.nodes.rig import RunningNode
-from tests.protocol.rpc.rig import serving
 
 ROWS = 25
 TYPES = ["BOOLEAN", "INT32", "INT64", "FLOAT", "DOUBLE", "TEXT"]
@@ -401,23 +399,6 @@ def test_rows_are_written_while_another_thread_imports_pandas(
 def test_a_full_page_may_be_followed_by_another_one(session: Session, calls: list[str]) -> None:
     assert 20 == len(session.query("SELECT i FROM root.q.d WHERE time < 200", fetch_size=10).read())
     assert ["query", "fetchResults", "fetchResults"] == calls
-
-
-def test_a_server_that_knows_the_calls_of_the_original_alone_is_asked_by_them(calls: list[str]) -> None:
-    empty = STRUCTS["TSQueryDataSet"].make(time=b"", valueList=[b""], bitmapList=[b""])
-    first = STRUCTS["TSExecuteStatementResp"].make(
-        status=status(), queryId=5, columns=["a"], dataTypeList=["INT32"], operationType="QUERY", queryDataSet=empty
-    )
-    end = STRUCTS["TSFetchResultsResp"].make(status=status(), hasResultSet=False, isAlign=True)
-    mirrored = {"executeQueryStatement": lambda request, c: first, "fetchResults": lambda request, c: end}
-    with (
-        serving({**ClientPort().table(), **mirrored}, service="TSIService") as server,
-        Session([server.address]) as session,
-    ):
-        assert [] == list(session.query("SELECT a FROM root"))
-        assert [] == list(session.query("SELECT a FROM root"))
-    asked = ["executeQueryStatement", "fetchResults"]
-    assert ["openSession", "setTimeZone", "query", *asked, *asked, "closeSession"] == calls
 
 
 def test_a_query_goes_on_at_the_next_node(node: RunningNode) -> None:

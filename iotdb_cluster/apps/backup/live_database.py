@@ -78,7 +78,7 @@ class LiveDatabase:
         Return the paths of the new series that got no alias because another series has that alias.
         """
         without_alias: list[str] = []
-        for plans in series_calls(self.path, series, state_of(self._calls).format):
+        for plans in series_calls(self.path, series):
             without_alias += self._calls.call("mergeSchema", self.path, plans, None, False)
         return without_alias
 

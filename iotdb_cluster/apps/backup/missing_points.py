@@ -23,7 +23,6 @@ from iotdb_cluster.cluster.metagroup.derived.incomplete_ranges import (
 )
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.sql.times import UNITS_NS
-from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.paths import WILDCARD, nodes_of, series_path, split_series
 from iotdb_cluster.types.patterns import BELOW
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
@@ -65,14 +64,10 @@ class MissingPoints:
         """For each device or pattern, the time up to which the merge supplies no points."""
         self._records = incomplete_records(saved, path, parts, live.path)
         self._state = live.state()
-        self._has_ranges = supports(self._state.format, Feature.INCOMPLETE_RANGES)
 
     def record_before_merge(self) -> None:
-        """Record the time ranges that the backup lacks. The cluster must know them before it gets any point.
-
-        The backup's records of incomplete ranges are passed on only if the cluster's format supports them.
-        """
-        if self._records and self._has_ranges:
+        """Record the time ranges that the backup lacks. The cluster must know them before it gets any point."""
+        if self._records:
             self._live.change_ranges(RangesChanged(self._live.path, added=self._records))
         if max(self._expired.values()) != LEAST_TIME:
             self._record_expiry()
@@ -82,10 +77,10 @@ class MissingPoints:
 
         Call it once all chosen points are written. Only the time range that the backup covers counts. That range ends
         no later than `saved_at`, when the backup was made, because a later point comes from a wrong clock and proves
-        nothing about other points. Nothing is recorded if the cluster's format lacks incomplete ranges.
+        nothing about other points.
         """
         files = [file for part in self._parts for file in files_within(part, span)]
-        if not (files and self._has_ranges):
+        if not files:
             return
         first = max(span[0], min(file.min_time for file in files), max(self._expired.values()) + 1)
         last = min(span[1], saved_at, max(file.max_time for file in files))
@@ -98,8 +93,8 @@ class MissingPoints:
     def _record_expiry(self) -> None:
         """Record in the cluster up to which time the backup's points had expired.
 
-        This is decided for each TTL rule. If the rule's devices have older points in the live database, and the
-        cluster's format supports incomplete ranges, the merged series are recorded as incomplete up to that time.
+        This is decided for each TTL rule. If the rule's devices have older points in the live database, the
+        merged series are recorded as incomplete up to that time.
         Otherwise, the live database takes over the expiry of the backup, as in a restore. A rule is skipped if it has
         no merged device, or if the cluster has already recorded at least this expiry for all its merged devices.
         """
@@ -114,7 +109,7 @@ class MissingPoints:
             merged = [device for device in devices if device in self._chosen and expired_for(device, recorded) < time]
             if not merged:
                 continue
-            if self._has_ranges and self._live.devices_with_points(devices, LEAST_TIME, time):
+            if self._live.devices_with_points(devices, LEAST_TIME, time):
                 self._record_ranges({device: live_types[device] for device in merged}, time)
             else:
                 times[rule] = time

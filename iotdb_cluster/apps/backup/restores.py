@@ -27,7 +27,6 @@ from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.errors import CommandRefused
 from iotdb_cluster.topology.placement import ALL_GROUPS
 from iotdb_cluster.types.buckets import bucket_of
-from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.paths import check_database, is_prefix, nodes_of, series_path, split_series
 from iotdb_cluster.types.patterns import BELOW, overlap
 from iotdb_cluster.types.plans import FOR_EVER
@@ -144,7 +143,7 @@ class Restorer:
         series = (
             (renamed(device), new) for run in runs_in(parts) for device in run.devices for new in run.measurements
         )
-        for plans in series_calls(target, series, state_of(self.calls).format):
+        for plans in series_calls(target, series):
             send(plans)
         self.progress.begin(target, sum(file.rows for part in parts for file in part.content.files))
         points = 0
@@ -165,18 +164,9 @@ class Restorer:
         if ttls or any(time != LEAST_TIME for _, time in times):
             self.calls.call("backupStep", RulesAdded((), times, tuple(ttls.items()), is_restore=True).encode(), None)
         if records := incomplete_records(saved, path, parts, target):
-            self._record_incomplete(RangesChanged(target, added=records))
+            self.calls.call("backupStep", IncompleteRangesChanged(RangesChanged(target, added=records)).encode(), None)
         self.calls.call("backupStep", encode_step(RestoreDone(target, source, ttl_ms, tag_keys)), None)
         return points
-
-    def _record_incomplete(self, change: RangesChanged) -> None:
-        if supports(state_of(self.calls).format, Feature.INCOMPLETE_RANGES):
-            self.calls.call("backupStep", IncompleteRangesChanged(change).encode(), None)
-            return
-        self.progress.say(
-            f"{change.database} had lost points, which this cluster cannot record before its upgrade is complete: "
-            "a continuous query may replace the results of those times"
-        )
 
     def restore_accounts(self) -> None:
         """Add the users and roles that the cluster lacks. The cluster's administrator keeps the current password."""

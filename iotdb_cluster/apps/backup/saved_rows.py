@@ -12,7 +12,6 @@ from iotdb_cluster.protocol.payloads.plans import encode_plan
 from iotdb_cluster.storage.columns.blocks import DeviceRows, block_of
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.storage.timeseries.schema.tree import SeriesRun
-from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.helpers.sizes import CALL_BYTES
 from iotdb_cluster.types.plans import BlockPlan, CreateSeriesPlan
 from iotdb_cluster.types.schema import Measurement
@@ -58,12 +57,9 @@ def saved_rows(
                 yield from final_rows(place.disk, FILES, files, deletions, widened, span, part.buckets, devices)
 
 
-def series_calls(
-    database: str, series: Iterable[tuple[str, Measurement]], cluster_format: int
-) -> Iterator[list[bytes]]:
+def series_calls(database: str, series: Iterable[tuple[str, Measurement]]) -> Iterator[list[bytes]]:
     """Yield the encoded plans that create the given series, with up to `SERIES_PER_CALL` series in each list."""
-    can_widen = supports(cluster_format, Feature.WIDENED_SERIES)
-    left = ((device, as_copy(measurement, target_can_widen=can_widen)) for device, measurement in series)
+    left = ((device, as_copy(measurement)) for device, measurement in series)
     while some := list(islice(left, SERIES_PER_CALL)):
         yield [
             encode_plan(CreateSeriesPlan(database, (device,), tuple(measurement for _, measurement in own)))

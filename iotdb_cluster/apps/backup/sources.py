@@ -14,7 +14,7 @@ from typing import Any, Protocol, TypeVar
 from iotdb_cluster.apps.backup.parts import ALL_BUCKETS, OfferedPart, content_in, has_database, uncovered
 from iotdb_cluster.client.connections.failover import parse_address
 from iotdb_cluster.client.connections.logins import Account, Login, Logins
-from iotdb_cluster.client.connections.statuses import is_transient
+from iotdb_cluster.client.connections.statuses import is_transient, node_too_old
 from iotdb_cluster.clock import MonotonicClock
 from iotdb_cluster.cluster.datagroup.held_slots import slots_in
 from iotdb_cluster.cluster.metagroup.snapshot import decode_state
@@ -30,6 +30,7 @@ from iotdb_cluster.protocol.payloads.records import encode_record
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.topology.moves import GroupSlots
 from iotdb_cluster.types.buckets import Buckets
+from iotdb_cluster.types.formats import MINIMUM_FORMAT
 from iotdb_cluster.types.identity import Node
 from iotdb_cluster.types.membership import Membership
 
@@ -107,7 +108,11 @@ class ClusterCalls:
 
 
 def state_of(calls: Calls) -> MetaState:
-    return decode_state(calls.call("backupCatalog").state)
+    """Fetch the meta state of a running cluster. Raises `Unsupported` if its format is too old."""
+    state = decode_state(calls.call("backupCatalog").state)
+    if state.format < MINIMUM_FORMAT:
+        raise node_too_old(f"the cluster has format {state.format}, so it can only be backed up with --from-dir")
+    return state
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -192,7 +197,7 @@ class RunningCluster:
 
     def _dropped(self) -> set[str]:
         """Return the databases of `state` that have been dropped since, even if a write has created them again."""
-        now = decode_state(self._calls.call("backupCatalog").state)
+        now = state_of(self._calls)
         living = {path for path in now.databases if now.generation_of(path) == self.state.generation_of(path)}
         return set(self.state.databases) - living
 

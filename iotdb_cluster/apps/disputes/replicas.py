@@ -18,7 +18,6 @@ from iotdb_cluster.protocol.payloads.disputes import (
 )
 from iotdb_cluster.protocol.payloads.periods import decode_message
 from iotdb_cluster.protocol.payloads.records import encode_record
-from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import NodeId, address_text
 from iotdb_cluster.types.spans import overlapping_sets
 
@@ -62,10 +61,6 @@ class Replicas:
     def __init__(self, calls: Calls) -> None:
         self.calls = calls
         self.state = state_of(calls)
-        if not supports(self.state.format, Feature.DISPUTE_VERDICTS):
-            raise CommandRefused(
-                "a node still runs an earlier release: finish the upgrade first ('iotdb-cluster status')"
-            )
         self.silent: dict[int, str] = {}
         """The nodes that failed to list their replicas' differences when they were last asked, each with the reason."""
 

@@ -4,14 +4,13 @@ A gateway lacks the secret of the cluster, so it asks the nodes at their client 
 """
 
 import time
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from functools import cache, partial
 
 from iotdb_cluster.client.admin.calls import ask_health
 from iotdb_cluster.client.admin.health.progress import ProgressWatch
 from iotdb_cluster.client.admin.health.survey import HealthSurvey, take_survey
 from iotdb_cluster.client.connections.failover import Address
-from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.errors import NoLeader, RequestError
 from iotdb_cluster.types.identity import address_text
 from iotdb_cluster.types.status.report import Report
@@ -36,21 +35,13 @@ class Surveyor:
         self._nodes = nodes
         self._watch = ProgressWatch()
 
-    def survey(self, session: InternalSession) -> HealthSurvey:
+    def survey(self) -> HealthSurvey:
         """Collect the reports of all nodes, each of which tells whether its node reaches a majority.
 
         Raises `NoLeader` if no node responds.
         """
-
-        def addresses(survey: HealthSurvey) -> Iterator[Address]:
-            yield from self._addresses(survey)
-            if not _names_client_ports(survey):
-                with session.query("SHOW DATANODES") as rows:
-                    found = [(node, state, (ip, port)) for node, state, ip, port, *_ in rows]
-                yield from (at for node, state, at in found if node not in survey.reports and state != "Unknown")
-
         ask = cache(partial(_report, confirm=True))
-        return self._watch.note(take_survey(self._first_report(ask), addresses, ask), time.monotonic())
+        return self._watch.note(take_survey(self._first_report(ask), self._addresses, ask), time.monotonic())
 
     def survey_without_login(self, own: Report | None) -> HealthSurvey:
         """Collect the reports of all nodes without a session.
@@ -63,8 +54,6 @@ class Surveyor:
             return own if address == self._nodes[0] else ask_other(address)
 
         survey = take_survey(self._first_report(ask), self._addresses, ask)
-        if not _names_client_ports(survey) and len(self._nodes) < len(survey.members):
-            raise MembersUnknown("nodes of 0.3 do not say where the others are: start the gateway with --node for each")
         return self._watch.note(survey, time.monotonic())
 
     def _first_report(self, ask: _Ask) -> Report:
@@ -90,14 +79,6 @@ class Surveyor:
         ports = {node: port for report in survey.reports.values() for node, port in report.client_ports.items()}
         known = [(member.ip, ports[member.identifier]) for member in survey.silent if member.identifier in ports]
         return known if len(known) == len(survey.silent) else [*known, *self._nodes]
-
-
-def _names_client_ports(survey: HealthSurvey) -> bool:
-    """Tell whether any report lists the client ports of the nodes.
-
-    Nodes of release 0.3 and earlier do not list them.
-    """
-    return any(report.client_ports for report in survey.reports.values())
 
 
 def _report(address: Address, *, confirm: bool) -> Report | None:

@@ -219,7 +219,7 @@ class DevicePaths:
         errors: dict[tuple[str, tuple[str, ...]], RequestError] = {}
         if claims:
             database = self._refreshed(session, database, list(claims.values()))
-        # A single claim tells why it is refused. Nodes of earlier releases take single claims only.
+        # A single claim tells why it is refused.
         left = [kind for kind in claims if not database.owner(*kind)]
         for kind in left:
             try:

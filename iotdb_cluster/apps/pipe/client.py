@@ -14,12 +14,10 @@ from iotdb_cluster.client.connections.statuses import check
 from iotdb_cluster.client.internal_session import InternalSession, Route
 from iotdb_cluster.cluster.metagroup.derived.pipe import PipeView
 from iotdb_cluster.cluster.metagroup.derived.pipe_steps import PipeStep
-from iotdb_cluster.errors import OutcomeUnknown, RemoteError, RequestError, Unsupported
+from iotdb_cluster.errors import OutcomeUnknown, RequestError
 from iotdb_cluster.protocol.payloads import pipes as codec
 from iotdb_cluster.protocol.payloads.reader import PayloadReader, read_all
-from iotdb_cluster.protocol.wire.codec import ApplicationError
 from iotdb_cluster.storage.columns.blocks import ENDS, DeviceRows
-from iotdb_cluster.types.formats import FIRST_RELEASES, Feature
 from iotdb_cluster.types.patterns import BELOW
 from iotdb_cluster.types.pipes import (
     SCOPES_MAX,
@@ -73,12 +71,6 @@ class PipeClient(InternalSession):
         self.label = label
         self.pace = pace
         self.database = Database(path, b"")
-        self.can_widen = False
-        """True if the cluster can widen the type of a series.
-
-        This is inferred from whether its last response said that it stores notes for pipes, because both features came
-        with the same cluster format.
-        """
         self.deleted = ExpiredTimes()
         self.refused = ExpiredTimes()
         """The TTL cutoffs of the cluster, as of the last request for checksums.
@@ -220,7 +212,6 @@ class PipeClient(InternalSession):
         if response.deletes:
             view = read_all(view.with_deletes, "the deletes of a pipe", response.deletes)
         self.database = view.database
-        self.can_widen = view.stores_notes
         return view
 
     def _ask(self, method: str, *arguments: str | bytes | bool, route: Route | None = None) -> _Response:
@@ -268,9 +259,6 @@ class PipeClient(InternalSession):
         try:
             yield
         except RequestError as error:
-            if isinstance(error, RemoteError) and error.type == ApplicationError.UNKNOWN_METHOD:
-                release = FIRST_RELEASES[Feature.PIPES.first_format]
-                raise Unsupported(f"{self.label}: pipes need release {release} or later: upgrade its nodes") from error
             error.message = f"{self.label}: {error.message.replace(_CA_FLAG, self.ca_flag)}"
             raise
 

@@ -34,8 +34,8 @@ With very many series, it polls less often.
 ASK_AGAIN_S = 600.0
 """The seconds after which the sender repeats a schema change that the centre has declined.
 
-A centre that could not widen a series may be able to later: after an upgrade, or once a value that the wider type would
-round has been deleted.
+A centre that could not widen a series may be able to later, once a value that the wider type would round has
+been deleted.
 """
 
 _DEVICES_OF_CALL = 2_000
@@ -179,7 +179,7 @@ class SchemaCopy:
         return PipeSchema(devices, tag_keys)
 
     def _as_copies(self, measurements: Measurements) -> Measurements:
-        copies = tuple([as_copy(series, target_can_widen=self._centre.can_widen) for series in measurements])
+        copies = tuple(map(as_copy, measurements))
         # Similar devices share one tuple, which a request then holds only once.
         return measurements if copies == measurements else copies
 

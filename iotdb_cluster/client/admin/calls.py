@@ -106,20 +106,13 @@ def ask_has_default_password(addresses: Sequence[Address], *, timeout_ms: int = 
     """Tell whether the user `root` still has the password `root`, asking through one of these client ports.
 
     This needs no login. Raises `RequestError`.
-
-    Nodes before 0.4.0 do not tell. The result is true for them, so that the caller tries that password.
     """
 
     def connect(address: Address, left_ms: int) -> ThriftClient:
         return ThriftClient(address, CLIENT_SERVICE, connect_timeout_ms=left_ms, tls=tls_for(address))
 
     def attempt(client: ThriftClient, left_ms: int) -> bool:
-        try:
-            return bool(client.call("hasDefaultPassword", (), left_ms))
-        except RemoteError as error:
-            if error.type == ApplicationError.UNKNOWN_METHOD:
-                return True
-            raise
+        return bool(client.call("hasDefaultPassword", (), left_ms))
 
     with closing(Failover(addresses, connect, timeout_ms)) as nodes:
         return nodes.run(attempt, repeatable=True)

@@ -15,7 +15,6 @@ from iotdb_cluster.client.admin.health.advice import (
 from iotdb_cluster.client.admin.health.survey import HealthSurvey
 from iotdb_cluster.errors import CommandRefused
 from iotdb_cluster.topology.zones import LEAST_REPLICAS
-from iotdb_cluster.types.formats import FORMAT_2, Feature, supports
 from iotdb_cluster.types.identity import Node, NodeId
 from iotdb_cluster.types.messages.wording import counted
 from iotdb_cluster.types.status.report import Report
@@ -29,7 +28,7 @@ def check_purpose(
     `replaces` is the member that the user wants the node to replace, or None if it is only to join. Either way, it
     replaces the other members at its address. Nothing is raised while the report does not list the node.
     """
-    if node not in report.members or not supports(report.cluster_format or FORMAT_2, Feature.ZONES):
+    if node not in report.members:
         return
     record = HealthSurvey([report])
     if record.is_leaving(node):

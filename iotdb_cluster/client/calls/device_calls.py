@@ -10,7 +10,7 @@ from numpy.typing import NDArray
 from iotdb_cluster.client.connections.logins import Login, Logins
 from iotdb_cluster.client.connections.one_thread import UNCHECKED, Turn
 from iotdb_cluster.client.connections.statuses import check
-from iotdb_cluster.errors import MalformedInput, RequestError, Unsupported, ValueRefused
+from iotdb_cluster.errors import MalformedInput, ValueRefused
 from iotdb_cluster.protocol.payloads.device_scans import encode_scan
 from iotdb_cluster.protocol.payloads.devices import decode_devices, decode_page
 from iotdb_cluster.storage.columns.blocks import ColumnKey
@@ -96,19 +96,11 @@ class DeviceCalls:
         self, scan: DeviceScan, note_version: Callable[[int | None], None] = lambda version: None
     ) -> Iterator[DeviceBlock]:
         def ask(request: DeviceScan) -> Any:
-            answer = self._query_page(request)
+            answer = self._call("queryDevices", encode_scan(request))
             note_version(answer.ownVersion)
             return answer
 
         return _blocks(scan, ask)
-
-    def _query_page(self, scan: DeviceScan) -> Any:
-        try:
-            return self._call("queryDevices", encode_scan(scan))
-        except RequestError as error:
-            if error.code == Unsupported.code:
-                raise Unsupported(error.message) from error
-            raise
 
     def _call(self, method: str, argument: object) -> Any:
         def attempt(login: Login, timeout_ms: int) -> Any:

@@ -2,14 +2,12 @@
 
 from iotdb_cluster.client.connections.logins import Login, Logins
 from iotdb_cluster.client.connections.statuses import check
-from iotdb_cluster.errors import RemoteError, RequestError, StatusCode, Unsupported
 from iotdb_cluster.protocol.wire import structs
-from iotdb_cluster.protocol.wire.codec import ApplicationError
 from iotdb_cluster.types.status.jobs import Incident, JobStatus
 
 
 def report_job(logins: Logins, status: JobStatus, within_ms: int | None) -> None:
-    """Send the status of a job to a node. Raises `Unsupported` if the node or its cluster's format is too old."""
+    """Send the status of a job to a node."""
     safe = status.with_safe_texts()
     sent = structs.JobStatus(
         kind=safe.kind,
@@ -26,13 +24,7 @@ def report_job(logins: Logins, status: JobStatus, within_ms: int | None) -> None
     def attempt(login: Login, timeout_ms: int) -> None:
         check(login.client.call("reportJob", (login.session_id, sent), timeout_ms))
 
-    try:
-        logins.failover_for().run(attempt, repeatable=True, timeout_ms=within_ms)
-    except RequestError as error:
-        is_unknown = isinstance(error, RemoteError) and error.type == ApplicationError.UNKNOWN_METHOD
-        if is_unknown or error.code == StatusCode.UNSUPPORTED_OPERATION:
-            raise Unsupported("the cluster lists no jobs until all its nodes have release 0.5.0 or later") from error
-        raise
+    logins.failover_for().run(attempt, repeatable=True, timeout_ms=within_ms)
 
 
 def _struct_of(incident: Incident | None) -> structs.JobIncident | None:

@@ -7,14 +7,12 @@ import numpy as np
 
 from iotdb_cluster.client.calls.leader_calls import NumberedBlock, by_leader, run_in_parallel
 from iotdb_cluster.client.connections.logins import Login, Logins
-from iotdb_cluster.client.connections.statuses import check, error_of_rows, error_of_status, had_no_effect
+from iotdb_cluster.client.connections.statuses import check, error_of_rows, error_of_status, had_no_effect, node_too_old
 from iotdb_cluster.client.tables.blocks import TableBlock
 from iotdb_cluster.errors import MalformedInput, OutcomeUnknown, RequestError, RowsRefused
 from iotdb_cluster.protocol.payloads.blocks import decode_positions
 from iotdb_cluster.protocol.payloads.plans import encode_plan
 from iotdb_cluster.protocol.wire import structs
-from iotdb_cluster.storage.columns.rearrangement import as_tables
-from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.paths import ROOT
 from iotdb_cluster.types.plans import BlockPlan
 
@@ -114,7 +112,9 @@ class _BlockCall:
     """The request that sends some blocks to one node. It keeps their outcome across all attempts."""
 
     def __init__(self, blocks: Sequence[NumberedBlock], tag_keys_version: int | None, *, repeatable: bool) -> None:
-        self._encode(blocks)
+        self._plans = [encode_plan(BlockPlan(ROOT, each.block)) for each in blocks]
+        self._rows = np.concatenate([each.rows for each in blocks])
+        self._has_sparse_blocks = any(each.block.is_sparse for each in blocks)
         self._tag_keys_version = tag_keys_version
         self._repeatable = repeatable
         self.refused: Refused | None = None
@@ -123,24 +123,15 @@ class _BlockCall:
         None until there is such a response.
         """
 
-    def _encode(self, blocks: Sequence[NumberedBlock]) -> None:
-        self._blocks = blocks
-        self._plans = [encode_plan(BlockPlan(ROOT, each.block)) for each in blocks]
-        self._rows = np.concatenate([each.rows for each in blocks])
-
     def attempt(self, login: Login, timeout_ms: int) -> None:
         """Send the blocks once, and record the refused rows. Raises an error if all blocks should be sent again.
 
         A repeatable call is also sent again if only some of the data groups have failed. It is sent as a whole, because
         the rows of a device must keep their order.
         """
-        if self._tag_keys_version is not None and not supports(login.node_format, Feature.CHECKED_TAG_KEYS):
-            raise TagKeysChanged("this node cannot check the version of the tag keys")
-        if not supports(login.node_format, Feature.SPARSE_BLOCKS) and any(
-            each.block.is_sparse for each in self._blocks
-        ):
-            tables = [(table, each.rows[rows]) for each in self._blocks for table, rows in as_tables(each.block)]
-            self._encode([NumberedBlock(*each) for each in tables])
+        if login.node_format is None and (self._tag_keys_version is not None or self._has_sparse_blocks):
+            # Such a node would ignore the version without a word, and take a sparse block for a damaged one.
+            raise node_too_old(f"the node at {login.client.name} cannot read this write")
         request = structs.InsertBlocksRequest(
             sessionId=login.session_id, blocks=self._plans, tagKeysVersion=self._tag_keys_version
         )

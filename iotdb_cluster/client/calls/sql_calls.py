@@ -3,13 +3,11 @@
 from collections.abc import Sequence
 from typing import Any
 
-from iotdb_cluster.client.connections.failover import Address
 from iotdb_cluster.client.connections.logins import Login, Logins
 from iotdb_cluster.client.connections.statuses import check, check_query, error_of, error_of_status
 from iotdb_cluster.client.result import QueryHandle
-from iotdb_cluster.errors import RemoteError, RequestError, RowsRefused
+from iotdb_cluster.errors import RequestError, RowsRefused
 from iotdb_cluster.protocol.wire import structs
-from iotdb_cluster.protocol.wire.codec import ApplicationError
 
 BATCH_FAILED = -3
 STATEMENT_ID = 0
@@ -22,8 +20,6 @@ class SqlCalls:
     def __init__(self, logins: Logins, timeout_ms: int) -> None:
         self._logins = logins
         self._timeout_ms = timeout_ms
-        self._only_mirrored: set[Address] = set()
-        """The addresses of servers that only have the calls of IoTDB 0.10, and so lack the call `query`."""
 
     def batch(self, statements: Sequence[str]) -> str:
         """Run all statements in order, even if some fail, and return the node's message.
@@ -58,14 +54,9 @@ class SqlCalls:
         return self._logins.failover_for().run(attempt, repeatable=repeatable, patient=True)
 
     def _ask(self, login: Login, request: Any, timeout_ms: int, *, is_query: bool) -> Any:
-        if is_query and login.address not in self._only_mirrored:
-            try:
-                return login.client.call("query", (request, timeout_ms), timeout_ms)
-            except RemoteError as error:
-                if error.type != ApplicationError.UNKNOWN_METHOD:
-                    raise
-                self._only_mirrored.add(login.address)
-        answer = login.client.call("executeQueryStatement" if is_query else "executeStatement", (request,), timeout_ms)
+        if is_query:
+            return login.client.call("query", (request, timeout_ms), timeout_ms)
+        answer = login.client.call("executeStatement", (request,), timeout_ms)
         return structs.QueryAnswer(answer=answer, isAll=False)
 
 

@@ -6,8 +6,10 @@ from collections.abc import Callable, Iterable, Sequence
 from math import inf
 from typing import Generic, Protocol, TypeVar
 
-from iotdb_cluster.client.connections.statuses import had_no_effect, is_over_time_limit, typed
+from iotdb_cluster.client.connections.statuses import had_no_effect, is_over_time_limit, node_too_old, typed
 from iotdb_cluster.errors import OutcomeUnknown, Overloaded, RemoteError, RequestError, StatusCode, Unreachable
+from iotdb_cluster.protocol.wire.codec import ApplicationError
+from iotdb_cluster.types.identity import address_text
 
 FIRST_PAUSE_S = 0.02
 LONGEST_PAUSE_S = 0.5
@@ -215,8 +217,12 @@ class Failover(Generic[C]):
                 self._has_met_one = True
             return self._attempt_at(self._connection, attempt, attempt_ms, ends_at_s)
         except RemoteError as error:
-            self._choose_next(typed(error))
-            raise typed(error) from error
+            # While connecting, an unknown call more likely means a wrong port.
+            is_too_old = error.type == ApplicationError.UNKNOWN_METHOD and self._connection is not None
+            evidence = f"the node at {address_text(self.address)} lacks a call ({error.message})"
+            refusal = node_too_old(evidence) if is_too_old else typed(error)
+            self._choose_next(refusal)
+            raise refusal from error
         except RequestError as error:
             self._choose_next(error)
             raise

@@ -14,7 +14,6 @@ from iotdb_cluster.protocol.rpc.caller import ThriftClient, liveness_at
 from iotdb_cluster.protocol.wire import structs
 from iotdb_cluster.tls import Tls
 from iotdb_cluster.types.dialect import GUARDED, NODE_FORMAT, NOT_CHOSEN, PROGRESS_NOTES, SQL, WAIT_MAX, SqlDialect
-from iotdb_cluster.types.formats import FORMAT_1
 from iotdb_cluster.types.identity import address_text
 from iotdb_cluster.types.precision import Precision
 
@@ -62,8 +61,8 @@ class Login:
     session_id: int
     precision: Precision = Precision.MS
     """The unit of the cluster's times."""
-    node_format: int = FORMAT_1
-    """The newest format version whose requests the node understands, even if its cluster uses an earlier one."""
+    node_format: int | None = None
+    """The newest format that the node reads, even if its cluster uses an earlier one. Nodes before 0.7.0 name none."""
 
     @property
     def progressed_at_s(self) -> float:
@@ -283,14 +282,11 @@ def _precision_of(answer: Any) -> Precision:
         raise MalformedInput(f"the server counts time in {name!r}, which this version does not know") from None
 
 
-def _format_of(answer: Any) -> int:
-    """Return the newest format version that a node names in its response to a login.
-
-    If it names none, return format 1, whose requests every node understands.
-    """
+def _format_of(answer: Any) -> int | None:
+    """Return the newest format version that a node names in its response to a login, if it names one."""
     with suppress(ValueError):
         return int((answer.configuration or {}).get(NODE_FORMAT, ""))
-    return FORMAT_1
+    return None
 
 
 def _log_out(login: Login, client: ThriftClient) -> None:

@@ -17,8 +17,10 @@ from iotdb_cluster.errors import (
     RequestError,
     StatusCode,
     StatusError,
+    Unsupported,
 )
-from iotdb_cluster.types.messages.old_wording import BEING_RESTORED, kind_by_wording
+from iotdb_cluster.types.formats import FIRST_RELEASES, MINIMUM_FORMAT
+from iotdb_cluster.types.messages.old_wording import QUERY_TIMEOUT
 
 _KINDS: dict[int, type[RequestError]] = {
     kind.code: kind for kind in (DiskNearlyFull, NotReady, OutcomeUnknown, NoLeader, ReadOnly)
@@ -28,10 +30,12 @@ _KINDS: dict[int, type[RequestError]] = {
 def is_over_time_limit(error: RequestError) -> bool:
     """Tell whether a node has ended a query because of the query's time limit.
 
-    The status code is the same for all timeouts, so the `ErrorKind` decides. Earlier releases and the calls of IoTDB
-    0.10 send no `ErrorKind`, so then the wording of the message decides.
+    The status code is the same for all timeouts, so the `ErrorKind` decides. The calls of IoTDB 0.10 send no
+    `ErrorKind`, so then the wording of the message decides.
     """
-    return (error.kind or kind_by_wording(error.code, error.message)) is ErrorKind.QUERY_TIMED_OUT
+    if error.kind is not None:
+        return error.kind is ErrorKind.QUERY_TIMED_OUT
+    return error.code == StatusCode.TIME_OUT and QUERY_TIMEOUT in error.message
 
 
 _TRANSIENT = NO_EFFECT_CODES | {
@@ -61,13 +65,9 @@ def error_of_status(status: Any) -> RequestError | None:
 
 
 def error_of_rows(refused: Any) -> RequestError:
-    """Return the error of a `RefusedRows` struct.
-
-    Earlier releases send no `ErrorKind`, so it is then derived from the wording.
-    """
+    """Return the error of a `RefusedRows` struct."""
     error = error_of_status(refused.status) or MalformedInput("rows were refused without a reason")
-    sent_kind = next((kind for kind in ErrorKind if kind == refused.error_kind), None)
-    error.kind = sent_kind or kind_by_wording(error.code, error.message)
+    error.kind = next((kind for kind in ErrorKind if kind == refused.error_kind), None)
     return error
 
 
@@ -104,6 +104,13 @@ def typed(error: RemoteError) -> RequestError:
     return error if kind is None else kind(error.message)
 
 
+def node_too_old(evidence: str) -> Unsupported:
+    """Return the error for a node that lacks something which all supported releases have. `evidence` says what."""
+    return Unsupported(
+        f"{evidence}. This client needs nodes of release {FIRST_RELEASES[MINIMUM_FORMAT]} or later: upgrade the cluster"
+    )
+
+
 def had_no_effect(error: RequestError) -> bool:
     """True if the call certainly had no effect, so it may be repeated."""
     return error.code in NO_EFFECT_CODES
@@ -111,13 +118,4 @@ def had_no_effect(error: RequestError) -> bool:
 
 def is_transient(error: RequestError) -> bool:
     """True if the same call may succeed later, so the caller should try again."""
-    return error.code in _TRANSIENT or _is_restore_at_old_node(error)
-
-
-def _is_restore_at_old_node(error: RequestError) -> bool:
-    """Return True if a node before 0.5.0 has refused a write because of a running restore.
-
-    Such nodes use the code of a wrong type for that.
-    """
-    is_about_database = error.code == StatusCode.METADATA_ERROR and error.message.startswith("the database ")
-    return is_about_database and BEING_RESTORED in error.message
+    return error.code in _TRANSIENT

@@ -106,9 +106,7 @@ def _effects_of(session: InternalSession, text: str) -> list[str]:
     except RequestError as error:
         if error.code == StatusCode.NO_PERMISSION_ERROR:
             return []  # The statement itself will be refused.
-        # The statement has parsed here. So a node that cannot parse it has an earlier release.
-        cause = "the node has an earlier release" if error.code == StatusCode.SQL_PARSE_ERROR else error.message
-        return [f"It is unknown whether continuous queries or pipes follow this: {cause}."]
+        return [f"It is unknown whether continuous queries or pipes follow this: {error.message}."]
 
 
 def _of_into(session: InternalSession, text: str) -> Confirmation | None:
@@ -120,9 +118,7 @@ def _of_into(session: InternalSession, text: str) -> Confirmation | None:
         with session.query(f"EXPLAIN CHANGES {text}") as result:
             counts = [different for _, points, _, different in result if points]
     except RequestError as error:
-        # A node of an earlier release cannot count. It has the same code for that as for an invalid query.
-        is_old_node = error.message.startswith("line 1, column 9:")
-        if error.code in (StatusCode.SQL_PARSE_ERROR, StatusCode.NO_PERMISSION_ERROR) and not is_old_node:
+        if error.code in (StatusCode.SQL_PARSE_ERROR, StatusCode.NO_PERMISSION_ERROR):
             raise
         return Confirmation(1, f"This may replace points. They could not be counted: {error.message}.")
     replaced = [count for count in counts if count]

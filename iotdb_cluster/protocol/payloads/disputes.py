@@ -1,4 +1,4 @@
-"""The messages of `iotdb-cluster resolve`, from format 10 on (docs/internals/wire/payloads.md, "Disputes")."""
+"""The messages of `iotdb-cluster resolve` (docs/internals/wire/payloads.md, "Disputes")."""
 
 from dataclasses import dataclass
 from enum import IntEnum

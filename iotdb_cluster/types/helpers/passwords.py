@@ -58,7 +58,7 @@ class Hasher(NamedTuple):
 
 
 def hashed(password: str, salt: bytes, cost: Cost | None = None) -> str:
-    """Return the stored hash of a password. Without `cost`, it has the form that nodes of format 4 read."""
+    """Return the stored hash of a password. Without `cost`, it has the form from before format 5."""
     parameters = "" if cost is None else f"n={cost.n},r={cost.r},p={cost.p}$"
     return f"scrypt${parameters}{salt.hex()}${_hash(password, salt, cost or OLD_COST).hex()}"
 

@@ -1,8 +1,7 @@
 """The words by which released nodes and clients recognise an error. Never change them.
 
-Before format 5, errors between nodes name no `ErrorKind`. Neither do the errors of a node that has just started, until
-it has applied the meta log. Old clients never read the kind. So these messages keep their words, and the words
-identify the error whenever an error comes without a kind.
+A node of 0.12.0 that has just started names no `ErrorKind` in its errors, until it has applied the meta log. The calls
+of IoTDB 0.10 never name one. So these messages keep their words, which identify an error that comes without a kind.
 """
 
 from iotdb_cluster.errors import BelowSeries, ErrorKind, StatusCode
@@ -29,9 +28,6 @@ QUERY_TIMEOUT = "query_timeout_ms"
 QUERY_KILLED = "KILL QUERY stopped this query"
 """With code 400, this is the message of a query that somebody has stopped."""
 
-BEING_RESTORED = "is being restored. Wait for that restore"
-"""With code 303, this follows "the database PATH" in a node before 0.5.0. Later nodes send the code 201."""
-
 BELOW_SERIES = "lies below the series"
 """With code 300, this stands between a new device and the series above it, which ends the message."""
 
@@ -46,9 +42,9 @@ def below_series(device: str, series: str) -> BelowSeries:
 def kind_by_wording(code: int, message: str) -> ErrorKind | None:
     """Infer the `ErrorKind` of an error that came without one, from its status code and the words of its message.
 
-    Return None if the code and the words match no kind. Callers recognise some of those errors themselves, for example
-    by `QUERY_KILLED` or `BEING_RESTORED`.
+    Return None if the code and the words match no kind.
     """
+    # Delete when the minimum format is 13, with the words that only this function reads.
     match code:
         case StatusCode.NO_LEADER if message.startswith((f"{SLOT} ", f"{MOVE} ")):
             return ErrorKind.SLOT_MOVED

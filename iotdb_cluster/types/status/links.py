@@ -51,36 +51,29 @@ class Links:
 
     `answering` are the nodes that answered its last probe on both ports, and `silent` those that did not, or that
     lost several large probes in a row. A new member is in neither, and nor is a node that lost only one large probe.
+
+    A node of 0.12.0 leaves out the fields after `should_lead` until it has applied its meta log.
     """
 
     answering: frozenset[NodeId] = frozenset()
     silent: frozenset[NodeId] = frozenset()
     should_lead: bool = True
     spare_mb: int | None = None
-    """Its free disk beyond twice `disk_reserve_mb`; negative if it has less. None before `Feature.AUTO_GROUPS`."""
+    """Its free disk beyond twice `disk_reserve_mb`; negative if it has less."""
     reluctance: Reluctance = Reluctance.NONE
-    """Why the node should not lead. Before `Feature.RELUCTANT_NODES`, a reluctant node clears `should_lead` instead."""
+    """Why the node should not lead."""
     disk_speed: DiskSpeed | None = None
-    """The speed of the node's disk. None before `Feature.RELUCTANT_NODES`."""
+    """The speed of the node's disk."""
     spare_series_bytes: int | None = None
-    """The memory that it has left for series; negative above its limit. None before `Feature.SERIES_ROOM`."""
+    """The memory that it has left for series; negative above its limit."""
     is_copying: bool = False
-    """True if files of a move have arrived at the node since its previous round of probes.
-
-    False before `Feature.LINK_PROBES`.
-    """
+    """True if files of a move have arrived at the node since its previous round of probes."""
     series_load: SeriesLoad | None = None
-    """The node's memory limit for series, and its use. None before `Feature.NODE_LOADS`."""
+    """The node's memory limit for series, and its use."""
     is_stalled: bool = False
-    """True if the node cannot catch up, or cannot take the data that a change brings to it.
-
-    False before `Feature.NODE_LOADS`.
-    """
+    """True if the node cannot catch up, or cannot take the data that a change brings to it."""
     is_splitting: bool = False
-    """True if the node is dividing files for a move.
-
-    Releases before 0.9.1 neither send nor read this and the next field.
-    """
+    """True if the node is dividing files for a move."""
     is_fetching_rest: bool = False
     """True if the node is fetching the last files of a slot move, after the source has stopped taking writes.
 

@@ -7,7 +7,6 @@ from iotdb_cluster.apps.mqtt.decoder import Decoder
 from iotdb_cluster.apps.mqtt.mapping import Mapping
 from iotdb_cluster.apps.mqtt.session import SubscriberSession
 from iotdb_cluster.apps.mqtt.sinks import ClusterSink
-from iotdb_cluster.client.connections.statuses import error_of, is_transient
 from iotdb_cluster.errors import RequestError, StatusCode
 from tests.apps.backup.faults import power_cut
 from tests.apps.gateway.rig import gateway
@@ -50,9 +49,3 @@ def test_collectors_are_told_to_retry_until_the_restore_has_ended(server, tmp_pa
         assert [204, 204, 200] == statuses()
         assert 1 == subscriber.store(messages, decoded).points
     assert [(1, 1.0), (2, 2.0), (4, 4.0)] == server.sql("SELECT v FROM root.plant.d")
-
-
-def test_a_restore_at_a_node_of_0_4_0_is_recognised_by_its_words():
-    words = "the database root.plant is being restored. Wait for that restore, repeat it if it was interrupted"
-    assert is_transient(error_of(303, words))
-    assert not is_transient(error_of(303, f"root.plant.d.`{words}` is TEXT: a value of type DOUBLE does not fit"))

@@ -11,9 +11,7 @@ from pathlib import Path
 import pytest
 
 from iotdb_cluster.apps.gateway.health_checks import READY
-from iotdb_cluster.apps.gateway.surveys import Surveyor
 from iotdb_cluster.client.admin.calls import ask_health
-from iotdb_cluster.errors import NoLeader
 from iotdb_cluster.examples import EXAMPLES
 from iotdb_cluster.types.status.report import Report
 from tests.apps.gateway.rig import Http, gateway, metrics
@@ -133,13 +131,6 @@ def test_metrics_without_the_node_say_that_it_is_down() -> None:
         found = metrics(lonely)
     assert 0 == found[("iotdb_up",)]
     assert ("iotdb_problems", "fault") not in found
-
-
-def test_the_problems_are_unknown_if_older_nodes_do_not_say_where_the_others_are(report: Report) -> None:
-    other = replace(report.node, identifier=7, meta_port=report.node.meta_port + 1)
-    older = replace(report, members=(report.node, other), client_ports={})
-    with pytest.raises(NoLeader, match="--node for each"):
-        Surveyor([(report.node.ip, report.client_port)]).survey_without_login(older)
 
 
 def test_metrics_count_the_problems_and_name_each(http: Http, waiting: Http) -> None:

@@ -13,10 +13,7 @@ from iotdb_cluster.apps.mqtt.dry_run import printing_sink
 from iotdb_cluster.apps.mqtt.mapping import Mapping
 from iotdb_cluster.apps.mqtt.topics import Template
 from iotdb_cluster.client.connections.logins import Logins
-from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.client.session import Session
-from iotdb_cluster.errors import RequestError, StatusCode, StatusError
-from iotdb_cluster.types.messages.old_wording import BEING_RESTORED
 from iotdb_cluster.types.paths import MAX_LEVELS, MAX_PATH_CHARACTERS
 from tests.apps.mqtt.plant import NOW_MS, Plant
 
@@ -110,16 +107,6 @@ def test_values_that_got_a_series_are_no_refused_writes(root, collector):
     for each in plant.arrived(("t", "ERR"), ("t", "1"), ("u", "n/a")):
         plant.store([each])
     assert before == list(root.query("SHOW REFUSED WRITES"))
-
-
-def test_a_restore_at_a_node_of_0_4_0_makes_the_subscriber_wait(root, collector, monkeypatch):
-    def refuse(*_, **__):
-        raise StatusError(f"the database root.p {BEING_RESTORED}", StatusCode.METADATA_ERROR)
-
-    monkeypatch.setattr(InternalSession, "insert_columns", refuse)
-    plant = Plant(root, collector)
-    with pytest.raises(RequestError, match="restored"):
-        plant.store(plant.arrived(("t", "1")))
 
 
 @pytest.mark.parametrize("count", [sinks.BACKLOG_MIN_MESSAGES - 1, sinks.BACKLOG_MIN_MESSAGES])

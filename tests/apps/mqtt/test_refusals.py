@@ -8,7 +8,6 @@ from iotdb_cluster.apps.mqtt import sinks
 from iotdb_cluster.apps.mqtt.session import SubscriberSession
 from iotdb_cluster.client.connections import statuses
 from iotdb_cluster.client.session import Session
-from iotdb_cluster.errors import BelowSeries, NeedsQuotes
 from iotdb_cluster.server.services.peers import error_kinds
 from tests.apps.mqtt.plant import Plant
 from tests.nodes.rig import new_nodes, running, wait_until_settled
@@ -37,12 +36,6 @@ def test_only_a_bad_message_counts_as_a_refused_write(node, root, collector):
     assert before == refused_inserts(node)
     plant.store(plant.arrived(("r/1", "{")))
     assert before + 1 == refused_inserts(node)
-
-
-def test_the_words_of_an_earlier_release_are_enough(root, collector, monkeypatch):
-    for error_class in (BelowSeries, NeedsQuotes):
-        monkeypatch.setattr(error_class, "kind", None)
-    assert STORED == stored_one_by_one(Plant(root, collector))
 
 
 @pytest.mark.long

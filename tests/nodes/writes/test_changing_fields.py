@@ -3,12 +3,10 @@
 import numpy as np
 import pytest
 
-from iotdb_cluster.client.connections import logins
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.client.tables.mixed_rows import DeviceColumns
 from iotdb_cluster.errors import RowsRefused
 from iotdb_cluster.server.requests.clients import Clients
-from iotdb_cluster.types.formats import FORMAT_1
 from tests.client.internal import internal
 
 WEEKS_MS = 30 * 7 * 86_400_000
@@ -30,9 +28,9 @@ def rows_before_and_after_flush(session, sql):
     return before
 
 
-@pytest.fixture(params=[True, False], ids=["sparse", "node of format 7"])
-def session(request, node, monkeypatch):
-    """Afterwards it checks which kind of block has reached the node."""
+@pytest.fixture
+def session(node, monkeypatch):
+    """Afterwards it checks that a sparse block has reached the node."""
     are_sparse, insert_rows = set(), Clients.insert_rows
 
     async def noted(clients, rows, session):
@@ -40,11 +38,9 @@ def session(request, node, monkeypatch):
         return await insert_rows(clients, rows, session)
 
     monkeypatch.setattr(Clients, "insert_rows", noted)
-    if not request.param:
-        monkeypatch.setattr(logins, "_format_of", lambda answer: FORMAT_1)
     with Session([node.client_address], dialect="current") as opened:
         yield opened
-    assert request.param == (True in are_sparse)
+    assert True in are_sparse
 
 
 @pytest.mark.filterwarnings("ignore:.*would be overwritten")

@@ -1,5 +1,7 @@
 """What corrections need: EXPLAIN CHANGES, the question before an INTO, UPSERT LIKE, and audit lines with statements."""
 
+from unittest.mock import Mock
+
 import pytest
 from structlog.testing import capture_logs
 from typer.testing import CliRunner
@@ -7,7 +9,7 @@ from typer.testing import CliRunner
 from iotdb_cluster.cli.main import app
 from iotdb_cluster.client.interactive.confirmations import confirmation_for
 from iotdb_cluster.client.session import Session
-from iotdb_cluster.errors import RequestError
+from iotdb_cluster.errors import NoLeader, RequestError
 from iotdb_cluster.server.requests.into import changes
 from iotdb_cluster.server.requests.statements.series import SeriesStatements
 from iotdb_cluster.types.identity import address_text
@@ -96,8 +98,7 @@ def test_an_unreadable_target_is_not_compared_but_asks(limited, db):
 
 
 def test_an_into_asks_if_the_node_cannot_count(root, db, monkeypatch):
-    query = root.query
-    monkeypatch.setattr(root, "query", lambda text: query(text.replace("CHANGES", "UNKNOWN")))
+    monkeypatch.setattr(root, "query", Mock(side_effect=NoLeader("no majority")))
     question = confirmation_for(root, f"SELECT v INTO {db}.b(v) FROM {db}.a")
     assert question.series
     assert "could not be counted" in question.message

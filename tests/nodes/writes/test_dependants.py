@@ -1,13 +1,10 @@
 """A statement names the continuous queries and pipes that follow it, and so does the question before it."""
 
-from unittest.mock import patch
-
 import pytest
 
 from iotdb_cluster.client.interactive.confirmations import confirmation_for
 from iotdb_cluster.client.session import Session
-from iotdb_cluster.errors import RequestError, SqlError
-from iotdb_cluster.server.requests.statements.executor import Statements
+from iotdb_cluster.errors import RequestError
 from tests.nodes.rig import one_node
 from tests.project.followers import send_once
 
@@ -133,19 +130,6 @@ def test_explaining_needs_the_privilege_of_the_statement_and_changes_nothing(nod
     assert [(1,)] == list(root.query("COUNT TIMESERIES root.plant.pump.*"))
     with pytest.raises(RequestError, match="needs a SELECT with INTO, a DELETE"):
         effects(root, "DROP DATABASE root.plant")
-
-
-def test_the_question_admits_that_an_earlier_release_cannot_name_the_dependants(root):
-    parsed = Statements.parsed
-
-    def as_before(statements, text, *arguments, **options):
-        if text.startswith("EXPLAIN CHANGES"):
-            raise SqlError("unexpected DELETE", line=1, column=17)
-        return parsed(statements, text, *arguments, **options)
-
-    with patch.object(Statements, "parsed", as_before):
-        question = confirmation_for(root, "DELETE FROM root.plant.**").message
-    assert question.endswith("follow this: the node has an earlier release.")
 
 
 def test_a_float_that_becomes_a_double_asks_and_warns_with_an_example(root):

@@ -33,7 +33,6 @@ def test_the_words_are_those_of_the_releases():
         "MUST_BE_DIVIDED": "this block must be divided",
         "QUERY_TIMEOUT": "query_timeout_ms",
         "QUERY_KILLED": "KILL QUERY stopped this query",
-        "BEING_RESTORED": "is being restored. Wait for that restore",
         "BELOW_SERIES": "lies below the series",
         "NEEDS_QUOTES": "is not a valid TEXT value",
     } == {name: words for name, words in vars(old_wording).items() if name.isupper()}

@@ -25,7 +25,7 @@ def overview(surveyor: Surveyor, call: Call) -> Response:
     metrics.
     """
     with call.session(timeout_ms=LOGIN_TIMEOUT_MS) as session:
-        survey = surveyor.survey(session)
+        survey = surveyor.survey()
         # The reports of a survey need no login, so they name no database.
         visible = session.report()
     status = status_of(replace(survey, answers=[_with_names(answer, visible) for answer in survey.answers]))

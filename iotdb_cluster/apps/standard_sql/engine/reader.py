@@ -8,12 +8,10 @@ from iotdb_cluster.apps.standard_sql.engine.device_list import DeviceList
 from iotdb_cluster.apps.standard_sql.engine.interruption import Interruption
 from iotdb_cluster.client.calls.device_calls import DeviceBlock
 from iotdb_cluster.client.internal_session import InternalSession
-from iotdb_cluster.errors import Unsupported
-from iotdb_cluster.types.devices import DeviceScan, RowChoice, RowLimit
+from iotdb_cluster.types.devices import DeviceScan
 from iotdb_cluster.types.paths import stored_path
 from iotdb_cluster.types.precision import Precision
 
-_NO_DEVICE = "root.__none.__none"
 """A device path outside all databases, used to probe what the nodes support.
 
 Scanning it needs no data group, so the probe also works while a group is down.
@@ -30,7 +28,6 @@ class NodeReader:
         self._session = session
         self.interruption = interruption
         self._lock = threading.Lock()
-        self._takes_clauses = False
         self.version_of_last_page: int | None = None
         """The schema version that the node sent with the final page of the latest scan, or None if it sent none."""
 
@@ -57,20 +54,6 @@ class NodeReader:
         with self._request():
             found = self._session.devices(f"{database}.**")
         return DeviceList.of(found)
-
-    def takes_clauses(self) -> bool:
-        """Tell whether the nodes can filter a scan by value, limit it and aggregate it.
-
-        Nodes of an older release cannot, so the result is False until the cluster's upgrade has finished."""
-        if not self._takes_clauses:
-            probe = DeviceScan([_NO_DEVICE], frozenset(), 0, 0, RowChoice.ALL, limit=RowLimit(1, is_newest=True))
-            try:
-                with self._request():
-                    list(self._session.query_devices(probe))
-            except Unsupported:
-                return False
-            self._takes_clauses = True
-        return True
 
     def rows(self, request: DeviceScan) -> Iterator[DeviceBlock]:
         if not request.devices or request.first > request.last:

@@ -15,7 +15,6 @@ from iotdb_cluster.apps.standard_sql.engine.pushdown.partners import run_small_s
 from iotdb_cluster.apps.standard_sql.engine.pushdown.selections import selection_of
 from iotdb_cluster.apps.standard_sql.engine.pushdown.table_uses import TableUse, needed_columns
 from iotdb_cluster.apps.standard_sql.engine.relations import named_tables
-from iotdb_cluster.apps.standard_sql.engine.scans.limits import NEWEST_ROW
 from iotdb_cluster.apps.standard_sql.engine.scans.rows import RowScan
 from iotdb_cluster.apps.standard_sql.engine.scans.selection import Scan, Selection
 from iotdb_cluster.apps.standard_sql.engine.statement import Statement
@@ -35,16 +34,15 @@ def plan_scans(tree: exp.Expr, bindings: Bindings, statement: Statement, runner:
     uses = [TableUse(node, table, bindings, statement) for node, table in sources if isinstance(table, Table)]
     if not uses:
         return {}
-    takes_clauses = statement.reader.takes_clauses()
-    selections = _selections(uses, runner, takes_clauses=takes_clauses)
+    selections = _selections(uses, runner)
     plain_scans = [RowScan(selections[id(use.node)], needed_columns(use.node, use.table)) for use in uses]
 
     # Only one table of a join can count its rows for `count(*)`. That should be the large one.
     pairs = sorted(zip(uses, plain_scans, strict=True), key=lambda pair: _likely_size(pair[1].selection), reverse=True)
-    return {id(use.node): _smallest_scan(use, rows, takes_clauses=takes_clauses) for use, rows in pairs}
+    return {id(use.node): _smallest_scan(use, rows) for use, rows in pairs}
 
 
-def _selections(uses: list[TableUse], runner: Runner, *, takes_clauses: bool) -> dict[int, Selection]:
+def _selections(uses: list[TableUse], runner: Runner) -> dict[int, Selection]:
     """Return the devices, times and value tests to scan for each table, by the `id` of the table's node.
 
     The conditions that the scans apply exactly are removed from the query. That happens only at the end, because the
@@ -53,9 +51,7 @@ def _selections(uses: list[TableUse], runner: Runner, *, takes_clauses: bool) ->
     own: dict[int, Selection] = {}
     applied: list[exp.Expr] = []
     for use, requirements in zip(uses, required, strict=True):
-        own[id(use.node)], exact = selection_of(
-            use.table, requirements.conditions, use.statement, tests_values=takes_clauses
-        )
+        own[id(use.node)], exact = selection_of(use.table, requirements.conditions, use.statement)
         removable = set(map(id, requirements.removable))
         applied += [condition for condition in exact if id(condition) in removable]
     selections = {}
@@ -82,15 +78,13 @@ def _likely_size(selection: Selection) -> tuple[bool, int]:
     return selection.times.has_first or selection.times.has_last, len(selection.table.fields)
 
 
-def _smallest_scan(use: TableUse, rows: RowScan, *, takes_clauses: bool) -> Scan:
+def _smallest_scan(use: TableUse, rows: RowScan) -> Scan:
     if not use.is_plain:
         return rows
-    if takes_clauses and (limited := with_row_limit(rows, use)) is not None:
+    if (limited := with_row_limit(rows, use)) is not None:
         return limited
     device_limit = limit_of_each_device(use)
-    if device_limit is not None and (takes_clauses or device_limit == NEWEST_ROW):
+    if device_limit is not None:
         return replace(rows, device_limit=device_limit)
-    if not takes_clauses:
-        return rows
     limit = window_limit(use)
     return push_aggregates(use, rows.selection, limit) or replace(rows, limit=limit)

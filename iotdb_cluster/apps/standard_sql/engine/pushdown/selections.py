@@ -23,7 +23,7 @@ from iotdb_cluster.types.filters import CompareOp
 
 
 def selection_of(
-    table: Table, conditions: Sequence[exp.Expr], statement: Statement, *, tests_values: bool
+    table: Table, conditions: Sequence[exp.Expr], statement: Statement
 ) -> tuple[Selection, list[exp.Expr]]:
     """Return the selection of rows that may meet the conditions, and the conditions that all selected rows do meet."""
     selection = Selection.of_all(table)
@@ -39,7 +39,7 @@ def selection_of(
             applied.append(condition)
         elif is_about_keys(condition, table):
             on_keys.append(condition)
-        elif tests_values and (tests := tests_for(condition, table, statement)) is not None:
+        elif (tests := tests_for(condition, table, statement)) is not None:
             if count_tests(selection.condition + tests) <= SCAN_MAX_TESTS:
                 selection = replace(selection, condition=selection.condition + tests)
                 applied.append(condition)
