@@ -313,6 +313,18 @@ def test_nothing_is_allowed_that_was_not_granted(session, database, limited):
     assert [[0, 0]] == ask(session, f"select s from {database}.d").rows
 
 
+@pytest.mark.parametrize(
+    "query", ["select s from {}", "select * from {}", "select last s from {}", "select * from {} group by device"]
+)
+def test_the_refusal_of_a_query_does_not_tell_whether_its_series_exist(session, database, limited, query):
+    other, user = limited
+    fill(session, f"{database}.d", 1)
+    do(session, f"grant user {user} privileges 'READ_TIMESERIES' on {database}.own")
+    hidden, missing, own = (ask(other, query.format(f"{database}.{device}")) for device in ("d", "x", "own"))
+    assert (602, 602) == (hidden.code, missing.code)
+    assert 602 != own.code
+
+
 def test_a_privilege_in_a_condition_is_needed_too(session, database, limited):
     other, user = limited
     fill(session, f"{database}.d", 2, names=("s", "t"))

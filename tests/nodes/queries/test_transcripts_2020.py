@@ -52,6 +52,8 @@ ALSO = {
     ("fill", "SELECT i FROM root.fl.d WHERE time = 5 FILL(int32[linear])"): {"rows": [[5, None]]},
     ("errors", "INSERT INTO root.err.d(timestamp,s1) VALUES(1,2,3)"): {"code": 400},
     ("odd", "DELETE FROM root.odd.d1.s1 WHERE s1 < 11"): {"code": 401},
+    # The original tells a user without any right whether a series exists.
+    ("users", "SELECT * FROM root.usr"): {"code": 602},
     # Its next steps fetch what the original, which has lost the rows behind the first page, does not have.
     ("nonalign", "fetchResults"): {"hasResultSet": (True, False)},
 }

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import replace
 from functools import partial
-from itertools import chain
+from itertools import chain, takewhile
 
 from iotdb_cluster.server.query.aggregate.aggregate_plan import AggregatePlan
 from iotdb_cluster.server.query.aggregate.fill_at_time import filled_row
@@ -48,6 +48,8 @@ from iotdb_cluster.sql.rules import Rules
 from iotdb_cluster.sql.tree import FillMethod, Query, SortBy
 from iotdb_cluster.types.devices import SCAN_MAX_LIMIT, RowLimit
 from iotdb_cluster.types.mixed_numbers import common_type
+from iotdb_cluster.types.paths import nodes_of
+from iotdb_cluster.types.patterns import is_wildcard
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.schema import DataType
 from iotdb_cluster.types.spans import Span
@@ -115,7 +117,7 @@ class QueryPlanner:
         if more := binder.device_patterns(catalog):
             catalog = {**catalog, **_readable(await self._catalog.matching(more, self._rules), may_read)}
         self._context.check()
-        bound = binder.bind(self._with_tags(query, catalog))
+        bound = _bind(binder, self._with_tags(query, catalog), may_read, require)
         require(series.path for scope in bound.scopes for series in scope.series)
         return bound
 
@@ -145,7 +147,7 @@ class QueryPlanner:
             else:
                 sample[pattern] = SeriesRun(first.devices[:1], first.measurements[:1], first.group).series
                 sources.append(chain([first], runs))
-        bound = binder.bind(sample)
+        bound = _bind(binder, sample, may_read, require)
 
         def permitted(batch: Sequence[SeriesRun]) -> Sequence[SeriesRun]:
             require(path for run in batch for path in run.paths)
@@ -178,6 +180,32 @@ def _operation_of(bound: BoundQuery) -> str:
     if bound.scopes[0].aggregates:
         return "AGGREGATION"
     return "FILL" if bound.query.fill_at else "QUERY"
+
+
+def _bind(binder: Binder, catalog: Catalog, may_read: MayRead, require: Require) -> BoundQuery:
+    """Bind a query to the series that the user may see.
+
+    If the query fails or finds nothing, `require` first gets its patterns that lie where the user sees nothing. So the
+    error names the missing privilege instead of a missing series. It does not reveal whether such series exist.
+    """
+
+    def require_hidden_patterns() -> None:
+        if may_read is not None:
+            require(pattern for pattern, found in catalog.items() if not found and not may_read(_fixed_part(pattern)))
+
+    try:
+        bound = binder.bind(catalog)
+    except ExpressionRefused:
+        require_hidden_patterns()
+        raise
+    if not any(catalog.values()):
+        require_hidden_patterns()
+    return bound
+
+
+def _fixed_part(pattern: str) -> str:
+    """Return the path before the first wildcard of a pattern. All matches lie at or below it."""
+    return ".".join(takewhile(lambda node: not is_wildcard(node), nodes_of(pattern)))
 
 
 def _readable(catalog: Catalog, may_read: MayRead) -> Catalog:
