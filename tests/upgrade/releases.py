@@ -45,9 +45,6 @@ RELEASE_0_3_0 = "1738ebf3"
 RELEASE_0_8_0 = "1d4c710f"
 """The first release of format 9. Its merges could write broken files."""
 
-RELEASE_0_9_0 = "9dc3a429"
-"""The first release of format 10. It must ignore the caches and optional fields of the later ones."""
-
 FORMER_DEPENDENCIES = {1: ["lark==1.3.1"], 2: ["lark==1.3.1"]}
 
 
