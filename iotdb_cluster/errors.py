@@ -512,21 +512,16 @@ class LogDiverged(Fault):
 class UnfitReplica(LogDiverged):
     """This replica must stop, because the disk of some member of its group has lost log entries.
 
-    `group` is None if the Raft core raises the error, because the core does not know its group. `was_told` is true if
-    another member reported the problem, which proves that the cluster has format 5.
+    `group` is None if the Raft core raises the error, because the core does not know its group.
     """
 
-    def __init__(self, message: str, *, group: int | None = None, was_told: bool = False) -> None:
+    def __init__(self, message: str, *, group: int | None = None) -> None:
         super().__init__(message)
         self.group = group
-        self.was_told = was_told
 
 
 class EntriesForgotten(UnfitReplica):
     """This replica lacks entries that it has acknowledged or sent."""
-
-    def __init__(self, message: str) -> None:
-        super().__init__(message, was_told=True)
 
 
 class LeaderResumed(EntriesForgotten):
@@ -539,9 +534,9 @@ class LeaderResumed(EntriesForgotten):
 class EntriesContradicted(UnfitReplica):
     """The group has gone on without entries that it had committed, and this replica still has them."""
 
-    def __init__(self, committed: int, *, group: int | None = None, was_told: bool = False) -> None:
+    def __init__(self, committed: int, *, group: int | None = None) -> None:
         message = f"this node has committed the entries up to {committed}, but the other members now have other entries"
-        super().__init__(message, group=group, was_told=was_told)
+        super().__init__(message, group=group)
 
 
 class StartRefused(ClusterError):

@@ -171,7 +171,6 @@ class Model:
             state.dead,
             relieving,
             successions=successions,
-            swaps_votes=True,
         )
 
     def group_leaders(self, state):

@@ -41,6 +41,11 @@ OLD = 10
 FAULT = "fault"
 
 
+def without_swaps(successions):
+    """Return records that lead to the steps of format 11, in which the old node loses its vote first."""
+    return SimpleNamespace(successors=successions.successors, predecessors_of=lambda successor: frozenset())
+
+
 class State(NamedTuple):
     roster: Roster
     groups: frozenset[tuple[int, Membership]]
@@ -204,7 +209,12 @@ class Model:
             return Membership(current.voters | on_ring, current.learners - on_ring)
         successions = Successions() if self.without == "successor_waits" else state.successions
         due = next_meta_membership(
-            roster, current, state.live, sources, state.stopped, successions=successions, swaps_votes=state.swaps_votes
+            roster,
+            current,
+            state.live,
+            sources,
+            state.stopped,
+            successions=successions if state.swaps_votes else without_swaps(successions),
         )
         return due and first_step(current, due, state.live)
 

@@ -16,7 +16,9 @@ from iotdb_cluster.errors import CommandRefused
 from iotdb_cluster.server.node.configuration.config import load
 from iotdb_cluster.storage.logstore.disk import LOCK_FILE, is_in_use
 from iotdb_cluster.system.interruptions import explain_interruption
+from iotdb_cluster.types.formats import MINIMUM_FORMAT
 from iotdb_cluster.types.identity import address_text
+from iotdb_cluster.version import VERSION
 
 POLL_S = 1.0
 
@@ -119,8 +121,16 @@ class RestartWatch:
     def _obstacles_to_stop(self, cluster: ClusterStatus) -> list[str]:
         """Return the reasons why this node must not stop now.
 
-        A fault of this node itself does not count, because the restart may fix it.
+        A fault of this node itself does not count, because the restart may fix it. Raises `CommandRefused` if the
+        cluster's format is too old for an upgrade node by node, because waiting would not change that.
         """
+        if len(cluster.nodes) > 1 and cluster.format is not None and cluster.format < MINIMUM_FORMAT:
+            raise CommandRefused(
+                f"the cluster has format {cluster.format}, and only a cluster of format {MINIMUM_FORMAT} or later can "
+                f"upgrade to release {VERSION} node by node. The node was not restarted. Make a backup, stop all "
+                "nodes, install this release on each, and start them: see 'Upgrade from an older format' in "
+                "docs/upgrade.md"
+            )
         obstacles = _messages([each for each in cluster.problems if each.subject != self._subject], "replica_copying")
         if cluster.change or cluster.moves:
             obstacles.append(f"The cluster is changing: {cluster.change or 'data moves'}.")

@@ -4,12 +4,13 @@ from functools import partial
 
 import structlog
 
-from iotdb_cluster.cluster.controllers.cluster_format import raise_format
+from iotdb_cluster.cluster.controllers.cluster_format import FormatGate, raise_format
 from iotdb_cluster.cluster.controllers.first_password import FirstPassword, needs_first_password
 from iotdb_cluster.cluster.controllers.leaders.leadership import LeadershipController, silent_members
 from iotdb_cluster.cluster.controllers.leaders.reachability import MoveActivity, Reachability
 from iotdb_cluster.cluster.controllers.leaders.stopping import StopController
 from iotdb_cluster.cluster.controllers.members.membership import next_group_membership, next_meta_membership
+from iotdb_cluster.cluster.controllers.members.own_zone import OwnZone
 from iotdb_cluster.cluster.controllers.members.replicas import ReplicaController
 from iotdb_cluster.cluster.controllers.members.series_fit import SeriesFit
 from iotdb_cluster.cluster.controllers.moves.controller import MoveController
@@ -36,7 +37,6 @@ from iotdb_cluster.cluster.replication.waiting import ProposalBatch
 from iotdb_cluster.cluster.transfer.offers import OfferedFiles
 from iotdb_cluster.protocol.payloads.roster import report_payload
 from iotdb_cluster.topology.roster import Roster
-from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import NodeId
 from iotdb_cluster.types.membership import Membership
 
@@ -67,8 +67,10 @@ class ControlLoop:
         offered_files: OfferedFiles,
         introductions: Introductions,
         series_room: SeriesRoom,
+        gate: FormatGate,
     ) -> None:
         self._context = context
+        self._gate = gate
         self._copies = copies
         self._introductions = introductions
         self._cluster = cluster
@@ -80,6 +82,7 @@ class ControlLoop:
         self._contact_ms = settings.election_timeout_max_ms
         self._first_password = FirstPassword(context)
         self._reports = MetaReports(context, cluster, settings.election_timeout_max_ms)
+        self._own_zone = OwnZone(context, cluster)
         self._series_fit = SeriesFit(context, cluster, groups)
         activity = MoveActivity(copies.copied_bytes, copies.is_fetching_rest, SplitWatch(cluster, groups).is_splitting)
         self.reachability = Reachability(context, series_room, self._series_fit, activity, self._refuses_data)
@@ -94,20 +97,29 @@ class ControlLoop:
 
     def after_turn(self, now_ms: int) -> None:
         """Run the controllers that are due. The runtime calls this in the upkeep of its event loop."""
+        if not self._gate.is_open:
+            self._open_gate(now_ms)
+            return
         if now_ms >= self._check_at_ms and not self.stop.has_begun:
             self._check_at_ms = now_ms + (MOVING_CHECK_MS if self._cluster.state.moves.records else CHECK_MS)
             self._check_groups(now_ms)
         self.purges.after_turn(now_ms)
+        self._own_zone.after_turn(now_ms)
         if now_ms >= self._idle_check_at_ms:
             self._idle_check_at_ms = now_ms + IDLE_CHECK_MS
             self._readers.expire()
             self._offered_files.expire()
             self._report_sizes(now_ms)
 
+    def _open_gate(self, now_ms: int) -> None:
+        """Do only what leads to the minimum format: take part in the choice of leaders, and raise the format."""
+        self._leadership.check_node(now_ms)
+        meta = self._cluster.member
+        if meta is not None and meta.state.is_bootstrapped and meta.raft.has_committed_own_term:
+            raise_format(meta, self._introductions, self._caught_up(meta.raft, now_ms))
+
     def _report_sizes(self, now_ms: int) -> None:
         state = self._cluster.state
-        if not supports(state.format, Feature.SPREAD_DATABASES):
-            return
         for member in self._groups:
             if not (member.raft.is_leader and member.raft.has_committed_own_term):
                 continue
@@ -151,8 +163,8 @@ class ControlLoop:
         """Propose the meta group's next membership. Return True only if this node leads it and no change is due.
 
         The first password is entered before any membership change, so that a node that is added later has it before it
-        serves clients. The format is raised before the password is entered, because the cost of a hash depends on the
-        format, and because clients wait for the password.
+        serves clients. The format is raised before the password is entered, because clients wait for the password, and
+        should find a new cluster in its newest format.
         """
         membership = _changeable(meta.raft)
         if membership is None or membership != roster.membership:
@@ -172,7 +184,6 @@ class ControlLoop:
             relieving=frozenset(new for old, new in state.zones.successors.items() if old in silent),
             stalled=self._context.stalled_nodes,
             successions=state.successions,
-            swaps_votes=supports(state.format, Feature.VOTE_SWAPS),
         )
         if due is not None:
             _change_membership(meta, due)

@@ -94,7 +94,15 @@ from iotdb_cluster.topology.roster import Roster
 from iotdb_cluster.topology.table import PartitionTable
 from iotdb_cluster.types.buckets import AUTO_GROUPS, BucketSplit
 from iotdb_cluster.types.entries import Entry
-from iotdb_cluster.types.formats import FIRST_RELEASES, FORMAT_2, NEWEST_FORMAT, Feature, release_too_old, supports
+from iotdb_cluster.types.formats import (
+    FIRST_RELEASES,
+    FORMAT_2,
+    MINIMUM_FORMAT,
+    NEWEST_FORMAT,
+    Feature,
+    release_too_old,
+    supports,
+)
 from iotdb_cluster.types.generations import OLD_GENERATION, DatabaseChanged, Generation, Named, PurgeUnfinished, named
 from iotdb_cluster.types.identity import GroupId, LogIndex, Node, NodeId, Slot, Start
 from iotdb_cluster.types.lost_files import FileLoss
@@ -153,6 +161,14 @@ class MetaState:
     def is_bootstrapped(self) -> bool:
         """True once the state has the cluster's first entry. Until then the node is *blind*: it knows no cluster."""
         return self.bootstrap is not None
+
+    @property
+    def has_minimum_format(self) -> bool:
+        """True once the cluster has a format in which this release serves.
+
+        It is False after an upgrade from an older format, and while the start of the log is replayed.
+        """
+        return self.format >= MINIMUM_FORMAT
 
     @property
     def is_being_set_up(self) -> bool:

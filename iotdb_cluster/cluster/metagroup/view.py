@@ -26,8 +26,6 @@ class ClusterView:
         self.member: MetaGroupMember | None = None
         self.news = ChangeSignal()
         """A signal that fires when `state` has changed."""
-        self.unstored_time_base: KnownBase | None = None
-        """The time base that expiry uses during an upgrade, while the meta log cannot store one yet."""
 
     @property
     def state(self) -> MetaState:
@@ -37,9 +35,7 @@ class ClusterView:
     @property
     def time_base(self) -> KnownBase | None:
         """The last record of the clock and of how far it is trusted, from which the time for expiry is computed."""
-        if self.member is None or self.member.state.time_base is None:
-            return self.unstored_time_base
-        return self.member.time_base
+        return None if self.member is None else self.member.time_base
 
     def ready_state(self) -> MetaState:
         """Return the applied state of the meta group. Raises `NotReady` while the node knows no cluster."""
@@ -48,17 +44,28 @@ class ClusterView:
             raise NotReady("this node does not know the partition table yet; ask again, or ask another node")
         return state
 
+    @property
+    def set_up_obstacle(self) -> str | None:
+        """Why the cluster that this node knows serves no clients yet, or None."""
+        state = self.state
+        if state.is_being_set_up:
+            return "this cluster is new, and needs a majority of its nodes to finish its start"
+        if state.is_bootstrapped and not state.has_minimum_format:
+            return f"this cluster has format {state.format}, and serves again once most of its nodes are upgraded"
+        return None
+
     async def wait_until_set_up(self, clock: Clock, deadline: Deadline) -> None:
-        """Wait until a new cluster has its format and its first password. Raises `NotReady` on a timeout.
+        """Wait until the cluster has the minimum format and its first password. Raises `NotReady` on a timeout.
 
         The call returns at once while this node knows no cluster.
         """
         while True:
             news = self.news.upcoming()
-            if not self.state.is_being_set_up:
+            obstacle = self.set_up_obstacle
+            if obstacle is None:
                 return
             if deadline.has_passed(clock.now_ms()):
-                raise NotReady("this cluster is new, and needs a majority of its nodes to finish its start; ask again")
+                raise NotReady(f"{obstacle}; ask again")
             await pause(deadline, news)
 
     def ready_table(self) -> PartitionTable:

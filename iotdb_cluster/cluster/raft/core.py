@@ -100,15 +100,6 @@ class Raft(RaftView):
         self._has_let_others_go_first = False
         self._reset_election_timer()
 
-    def begin_log_checks(self) -> None:
-        """Make heartbeats compare the followers' logs with the leader's (`LogCheck`), now that the format allows it.
-
-        A leader checks its present followers, too.
-        """
-        self._state.checks_logs = True
-        for progress in self.progress.values():
-            progress.require_check()
-
     def begin_cold_start(self, nodes: Iterable[NodeId], wait_ms: int) -> None:
         """Make this member's campaigns wait for `nodes` until it hears a leader, after a start from the disk."""
         self._cold_start = ColdStart(self._state, nodes, wait_ms)
@@ -122,8 +113,7 @@ class Raft(RaftView):
     def set_needs_every_node(self, is_needed: bool) -> None:
         """Set whether other groups need every node for their majority.
 
-        While they do, a voter that has lost entries gets them again instead of being told to stop. Neither happens
-        before the cluster's format has log checks.
+        While they do, a voter that has lost entries gets them again instead of being told to stop.
         """
         self._state.needs_every_node = is_needed
 

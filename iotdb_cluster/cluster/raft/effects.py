@@ -126,8 +126,8 @@ class SendSnapshot:
 class PeerRegressed:
     """Reports that `peer` has lost entries that it had acknowledged, so its disk is an old copy.
 
-    This leader sends it no more entries, unless a majority needs that peer and the cluster's format has log checks. In
-    that case the leader sends the lost entries again, and `is_refilled` is set.
+    This leader sends it no more entries, unless a majority needs that peer. In that case the leader sends the lost
+    entries again, and `is_refilled` is set.
     """
 
     peer: NodeId

@@ -136,7 +136,7 @@ class Compact:
 class ContextChanged:
     """The event that this node's meta log has changed: its last entry, last applied entry, or removed nodes.
 
-    `targets_may_decline`: the cluster's format allows a meta index in `TimeoutNow`. It is never set in the meta group.
+    `targets_may_decline` is set in data groups, whose `TimeoutNow` names the meta index that its target should have.
     """
 
     meta_last: EntryId

@@ -33,7 +33,7 @@ class Follower:
             return Verdict.NOT_IN_GROUP
         if self._has_diverged or contradict(log.history, check.history, state.kept_index):
             if check.has_diverged:
-                raise EntriesContradicted(state.kept_index, was_told=True)
+                raise EntriesContradicted(state.kept_index)
             return Verdict.DIVERGED
         # A replica that was dropped and made again has not forgotten anything: its mark remembers how far it was.
         if check.forgotten > max(log.last_index, state.voting_position.index):
@@ -58,7 +58,7 @@ class Follower:
             entries = entries[log.snapshot.index - prev.index :]
         elif not log.contains(prev):
             return Verdict.LOG_MISMATCH
-        if state.checks_logs and (refusal := self._refusal_of(entries)) is not None:
+        if (refusal := self._refusal_of(entries)) is not None:
             return refusal
         new = self._new_entries(entries)
         if new:

@@ -24,11 +24,11 @@ class Verdict(IntEnum):
     LEADER_STILL_ONLINE = -8
     NOT_IN_GROUP = -11
     DIVERGED = -20
-    """The leader's log contradicts entries that the follower must keep. This is our extension, from format 5 on."""
+    """The leader's log contradicts entries that the follower must keep. This is our extension."""
     WRITTEN_TWICE = -21
     """The follower has a different entry of the leader's own term at the same index.
 
-    This is our extension, from format 5 on.
+    This is our extension.
     """
     STALE_TERM = 0
     """The sender's term is behind, or the receiver has already voted for another candidate in that term.

@@ -229,14 +229,12 @@ class Progress:
         self.standing.is_checked = False
         self.heartbeats.make_due()
 
-    def note_regressed(self, acknowledged: LogIndex, *, is_told: bool) -> None:
+    def note_regressed(self, acknowledged: LogIndex) -> None:
         """Record that the peer has lost acknowledged entries, so that it no longer counts for a quorum.
 
-        With `is_told`, the next heartbeats tell the peer of its loss, so that it stops. Otherwise the peer gets no more
-        calls.
+        The next heartbeats tell the peer of its loss, so that it stops.
         """
-        if is_told:
-            self.require_check()
+        self.require_check()
         self.standing.acknowledged_before = acknowledged
         self.standing.has_regressed = True
         self.match_index = 0

@@ -193,11 +193,8 @@ class Leadership:
         """Begin the term with an entry that changes no data, because a leader counts replicas only for entries of its
         own term.
         """
-        if self._state.checks_logs:
-            nonce = self._state.draw(1, 256**NONCE_BYTES - 1)
-            self._append((Payload(EntryKind.TERM_START, nonce.to_bytes(NONCE_BYTES)),))
-        else:
-            self._append((Payload(EntryKind.EMPTY_CONTENT, b""),))
+        nonce = self._state.draw(1, 256**NONCE_BYTES - 1)
+        self._append((Payload(EntryKind.TERM_START, nonce.to_bytes(NONCE_BYTES)),))
         self.first_own_index = self._state.log.last_index
 
     def _sync_progress(self) -> None:
@@ -216,8 +213,7 @@ class Leadership:
         # Always send the last entry: only the answer to an append proves a match.
         next_index = max(1, self._state.log.last_index)
         progress = Progress(next_index=next_index, now_ms=self._state.now_ms, voter_since=self._voter_since(peer))
-        if self._state.checks_logs:
-            progress.require_check()
+        progress.require_check()
         return progress
 
     def _voter_since(self, peer: NodeId) -> LogIndex | None:
@@ -297,7 +293,7 @@ class Leadership:
                 self._diverged(peer, progress)
             return
         state, last = self._state, answer.last
-        if state.checks_logs and last is not None and last.term == state.term and last.index > state.log.last_index:
+        if last is not None and last.term == state.term and last.index > state.log.last_index:
             # Only this leader creates entries of this term, and its log never shrinks while it leads.
             raise LeaderResumed(state.term, peer)
         if progress.has_regressed:
@@ -325,19 +321,18 @@ class Leadership:
         A voter that lost entries has an old copy of its disk, so the leader stops counting it, and tells it to stop.
         But a group that has no majority without this voter could never replace it. In such a group, the voter is sent
         the lost entries again instead. Stopping ends the whole node, so the same applies if the node's other groups
-        have no majority without that node. Before the cluster's format allows `LogCheck`, the leader does neither: it
-        only stops counting and calling the voter.
+        have no majority without that node.
 
         A learner or a new voter that may lack the entries (see `_must_have`) is simply sent them again.
         """
         state = self._state
         if not self._must_have(peer, progress, acknowledged):
             self.progress[peer] = self._new_progress(peer)
-        elif state.checks_logs and (state.needs_every_node or not state.has_quorum(set(self._voters - {peer}))):
+        elif state.needs_every_node or not state.has_quorum(set(self._voters - {peer})):
             self.progress[peer] = self._new_progress(peer)
             state.emit(PeerRegressed(peer, acknowledged, found, is_refilled=True))
         elif not progress.has_regressed:
-            progress.note_regressed(acknowledged, is_told=state.checks_logs)
+            progress.note_regressed(acknowledged)
             state.emit(PeerRegressed(peer, acknowledged, found))
 
     def _must_have(self, peer: NodeId, progress: Progress, acknowledged: LogIndex) -> bool:
@@ -557,21 +552,17 @@ class Leadership:
         return peer in self._voters
 
     def end(self) -> None:
-        """End the leadership: refuse all pending reads, and remember the state of the peers for a later term.
-
-        The state of the peers is remembered only if the cluster's format has log checks.
-        """
+        """End the leadership: refuse all pending reads, and remember the state of the peers for a later term."""
         state = self._state
-        if state.checks_logs:
-            # Another leader may replace acknowledged entries, but not committed ones.
-            state.peer_records = {
-                peer: PeerRecord(
-                    min(max(progress.match_index, progress.standing.acknowledged_before), state.commit_index),
-                    progress.has_regressed,
-                    progress.standing.has_diverged,
-                )
-                for peer, progress in self.progress.items()
-            }
+        # Another leader may replace acknowledged entries, but not committed ones.
+        state.peer_records = {
+            peer: PeerRecord(
+                min(max(progress.match_index, progress.standing.acknowledged_before), state.commit_index),
+                progress.has_regressed,
+                progress.standing.has_diverged,
+            )
+            for peer, progress in self.progress.items()
+        }
         for read in self.reads.take_all():
             self._state.emit(Refused(read.token, Refusal.NOT_LEADER, None))
 

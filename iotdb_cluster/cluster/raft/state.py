@@ -51,8 +51,6 @@ class GroupState:
         self.commit_index: LogIndex = log.snapshot.index
         self._stored_commit_index = stored_commit_index
         self.durable_index: LogIndex = log.last_index
-        self.checks_logs = False
-        """True once the cluster's format allows `LogCheck`, DIVERGED and TERM_START."""
         self.is_incomplete = False
         """True while the state machine waits for the rest of a snapshot. The member then votes, but never leads."""
         self.needs_every_node = False

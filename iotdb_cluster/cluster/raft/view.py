@@ -99,10 +99,6 @@ class RaftView:
         index = self._state.kept_index
         return CommittedHistory(history_up_to(self.log.history, index), index)
 
-    @property
-    def checks_logs(self) -> bool:
-        return self._state.checks_logs
-
     def check_snapshot(self, last: EntryId) -> None:
         """Raise `EntriesContradicted` if a snapshot up to `last` must not replace the state machine."""
         self._state.check_snapshot(last)

@@ -43,8 +43,7 @@ def introduction_struct(own: Introduction) -> structs.Introduction:
         start=structs.StartId(count=own.start.count, random=own.start.random),
         recent_starts=[structs.StartId(count=start.count, random=start.random) for start in own.recent_starts],
         timestamp_precision=own.timestamp_precision,
-        # Nodes of format 2 refuse every number but 1.
-        format_version=1 if own.required_format == FORMAT_2 else own.required_format,
+        format_version=own.required_format,
         newest_format=own.newest_format,
         members=[node_struct(node) for node in own.members],
         zone=own.zone or None,

@@ -4,10 +4,11 @@
 Then one thread calls `turn` again and again, and another one drives `live`.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
+from typing import Any
 
 import structlog
 
@@ -70,7 +71,6 @@ from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.topology.roster import Roster
 from iotdb_cluster.types.damage import with_advice
 from iotdb_cluster.types.disk import Disk
-from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.helpers.passwords import Hasher, matches_secret
 from iotdb_cluster.types.identity import META_GROUP, GroupId, Node, NodeId, address_text, is_host_name
 from iotdb_cluster.types.introduction import Introduction
@@ -343,13 +343,11 @@ class ClusterNode:
         """Run one iteration (a turn) of the node's event loop, and return the milliseconds until the
         next one is due.
         """
-        runtime = self.context.runtime
         try:
-            return runtime.turn()
+            return self.context.runtime.turn()
         except UnfitReplica as error:
             why = cause_and_remedy(error, self._settings.data_dir)
-            if error.was_told or supports(runtime.journal.format, Feature.LOG_CHECKS):
-                self._identity.record_unfit(why)
+            self._identity.record_unfit(why)
             raise DirectoryUnfit(why) from error
 
     async def live(self) -> None:
@@ -393,30 +391,23 @@ class ClusterNode:
             log.warning("node_waits", reason=obstacle)
         self._obstacle = obstacle
 
-    async def move_slots(self) -> None:
-        """Copy the slots that move to this node; runs beside `live`, and returns soon after `end`."""
-        await self.copies.run()
+    def background_tasks(self) -> dict[str, Callable[[], Coroutine[Any, Any, None]]]:
+        """Return the tasks that run beside `live`, by name.
 
-    async def look_after_files(self) -> None:
-        """Check the files and repair damaged ones; runs beside `live`, and returns soon after `end`."""
-        await self._controllers.repairs.run(self._end)
-
-    async def keep_summaries(self) -> None:
-        """Precompute the summaries of old data files, which speed up aggregate queries.
-
-        This runs beside `live`, and returns soon after `end`.
+        Each begins its work once the cluster has the minimum format, and returns soon after `end`.
         """
-        await SummaryKeeper(self.context, self.cluster, self.groups, self._end).run()
+        parts = (self.context, self.cluster, self.groups)
+        tasks: dict[str, Callable[[], Awaitable[None]]] = {
+            "moves": self.copies.run,
+            "files": partial(self._controllers.repairs.run, self._end),
+            "summaries": lambda: SummaryKeeper(*parts, self._end).run(),
+            "ordering": lambda: OrderingKeeper(*parts, self.offered_files, self._end).run(),
+            "continuous_queries": self._run_retention,
+        }
+        return {name: partial(self._controllers.gate.run, task, self._end) for name, task in tasks.items()}
 
-    async def order_history(self) -> None:
-        """Rewrite old data files so that they are sorted by series.
-
-        This runs beside `live`, and returns soon after `end`.
-        """
-        await OrderingKeeper(self.context, self.cluster, self.groups, self.offered_files, self._end).run()
-
-    async def compute_windows(self) -> None:
-        """Run continuous queries, and expire points; runs beside `live`, and returns soon after `end`."""
+    async def _run_retention(self) -> None:
+        """Run continuous queries, and expire points."""
         node, shared = self.parts().node, (self.context, self.cluster)
         queries = ContinuousQueryController(
             *shared,
@@ -432,6 +423,7 @@ class ClusterNode:
     def end(self) -> None:
         """Ask `live` and the tasks beside it to return soon. Any thread may call this."""
         self._end.resolve(None)
+        self.cluster.news.notify()  # Tasks may wait at the gate.
         self.copies.end()
         for jobs in self.context.optional_jobs.values():
             jobs.stop()
@@ -482,7 +474,7 @@ class ClusterNode:
         self.context.runtime.add(member)
         if member.state.is_bootstrapped:
             self._compare_precision(member.state)
-            self._use_format(member.state.format)
+            self.require_format(member.state.format)
 
     # -- bootstrap ---------------------------------------------------------------------------------------------------
 
@@ -544,13 +536,9 @@ class ClusterNode:
             )
 
     def meta_applied(self) -> None:
-        self._use_format(self.cluster.state.format)
+        self.require_format(self.cluster.state.format)
         self._controllers.replicas.post_context()
         self.cluster.news.notify()
-
-    def _use_format(self, number: int) -> None:
-        self.require_format(number)
-        self.context.runtime.journal.use_format(number)
 
     def _note_removals(self, before: Roster, after: MetaState, *, is_news: bool) -> None:
         """Tell newly removed nodes of their removal, and make the Raft core ignore their vote requests from now on.

@@ -18,7 +18,7 @@ from iotdb_cluster.storage.logstore.group_log import RecoveredGroup
 from iotdb_cluster.storage.logstore.identity import IDENTITY_FILE, Identity, IdentityStore, LocalAddress
 from iotdb_cluster.storage.timeseries.parquet.manifest import Manifest
 from iotdb_cluster.topology.zones import IDENTIFIERS
-from iotdb_cluster.types.formats import Feature, supports
+from iotdb_cluster.types.formats import MINIMUM_FORMAT, Feature, supports
 from iotdb_cluster.types.identity import GroupId, NodeId
 
 log = structlog.get_logger()
@@ -66,7 +66,10 @@ class NodeDirectory:
         return True
 
     def recover_logs(self, maker: GroupMaker, *, joins: bool) -> dict[GroupId, RecoveredGroup]:
-        """Read and return the log of each group.
+        """Read and return the log of each group, and raise the directory to the minimum format.
+
+        That is the *fence*: older releases no longer open this directory, and their nodes and this one refuse each
+        other. It comes after the checks, so that a refused start leaves the way back to the older release open.
 
         Raises `Corruption` if another file, such as the manifest of a store, proves that a log has lost its end.
         """
@@ -76,10 +79,9 @@ class NodeDirectory:
         self.become(identity.identifier)
         logs = self._context.runtime.journal.recover(partial(self._make_room_for_log, maker, manifests))
         check_log_end(disk, identity, manifests, logs)
-        may_have_format_1 = not supports(identity.format, Feature.CONVERTED_DIRECTORIES)
-        if may_have_format_1 and has_format_1(manifests, logs):
-            # Raise the format first, because the releases of formats 1 and 2 would miss data in a converted directory.
-            self._identity.require_format(Feature.CONVERTED_DIRECTORIES.first_format)
+        if not supports(identity.format, Feature.CONVERTED_DIRECTORIES):
+            has_format_1(manifests, logs)  # This refuses names that cannot be converted.
+        self._identity.require_format(MINIMUM_FORMAT)
         return logs
 
     def record_start(self) -> None:

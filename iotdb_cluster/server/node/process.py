@@ -136,14 +136,7 @@ class NodeProcess:
             self._node.introductions.pg_port = settings.pg_port
         self._life_threads = {
             name: threading.Thread(target=self._drive, args=(life,), name=name, daemon=True)
-            for name, life in (
-                ("life", self._node.live),
-                ("moves", self._node.move_slots),
-                ("files", self._node.look_after_files),
-                ("summaries", self._node.keep_summaries),
-                ("ordering", self._node.order_history),
-                ("continuous_queries", self._node.compute_windows),
-            )
+            for name, life in {"life": self._node.live, **self._node.background_tasks()}.items()
         }
 
     def _new_connector(self, codec: Codec, draw: Callable[[int, int], int]) -> Connector:

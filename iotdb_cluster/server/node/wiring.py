@@ -3,11 +3,11 @@
 from collections.abc import Callable, Iterable
 
 from iotdb_cluster.cluster.controllers.clocks.agreed_time import AgreedClock
+from iotdb_cluster.cluster.controllers.cluster_format import FormatGate
 from iotdb_cluster.cluster.controllers.loop import ControlLoop
 from iotdb_cluster.cluster.controllers.members.group_comparison import GroupComparison
 from iotdb_cluster.cluster.controllers.members.other_clusters import OtherClusters
 from iotdb_cluster.cluster.controllers.members.own_membership import OwnMembership
-from iotdb_cluster.cluster.controllers.members.own_zone import OwnZone
 from iotdb_cluster.cluster.controllers.members.replicas import ReplicaController
 from iotdb_cluster.cluster.controllers.moves.copies import CopyController
 from iotdb_cluster.cluster.controllers.moves.move_files import MoveSettings
@@ -60,6 +60,7 @@ class Controllers:
         moves: MoveSettings | None,
     ) -> None:
         shared = context, cluster, groups
+        self.gate = FormatGate(cluster)
         series_room = SeriesRoom(context, lambda: series_bytes(groups, cluster.state.tag_keys))
         context.room_on_all_nodes = lambda: series_room.allowance(node.identifier for node in cluster.state.nodes)
         self.other_clusters = OtherClusters(context, cluster, introductions)
@@ -92,6 +93,7 @@ class Controllers:
             identity,
             self.other_clusters,
             GroupComparison(*shared, group_client),
+            self.gate,
             known_nodes,
             removed,
         )
@@ -99,13 +101,12 @@ class Controllers:
         self.disputes = DisputeRequests(groups, self.repairs.replace_range, self.maker.hooks.receiver.reports)
         self.replicas: ReplicaController = ReplicaController(*shared, self.maker, self.repairs.is_damaged)
         self.loop = ControlLoop(
-            *shared, self.replicas, self.copies, moves, readers, offered_files, introductions, series_room
+            *shared, self.replicas, self.copies, moves, readers, offered_files, introductions, series_room, self.gate
         )
         self.move_progress = MoveProgress(cluster, groups, self.copies)
         self.move_targets = MoveTargets(cluster, groups)
         low_bytes = DiskFloors.of_mb(context.settings.disk_reserve_mb).low_bytes
         self.kept_directories = KeptDirectories(context.disk, context.clock, low_bytes)
         self.readiness = Readiness(*shared)
-        own_zone = OwnZone(context, cluster)
-        for part in (self.loop, own_zone, self.move_progress, self.move_targets, self.readiness):
+        for part in (self.loop, self.move_progress, self.move_targets, self.readiness):
             context.runtime.after_turns(part.after_turn)

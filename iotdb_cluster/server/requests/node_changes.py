@@ -82,9 +82,9 @@ class NodeChanges:
             if self._cluster.state.is_awaiting_takeover(new.identifier):
                 # The next step is that of the new node, so it must not be kept waiting for this response.
                 return ASK_AGAIN, None
-            # Wait until a new cluster is set up. Its leader does not know the format of an added node yet, so that node
-            # would keep the cluster in format 2.
-            if registered is None and not is_entered and not self._cluster.state.is_being_set_up:
+            # Wait until the cluster is set up. The leader of a new one does not know the format of an added node yet,
+            # so that node would keep the cluster from its newest format.
+            if registered is None and not is_entered and self._cluster.set_up_obstacle is None:
                 peer = await self._check(new, deadline)
                 if self._cluster.state.node(new.identifier) is not None:
                     continue
@@ -126,6 +126,7 @@ class NodeChanges:
         (docs/internals/architecture.md, "The life of a removal").
         """
         deadline = self._deadline()
+        await self._cluster.wait_until_set_up(self._context.clock, deadline)
         target: Node | None = None
         is_entered = is_current = False
         while True:
@@ -194,7 +195,9 @@ class NodeChanges:
 
     async def set_replicas(self, count: int, address: str) -> None:
         """Write the wanted number of members per data group to the meta log. Raises if it cannot be changed now."""
-        await self._enter("SetReplicas", count, replicas_payload(count), address, self._deadline())
+        deadline = self._deadline()
+        await self._cluster.wait_until_set_up(self._context.clock, deadline)
+        await self._enter("SetReplicas", count, replicas_payload(count), address, deadline)
 
     def _deadline(self) -> Deadline:
         settings = self._context.settings

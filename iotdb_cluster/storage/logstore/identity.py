@@ -11,7 +11,7 @@ from typing import Any
 from iotdb_cluster.errors import Corruption, Fault, StartRefused
 from iotdb_cluster.types.damage import may_exist, read_stored
 from iotdb_cluster.types.disk import Disk
-from iotdb_cluster.types.formats import FORMAT_2, NEWEST_FORMAT, Feature, release_too_old
+from iotdb_cluster.types.formats import FORMAT_2, NEWEST_FORMAT, release_too_old
 from iotdb_cluster.types.identity import CLUSTER_ID_BYTES, NodeId, Start
 from iotdb_cluster.version import VERSION
 
@@ -63,7 +63,7 @@ class Identity:
     release: str | None = None
     """The software release that last raised the directory's `format`."""
     unfit: str | None = None
-    """The reason why a replica in this directory must never run again, with the remedy. It needs format 5."""
+    """The reason why a replica in this directory must never run again, with the remedy."""
 
     @property
     def start(self) -> Start:
@@ -244,7 +244,6 @@ class IdentityStore:
 
         The reason is stored here because the nodes that know it may be down at this node's next start.
         """
-        self.require_format(Feature.LOG_CHECKS.first_format)
         self._write(replace(self.current, unfit=why))
 
     def _write(self, identity: Identity) -> Identity:

@@ -4,8 +4,8 @@
 segments and removes old ones after copying what is still needed into the newest.
 
 *Notes* are commit indexes and histories. The `note_...` methods cause no sync: notes are written with the next batch,
-or by `maintain` once writes pause. Before format 5, they stay in memory. A *mark* is a batch without records of the
-log. It shows that the log records before it were synced, so that damage in them is not mistaken for a torn write.
+or by `maintain` once writes pause. A *mark* is a batch without records of the log. It shows that the log records
+before it were synced, so that damage in them is not mistaken for a torn write.
 
 The log is a series of files called *segments*, which all groups share. The invariant is that everything a group still
 needs is in the segments from `needed_from` on. So an idle group does not keep old segments alive: its few entries and
@@ -50,7 +50,7 @@ from iotdb_cluster.storage.logstore.segment import (
 from iotdb_cluster.storage.logstore.settings import JournalSettings
 from iotdb_cluster.types.disk import AppendFile, Disk
 from iotdb_cluster.types.entries import Entry
-from iotdb_cluster.types.formats import FORMAT_2, Feature, supports
+from iotdb_cluster.types.formats import MINIMUM_FORMAT
 from iotdb_cluster.types.history import TERM_START_BYTES, CommittedHistory, History
 from iotdb_cluster.types.identity import EntryId, GroupId, HardState, LeftMark, LogIndex
 from iotdb_cluster.types.membership import Membership
@@ -158,11 +158,7 @@ class Journal:
         self._now_ms = 0
         self._begun_ms = 0
         """When the newest segment began."""
-        self.format = FORMAT_2
-        """The format version that the cluster is known to have reached.
-
-        Commit indexes and histories stay in memory until this format allows writing them.
-        """
+        self.format = MINIMUM_FORMAT
         self._new_commits: set[GroupId] = set()
         self._new_histories: set[GroupId] = set()
         self._notes_sync_at_ms: int | None = None
@@ -188,14 +184,7 @@ class Journal:
         if make_room is not None and not self._has_room_for(len(self._state.newest_data)):
             make_room(groups)
         self._guarded(self._open)
-        if any(log.commit_index for log in self._state.groups.values()):
-            # The meta log shows the format only once it is applied, but the first election needs to know it.
-            self.use_format(Feature.STORED_COMMIT_INDEX.first_format)
         return groups
-
-    def use_format(self, number: int) -> None:
-        """Record that the cluster has at least this format. The caller must have raised the directory's format."""
-        self.format = max(self.format, number)
 
     def note_commit(self, group: GroupId, index: LogIndex) -> None:
         """Note that a group's entries up to `index`, which are durable here, are committed. This causes no sync."""
@@ -369,7 +358,7 @@ class Journal:
 
     @property
     def _has_notes(self) -> bool:
-        return bool(self._new_commits or self._new_histories) and supports(self.format, Feature.STORED_COMMIT_INDEX)
+        return bool(self._new_commits or self._new_histories)
 
     def _encode_notes(self, parts: list[bytes]) -> None:
         if not self._has_notes:
@@ -477,10 +466,10 @@ class Journal:
     def _note_newest(self) -> None:
         """Record the number of the newest segment beside the log, so that a start notices if that segment is gone.
 
-        Nothing is recorded while the cluster's format is too old for that, or the disk is nearly full.
+        Nothing is recorded while the disk is nearly full.
         """
         sequence = self._current.header.sequence
-        if sequence != self._noted_newest and supports(self.format, Feature.NEWEST_SEGMENT) and self._has_room_for(0):
+        if sequence != self._noted_newest and self._has_room_for(0):
             note_newest(self._disk, self._directory, sequence)
             self._noted_newest = sequence
 

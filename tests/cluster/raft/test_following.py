@@ -4,7 +4,6 @@ import pytest
 
 from iotdb_cluster.cluster.raft.effects import SaveEntries
 from iotdb_cluster.cluster.raft.messages import AppendRequest, Heartbeat, HeartbeatAnswer, Verdict
-from iotdb_cluster.errors import LogDiverged
 from iotdb_cluster.types.entries import Entry, EntryKind
 from iotdb_cluster.types.identity import EntryId, NodeId
 from tests.cluster.raft.group import BOOTSTRAP, Group, entry
@@ -79,13 +78,14 @@ def test_entries_that_are_no_chain_are_refused_as_a_whole(entries: tuple[Entry, 
     assert EntryId(1, 4) == group[2].last_id
 
 
-def test_a_truncation_at_or_below_the_commit_index_stops_the_node() -> None:
+def test_a_truncation_at_or_below_the_commit_index_is_refused() -> None:
     group = follower()
     append(group, BOOTSTRAP, *OLD)
     beat(group, 3)
     assert 3 == group[2].commit_index
-    with pytest.raises(LogDiverged, match="has committed the entries up to 3"):
-        append(group, EntryId(1, 2), entry(2, 3, "other"))
+    before = group.positions(2)
+    assert Verdict.DIVERGED is append(group, EntryId(1, 2), entry(2, 3, "other"))
+    assert before == group.positions(2)
 
 
 # ---- commit: the least of heard, matched, durable; judged whenever one of them grows ----

@@ -1,8 +1,11 @@
 """A leader: what it takes in, what it sends, what it commits."""
 
+import pytest
+
 from iotdb_cluster.cluster.raft.effects import Accepted, PeerRegressed, SaveEntries, Send, SendSnapshot
 from iotdb_cluster.cluster.raft.events import Answered, CallFailed, Propose
 from iotdb_cluster.cluster.raft.messages import AppendAnswer, AppendRequest, Heartbeat, HeartbeatAnswer, Verdict
+from iotdb_cluster.errors import EntriesForgotten
 from iotdb_cluster.types.entries import EntryKind, Payload
 from iotdb_cluster.types.identity import EntryId, NodeId
 from tests.cluster.raft.group import BOOTSTRAP, Group, entry, members, put, refusals, sent
@@ -345,7 +348,7 @@ def test_an_acknowledgement_counts_once_and_only_for_the_replica_it_was_sent_to(
 # ---- a peer that lost what it had acknowledged ----
 
 
-def test_a_voter_whose_log_is_shorter_than_what_it_acknowledged_gets_nothing_more() -> None:
+def test_a_voter_whose_log_is_shorter_than_what_it_acknowledged_gets_no_entries_and_is_told() -> None:
     group = led(1, 2, 3)
     group.propose(1, "a", "b")
     group.settle()
@@ -355,9 +358,10 @@ def test_a_voter_whose_log_is_shorter_than_what_it_acknowledged_gets_nothing_mor
     assert [PeerRegressed(NodeId(3), acknowledged=4, found=2)] == group.members[1].of(PeerRegressed)
     group.forget()
     group.propose(1, "c")
-    group.beat(1)
-    group.beat(1)
-    assert [] == [effect for effect in group.members[1].of(Send) if effect.to == 3]
+    group.beat(1, 1, 2)
+    group.beat(1, 1, 2)
+    messages = [effect.message for effect in group.members[1].of(Send) if effect.to == 3]
+    assert {(Heartbeat, 4)} == {(type(message), message.check.forgotten) for message in messages}
     assert ["a", "b", "c"] == group.texts(1)  # 2 is enough
 
 
@@ -406,7 +410,7 @@ def test_a_voter_whose_replica_went_before_it_acknowledged_its_promotion_starts_
     starts_over(group, 3)
 
 
-def test_a_promoted_voter_that_lost_its_promotion_gets_nothing_more() -> None:
+def test_a_promoted_voter_that_lost_its_promotion_is_told_and_stops() -> None:
     group = led(1, 2, learners=[3])
     group.propose(1, "a")
     for _ in range(3):
@@ -417,5 +421,6 @@ def test_a_promoted_voter_that_lost_its_promotion_gets_nothing_more() -> None:
     promoted = group[1].log.membership_index
     assert group[1].progress[NodeId(3)].match_index >= promoted
     group.add(3)
-    group.beat(1)
+    with pytest.raises(EntriesForgotten):
+        group.beat(1)
     assert [NodeId(3)] == [effect.peer for effect in group.members[1].of(PeerRegressed)]

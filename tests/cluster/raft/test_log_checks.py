@@ -15,8 +15,6 @@ from tests.cluster.raft.group import BOOTSTRAP, Group, entry
 def checked_group() -> Group:
     """1 leads in term 1, and all have committed the entries up to 4."""
     group = Group(1, 2, 3)
-    for number in (1, 2, 3):
-        group[number].begin_log_checks()
     group.elect(1)
     group.propose(1, "a", "b")
     group.beat(1)
@@ -88,7 +86,6 @@ def test_a_longer_log_of_an_earlier_term_does_not_stop_a_leader() -> None:
     group = checked_group()
     group.receive(3, AppendRequest(1, EntryId(1, 4), tuple(entry(1, index) for index in range(5, 10))))
     group.restart(1, 2)
-    group[1].begin_log_checks()
     group.wait(group[1].settings.election_timeout_min_ms, 2)
     group.elect(1, 1, 2)
     group.run(1_000)
@@ -102,7 +99,6 @@ def test_a_leader_that_stood_still_while_the_majority_went_another_way_stops_nob
         group.add(
             number, snapshot=BOOTSTRAP, membership=group.membership, entries=[entry(1, 2), entry(1, 3), entry(1, 4)]
         )
-        group[number].begin_log_checks()
     group[1].progress[NodeId(3)].require_check()
     for _ in range(9):
         group.beat(1)

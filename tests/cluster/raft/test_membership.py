@@ -77,6 +77,7 @@ def test_no_change_before_an_entry_of_the_own_term_is_committed() -> None:
     while not group[1].is_leader:
         group.deliver(1, 2)
     assert ["NOT_READY"] == refusals(group.change(1, members([1, 2])))
+    group.deliver(1, 2, Heartbeat)
     group.deliver(1, 2, AppendRequest)
     assert [] == refusals(group.change(1, members([1, 2])))
 

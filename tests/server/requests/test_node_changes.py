@@ -73,6 +73,11 @@ class Asked:
         self.group_client: Any = SimpleNamespace(one=self._execute)
         self.news: Any = SimpleNamespace(upcoming=self._upcoming)
 
+    set_up_obstacle = None
+
+    async def wait_until_set_up(self, clock, deadline):
+        """This cluster is set up."""
+
     @property
     def state(self) -> Any:
         state = MetaState(roster=self.roster)

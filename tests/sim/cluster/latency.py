@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from iotdb_cluster.cluster.controllers.leaders import disk_judge
 from iotdb_cluster.cluster.controllers.leaders.reachability import ROUND_MS
-from iotdb_cluster.types.formats import Feature, supports
 from tests.sim.cluster.minority import is_cut, is_running
 from tests.sim.cluster.node import SimNode
 from tests.sim.cluster.oracle import Fate
@@ -111,8 +110,6 @@ def check_latency(world: "World") -> None:
     """
     slow, state = world.faulty[0], world.newest_state()
     if not has_far_slower_disk(slow) or any(node.has_had_slow_disk for node in world.healthy):
-        return
-    if not supports(state.format, Feature.RELUCTANT_NODES):
         return
     assert state.roster is not None, "the meta group has committed"
     staying = {node.ip for node in state.roster.table.nodes if node.identifier in state.roster.staying}

@@ -9,7 +9,6 @@ from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.topology.hashing import SLOT_COUNT
 from iotdb_cluster.topology.moves import MoveBook
 from iotdb_cluster.topology.table import PartitionTable
-from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import LogIndex, NodeId
 
 
@@ -29,7 +28,7 @@ class MetaWatch:
         self._replacing: set[NodeId] = set()
         """The nodes that have joined a cluster of format 11 with the order to remove their predecessors."""
         self._votes_to_swap: dict[NodeId, tuple[LogIndex, frozenset[NodeId]]] = {}
-        """By successor, the last index at which it awaited its takeover in format 12, and the voters to replace."""
+        """By successor, the last index at which it awaited its takeover, and the voters to replace."""
 
     def attach(self, member: MetaGroupMember, *, removes_replaced: bool) -> None:
         """Look at this member's state from now on. `removes_replaced` is the order with which its node was started."""
@@ -49,14 +48,14 @@ class MetaWatch:
     def _note_successor(self, node: NodeId, state: MetaState) -> None:
         """Remember that a new node, which was started with the order to replace others, must obey invariant 38.
 
-        Only the first state with the node counts, because the cluster may be upgraded while the node joins. If an
-        earlier start had no such order, the node may have joined as a plain addition, so the meta log decides.
+        Only the first state with the node counts. If an earlier start had no such order, the node may have
+        joined as a plain addition, so the meta log decides.
         """
         if node in self._seen_joining or state.roster is None or not state.roster.is_joining(node):
             return
         self._seen_joining.add(node)
         is_plain_addition = node in self._started_without_order and node not in state.successions.successors
-        if supports(state.format, Feature.TAKEOVERS) and not is_plain_addition:
+        if not is_plain_addition:
             self._replacing.add(node)
 
     def look_at(self, member: MetaGroupMember) -> None:
@@ -101,7 +100,7 @@ class MetaWatch:
         So the group survives any one failure during a replacement, if it did before.
         """
         roster = state.roster
-        if roster is None or not supports(state.format, Feature.VOTE_SWAPS):
+        if roster is None:
             return
         membership = roster.membership
         for new in state.successions.successors:

@@ -29,7 +29,7 @@ from iotdb_cluster.storage.logstore.segment import segment_name
 from iotdb_cluster.storage.logstore.settings import JournalSettings
 from iotdb_cluster.storage.logstore.trial import TRIAL_FILE
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
-from iotdb_cluster.types.formats import NEWEST_FORMAT
+from iotdb_cluster.types.formats import MINIMUM_FORMAT, NEWEST_FORMAT
 from iotdb_cluster.types.helpers.passwords import OLD_COST, Hasher
 from tests.sim.cluster.calls import Caller, Endpoint
 from tests.sim.cluster.knobs import Knobs
@@ -248,8 +248,7 @@ class SimNode:
         self.is_paused = False
         self.starts = 0
         self.old_starts = 0
-        """So many starts are those of an earlier release, which reads up to `old_format`."""
-        self.old_format = NEWEST_FORMAT - 1
+        """So many starts are those of the previous release, which reads up to the minimum format."""
         self.stops_by_fault = 0
         self.has_other_disk = False
         self.may_be_refused = False
@@ -288,7 +287,7 @@ class SimNode:
 
     @property
     def newest_format(self) -> int:
-        return self.old_format if self.starts <= self.old_starts else NEWEST_FORMAT
+        return MINIMUM_FORMAT if self.starts <= self.old_starts else NEWEST_FORMAT
 
     @property
     def tasks(self) -> frozenset[Task]:
@@ -448,12 +447,9 @@ class SimNode:
                 self._after_fault(f"{self.place} does not start: {error}")
             return
         self.run(process.node.live(), self._live_ended)
-        self.run(process.node.look_after_files(), self._work_ended)
-        self.run(process.node.keep_summaries(), self._work_ended)
-        self.run(process.node.order_history(), self._work_ended)
-        self.run(process.node.compute_windows(), self._work_ended)
-        if self.moves is not None:
-            self.run(process.node.move_slots(), self._work_ended)
+        for name, task in process.node.background_tasks().items():
+            if name != "moves" or self.moves is not None:
+                self.run(task(), self._work_ended)
         self.wake()
 
     def _work_ended(self, _: Any, error: Exception | None) -> None:

@@ -17,14 +17,12 @@ TTL_CHECK_MS = 5_000
 
 
 class QueryScene(MovingScene):
-    """`start` is a full minute, half an hour ago. With `old_format`, one node has an old release until it restarts."""
+    """`start` is a full minute, half an hour ago."""
 
-    def __init__(self, nodes: int = 1, seed: str = "queries", old_format: int | None = None, **settings: Any) -> None:
+    def __init__(self, nodes: int = 1, seed: str = "queries", **settings: Any) -> None:
         timing = {"heartbeat_interval_ms": 250, "election_timeout_min_ms": 1_000, "election_timeout_max_ms": 2_000}
         self._more_settings = {"ttl_check_interval_ms": TTL_CHECK_MS, **settings}
         super().__init__(nodes, seed, **timing)
-        if old_format is not None:
-            self.nodes[-1].old_starts, self.nodes[-1].old_format = 1, old_format
         self.boot()
         self.start = self.now - self.now % COARSE_MS - 30 * COARSE_MS
         self.written: dict[str, dict[int, float]] = {}

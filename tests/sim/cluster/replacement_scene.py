@@ -15,12 +15,8 @@ class SteppedScene(MovingScene):
 
     old: Node
 
-    def __init__(self, nodes: int, seed: str, old_format: int | None = None) -> None:
-        """With `old_format`, the first nodes run a release of that format until their next start."""
+    def __init__(self, nodes: int, seed: str) -> None:
         super().__init__(nodes, seed, databases=4)
-        if old_format is not None:
-            for node in self.nodes:
-                node.old_starts, node.old_format = 1, old_format
         self.boot().write_everywhere()
         self._databases = count()
 
@@ -68,10 +64,8 @@ class SteppedScene(MovingScene):
 class RunningReplacementScene(SteppedScene):
     """All members run when a new machine begins to replace one of them."""
 
-    def __init__(
-        self, nodes: int = 3, seed: str = "swap", *, is_old_leading: bool = False, old_format: int | None = None
-    ) -> None:
-        super().__init__(nodes, seed, old_format)
+    def __init__(self, nodes: int = 3, seed: str = "swap", *, is_old_leading: bool = False) -> None:
+        super().__init__(nodes, seed)
         leader = self.leader()
         followers = [node for node in self.nodes if node is not leader]
         self.predecessor, *self.bystanders = [leader, *followers] if is_old_leading else [*followers, leader]

@@ -11,7 +11,6 @@ from iotdb_cluster.protocol.wire.idl import STRUCTS
 from iotdb_cluster.topology.placement import ALL_GROUPS
 from iotdb_cluster.types.buckets import AUTO_GROUPS
 from iotdb_cluster.types.dialect import SQL, SqlDialect
-from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import GroupId
 from iotdb_cluster.types.schema import DataType
 from tests.sim.cluster.clients import Client
@@ -37,13 +36,12 @@ _InsertRows = STRUCTS["TSInsertInBatchReq"].make
 class Dropper:
     """A client that fills a database of its own, reads it, and drops it, again and again.
 
-    Each point is written only once, and is judged here. With generations, a DROP that has succeeded also ends all
+    Each point is written only once, and is judged here. A DROP that has succeeded also ends all
     writes and DROPs that a node had answered with a timeout before.
     """
 
-    def __init__(self, client: Client, has_generations: Callable[[], bool]) -> None:
+    def __init__(self, client: Client) -> None:
         self.client = client
-        self._has_generations = has_generations
         self._time = 0
         self._begin()
 
@@ -82,14 +80,13 @@ class Dropper:
                 self._acked.add(key)
 
     async def _drop(self) -> None:
-        has_generations = self._has_generations()
         answer = await self.client.call_in_session("deleteStorageGroups", [self.database])
         code = None if isinstance(answer, Exception) else answer.statusType.code
         self.client.around.trace.note(self.client.place, "drops", code, answer)
         if code == StatusCode.SUCCESS_STATUS:
-            self._gone |= self._answered if has_generations else self._acked
+            self._gone |= self._answered
             self._acked = set()
-            self._may_be_dropping &= not has_generations
+            self._may_be_dropping = False
         elif code == StatusCode.TIME_OUT:
             self._may_be_dropping = True
         elif code is None and not isinstance(answer, Unreachable):
@@ -135,7 +132,7 @@ class BucketWorld(MovingWorld):
     def _begin_change(self, random: Random) -> None:
         """Spread a database or gather it again, or change the nodes."""
         state = self.newest_state()
-        if not supports(state.format, Feature.SPREAD_DATABASES) or random.random() < 1 / 8:
+        if random.random() < 1 / 8:
             super()._begin_change(random)
             return
         database = random.choice(self.space.databases)
@@ -184,11 +181,7 @@ class SpreadWorld(BucketWorld):
         self.nemesis.add_faults(((self._hold_meta_log, 4),))
         for client in self.clients:
             client.configuration = self._orders.choice([OWN_CLIENT, None, None])
-        self.dropper = Dropper(self.connect_client("dropper", Random(f"{seed}/dropper")), self._has_generations)
-
-    def _has_generations(self) -> bool:
-        formats = [node.node.cluster.state.format for node in self.nodes if node.is_alive]
-        return supports(max(formats, default=0), Feature.DATABASE_GENERATIONS)
+        self.dropper = Dropper(self.connect_client("dropper", Random(f"{seed}/dropper")))
 
     def _operations_of(self, client: Client) -> list[tuple[Callable[[], Awaitable[object]], int]]:
         more = [(partial(client.insert_rows, repeats=True), 4), (partial(client.select, all_devices=True), 3)]
@@ -272,7 +265,7 @@ class SpreadWorld(BucketWorld):
         for node in self.nodes:
             for member in node.node.groups if node.is_alive else ():
                 contents.setdefault(member.group, set()).add(content_hash(member.store))
-        for node in (node for node in self.nodes if node.is_alive and self._has_generations()):
+        for node in (node for node in self.nodes if node.is_alive):
             state = node.node.cluster.state
             stores = [member.store for member in node.node.groups]
             held = {(path, store.schema.generation_of(path)) for store in stores for path in store.schema.databases()}

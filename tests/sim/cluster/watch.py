@@ -19,7 +19,6 @@ from iotdb_cluster.pending import Pending
 from iotdb_cluster.storage.logstore.group_log import RecoveredGroup
 from iotdb_cluster.storage.logstore.journal import Journal
 from iotdb_cluster.types.entries import Entry
-from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import (
     BEFORE_FIRST,
     META_GROUP,
@@ -306,7 +305,7 @@ class WatchedJournal(Journal):
         self.watch.shadow(self.node, group).write(SaveSnapshotPoint(last, membership, drop_log))
 
     def sync(self) -> None:
-        stores_commits = self.unsynced_bytes > 0 and supports(self.format, Feature.STORED_COMMIT_INDEX)
+        stores_commits = self.unsynced_bytes > 0
         super().sync()
         for group in self.watch.groups.values():
             if (shadow := group.shadows.get(self.node)) is not None:

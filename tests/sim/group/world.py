@@ -45,8 +45,6 @@ class GroupWorld:
         self._show = show
         self._hash = blake2b(digest_size=16)
         self._randoms = {name: self.random_for(name) for name in ("disk", "raft")}
-        self.checks_logs = self.random_for("format").random() < 2 / 3
-        """Whether the group has the format that compares histories. No member may ever stop because of that."""
         self.oracle = Oracle()
         self.steps = 0
         self.digests: dict[LogIndex, int] = {}
@@ -150,8 +148,6 @@ class GroupWorld:
             now_ms=self.clock.now_ms,
             stored_commit_index=max(disk.commit_index, image.last.index),
         )
-        if self.checks_logs:
-            raft.begin_log_checks()
         self.note(number, f"starts: {words.of_member(raft)}")
         node.start(raft)
 

@@ -9,7 +9,6 @@ from iotdb_cluster.server.query.scan.summaries.upkeep import write_next_summary
 from iotdb_cluster.storage.timeseries.jobs import partition_work
 from iotdb_cluster.storage.timeseries.jobs.folds import FoldPolicy
 from iotdb_cluster.storage.timeseries.parquet.partitions import PartitionState
-from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.helpers.sizes import MIB
 from tests.sim.cluster.growth import SPARES
 from tests.sim.stories.cluster import LIMIT_MS
@@ -85,7 +84,6 @@ class MergeAll(Step):
 
 class Summarize(Step):
     def play(self, run):
-        needed(supports(run.cluster.newest_state().format, Feature.SUMMARIES))
         for member in run.cluster.replicas(run.cluster.serving):
             while write_next_summary(member.store):
                 pass

@@ -6,9 +6,8 @@ from math import inf
 
 from iotdb_cluster.errors import FileDamaged
 from iotdb_cluster.server.node.ordering_keeper import OrderingKeeper, _Stopped
-from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.precision import LEAST_TIME
-from tests.sim.stories.step import Step, needed
+from tests.sim.stories.step import Step
 
 
 @dataclass(frozen=True)
@@ -24,7 +23,6 @@ class Order(Step):
 
     def play(self, run):
         cluster = run.cluster
-        needed(supports(cluster.newest_state().format, Feature.TILES))
         if cluster.setup.is_upgraded:
             cluster.execute("ORDER HISTORY")
         cluster.finish_jobs()

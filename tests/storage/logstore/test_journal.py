@@ -150,7 +150,8 @@ def test_a_slow_group_is_carried_over_while_a_busy_one_moves_on() -> None:
         assert world.journal.total_bytes < 2 * world.journal.needed_bytes + 4 * SMALL.segment_max_bytes
     assert segments(world.disk)[0][0] > f"raft/{segment_name(10)}"
     world.pause()
-    assert sum(size for _, size in segments(world.disk)) == world.journal.total_bytes == world.disk.used_bytes
+    needed_bytes = world.journal.total_bytes + world.journal._current.file.bytes_ahead()
+    assert sum(size for _, size in segments(world.disk)) == needed_bytes == world.disk.used_bytes
     found = world.restart()
     assert entries_from(1, 40, size=200) == found[GroupId(1)].entries
     assert 4 == len(found[GroupId(2)].entries)
@@ -261,7 +262,7 @@ def test_a_quiet_log_gives_back_the_space_that_it_would_write_over() -> None:
         before = world.disk.used_bytes
         end(world)
         assert world.disk.used_bytes < before - SMALL.segment_max_bytes // 2
-        assert all(name.endswith(".log") for name in world.disk.list_directory("raft"))
+        assert all(name.endswith((".log", ".log.newest")) for name in world.disk.list_directory("raft"))
 
 
 def test_what_a_failed_sync_left_in_memory_only_is_written_anew_at_the_next_start() -> None:

@@ -207,7 +207,7 @@ def test_a_segment_that_is_missing_or_in_the_place_of_another_is_refused() -> No
 
 def test_random_flips_in_a_long_log_never_show_wrong_data() -> None:
     world = many_segments()
-    names = world.disk.list_directory("raft")
+    names = [name for name in world.disk.list_directory("raft") if name.endswith(".log")]
     for seed in range(400):
         disk = world.disk.copy(Random(seed))
         name = names[seed % len(names)]

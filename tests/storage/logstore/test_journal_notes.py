@@ -1,12 +1,9 @@
-"""The commit index and the history of terms in the journal: no sync of their own, and nothing before format 5."""
+"""The commit index and the history of terms in the journal, which cause no sync of their own."""
 
 from random import Random
 
-import pytest
-
 from iotdb_cluster.storage.logstore.journal import NOTES_SYNC_MS, Journal
 from iotdb_cluster.storage.logstore.journal_reader import read_journal
-from iotdb_cluster.types.formats import FORMAT_4, FORMAT_5
 from iotdb_cluster.types.history import CommittedHistory, TermStart
 from iotdb_cluster.types.identity import EntryId, GroupId, HardState, LeftMark
 from tests.sim.disk import SimDisk
@@ -16,11 +13,10 @@ GROUP, BUSY_GROUP = GroupId(1), GroupId(2)
 HISTORY = (TermStart(1, 1, 77),)
 
 
-def journal_with_entries(format_number: int = FORMAT_5) -> tuple[Journal, SimDisk]:
+def journal_with_entries() -> tuple[Journal, SimDisk]:
     disk = SimDisk(Random(0))
     journal = Journal(disk, settings=SMALL)
     journal.recover()
-    journal.use_format(format_number)
     journal.create_group(GROUP)
     journal.save_entries(GROUP, entries_from(1, 3))
     journal.sync()
@@ -65,9 +61,8 @@ def test_it_is_written_when_writes_pause_and_synced_once_if_the_pause_lasts() ->
     assert 3 == stored(disk).commit_index
 
 
-@pytest.mark.parametrize(("format_number", "expected"), [(FORMAT_4, ((), 0)), (FORMAT_5, (HISTORY, 3))])
-def test_notes_outlast_their_segment_but_only_from_format_5_on(format_number: int, expected: tuple) -> None:
-    journal, disk = journal_with_entries(format_number)
+def test_notes_outlast_their_segment() -> None:
+    journal, disk = journal_with_entries()
     journal.note_commit(GROUP, 3)
     journal.note_history(GROUP, HISTORY)
     journal.create_group(BUSY_GROUP)
@@ -78,10 +73,7 @@ def test_notes_outlast_their_segment_but_only_from_format_5_on(format_number: in
         journal.maintain(index * 100)
     journal.close()
     assert not disk.exists(first)
-    assert CommittedHistory(*expected) == stored(disk)
-    restarted = Journal(disk, settings=SMALL)
-    restarted.recover()
-    assert (format_number == FORMAT_5) is (restarted.format == FORMAT_5)
+    assert CommittedHistory(HISTORY, 3) == stored(disk)
 
 
 def test_notes_outlast_a_drop_and_a_new_replica_begins_without_them() -> None:
@@ -96,9 +88,8 @@ def test_notes_outlast_a_drop_and_a_new_replica_begins_without_them() -> None:
     assert CommittedHistory((), 0) == stored(disk)
 
 
-@pytest.mark.parametrize(("format_number", "expected"), [(FORMAT_4, ((), 0)), (FORMAT_5, (HISTORY, 3))])
-def test_notes_outlast_their_segment_if_the_drop_is_in_a_later_one(format_number: int, expected: tuple) -> None:
-    journal, disk = journal_with_entries(format_number)
+def test_notes_outlast_their_segment_if_the_drop_is_in_a_later_one() -> None:
+    journal, disk = journal_with_entries()
     journal.note_commit(GROUP, 3)
     journal.note_history(GROUP, HISTORY)
     journal.close()
@@ -116,4 +107,4 @@ def test_notes_outlast_their_segment_if_the_drop_is_in_a_later_one(format_number
 
     restarted = Journal(disk, settings=SMALL)
     restarted.recover()
-    assert CommittedHistory(*expected) == restarted.dropped_history(GROUP)
+    assert CommittedHistory(HISTORY, 3) == restarted.dropped_history(GROUP)

@@ -5,14 +5,12 @@ from contextlib import suppress
 import pytest
 
 from iotdb_cluster.errors import Corruption
-from iotdb_cluster.types.formats import FORMAT_6, FORMAT_7
 from tests.sim.disk import SimulatedCrash
 from tests.storage.logstore.journal_world import entries_from, new_world, segments
 
 
-def world_with_segments(format_number=FORMAT_7, seed=0):
+def world_with_segments(seed=0):
     world = new_world(seed)
-    world.journal.use_format(format_number)
     world.create(1)
     for index in range(1, 40, 4):
         world.append(1, entries_from(index, 4, size=300))
@@ -27,11 +25,6 @@ def test_a_start_notices_that_the_newest_segment_is_missing():
     world.disk.remove(path)
     with pytest.raises(Corruption, match=f"{path}.*the newest segment of the log is missing"):
         world.restart()
-
-
-def test_an_earlier_format_has_only_segments():
-    world = world_with_segments(FORMAT_6)
-    assert [path for path, _ in segments(world.disk)] == world.disk.files()
 
 
 @pytest.mark.parametrize("position", [0, 1, -1])

@@ -41,6 +41,8 @@ def advice_for(survey: HealthSurvey, member: Node) -> Advice:
 
 def advice_for_group(survey: HealthSurvey, voters: Collection[NodeId], *situation: str) -> Advice:
     """Return the next step for a group whose `voters` lack a live majority."""
+    if survey.format_conflicts:
+        return Advice(situation, steps.UPGRADE)
     startable = survey.startable(voters)
     if not startable:
         taken = "New nodes run at the addresses of its lost members, but cannot take over their data"

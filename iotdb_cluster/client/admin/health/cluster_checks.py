@@ -3,6 +3,7 @@
 from collections.abc import Iterator
 
 from iotdb_cluster.client.admin.health.problem import Finding, about_cluster
+from iotdb_cluster.client.admin.health.steps import UPGRADE, Advice
 from iotdb_cluster.client.admin.health.survey import HealthSurvey
 from iotdb_cluster.types.identity import address_text
 from iotdb_cluster.types.membership import majority_of
@@ -30,7 +31,9 @@ def no_quorum(survey: HealthSurvey) -> Iterator[Finding]:
     meta = survey.groups[None]
     voters = survey.voters_without_majority(meta) or meta.voters
     responding = len(survey.reports.keys() & voters)
-    if any(report.name_troubles for report in survey.reports.values()):
+    if survey.format_conflicts:
+        remedy = Advice((), UPGRADE).text
+    elif any(report.name_troubles for report in survey.reports.values()):
         remedy = "Start the nodes that are off. If all run, they may not find each other: see 'name_lookup_failing'"
     elif responding >= majority_of(len(voters)):
         remedy = "They agree on nothing: check the network between them, their disks and their logs"

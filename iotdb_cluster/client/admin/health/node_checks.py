@@ -6,6 +6,7 @@ from iotdb_cluster.client.admin.health.address_checks import refusal_by_peers
 from iotdb_cluster.client.admin.health.advice import advice_for
 from iotdb_cluster.client.admin.health.link_checks import has_dropping_link
 from iotdb_cluster.client.admin.health.problem import Finding, about_cluster, about_node, duration_text
+from iotdb_cluster.client.admin.health.steps import UPGRADE, Advice
 from iotdb_cluster.client.admin.health.survey import HealthSurvey
 from iotdb_cluster.types.dates.datetimes import utc_text
 from iotdb_cluster.types.identity import Node, NodeId, address_text
@@ -148,11 +149,8 @@ def regressed_groups(survey: HealthSurvey, node: NodeId) -> list[str]:
 
 
 def format_conflict(survey: HealthSurvey) -> Iterator[Finding]:
-    # A second cluster may have a newer format. An upgrade would be the wrong remedy for that.
-    strangers = {address_text(node.meta_address) for node in survey.silent if survey.stranger_at(node) is not None}
     for address, reason in sorted(survey.format_conflicts.items()):
-        if address not in strangers:
-            yield Finding(f"node {address}", f"{address} is refused: {reason}")
+        yield Finding(f"node {address}", f"{address} is refused: {reason}. {Advice((), UPGRADE).text}.")
 
 
 def partly_cut_off(survey: HealthSurvey) -> Iterator[Finding]:
@@ -169,7 +167,7 @@ def partly_cut_off(survey: HealthSurvey) -> Iterator[Finding]:
 
 
 def starting(survey: HealthSurvey) -> Iterator[Finding]:
-    if survey.awaits_bootstrap or survey.lacks_quorum:
+    if survey.awaits_bootstrap or survey.lacks_quorum or survey.format_conflicts:
         return
     for node, report in survey.reports.items():
         if report.blind and survey.state_of(node) == "voter":

@@ -23,6 +23,8 @@ class Action(Enum):
     REJOIN = auto()
     """Let the machine at the node's address join again as a new node."""
     ACCEPT_REPLACEMENT = auto()
+    UPGRADE = auto()
+    """Install this release on the nodes that run an older one."""
     RESCUE = auto()
     """Restore the data of the remaining nodes into a new cluster."""
 
@@ -66,6 +68,12 @@ class Advice:
 
 
 RESCUE = Step(Action.RESCUE, (), "see 'After the loss of a majority' in docs/recovery.md")
+UPGRADE = Step(
+    Action.UPGRADE,
+    (),
+    "upgrade the other nodes, because their release cannot work beside the new one. No data is lost. "
+    "See 'Upgrade from an older format' in docs/upgrade.md",
+)
 
 
 def wait(words: str) -> Step:

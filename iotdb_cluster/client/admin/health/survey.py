@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from functools import cached_property
 
 from iotdb_cluster.client.connections.failover import Address
-from iotdb_cluster.types.formats import FORMAT_2
+from iotdb_cluster.types.formats import FORMAT_2, MINIMUM_FORMAT
 from iotdb_cluster.types.identity import LogIndex, Node, NodeId, Term, address_text
 from iotdb_cluster.types.membership import majority_of
 from iotdb_cluster.types.status.report import GroupReport, Report
@@ -260,7 +260,16 @@ class HealthSurvey:
 
     @property
     def format_conflicts(self) -> dict[str, str]:
-        return {address: why for each in self._informants for address, why in each.format_conflicts.items()}
+        """Return the nodes whose release is too old for the others, by address, each with the reason.
+
+        Both sides of a conflict report it. The side that is known to run a recent release is left out. So is a node of
+        a second cluster, which may have a newer format: an upgrade would be the wrong remedy for that.
+        """
+        recent = [each.node for each in self.answers if each.newest_format >= MINIMUM_FORMAT]
+        strangers = [member for member in self.silent if self.stranger_at(member) is not None]
+        others = {address_text(node.meta_address) for node in (*recent, *strangers)}
+        reported = {address: why for each in self._informants for address, why in each.format_conflicts.items()}
+        return {address: why for address, why in reported.items() if address not in others}
 
     @property
     def _informants(self) -> list[Report]:

@@ -14,7 +14,6 @@ from iotdb_cluster.cluster.raft.core import Raft
 from iotdb_cluster.cluster.raft.events import TransferLeadership
 from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.cluster.replication.raft_member import RaftMember
-from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import GroupId, NodeId, Term
 from iotdb_cluster.types.status.links import Reluctance
 
@@ -146,13 +145,11 @@ class LeadershipController:
 
         A node that is cut off from some of the others offers each group to a suitable member. A node with a slow disk
         or the setting `avoid_leading` offers each group to a member that is more willing to lead. This must also work
-        while the node knows no leader of the meta group. In a format without `Feature.PROBES`, nothing is probed or
-        handed over.
+        while the node knows no leader of the meta group.
         """
         state, members = self._cluster.state, self._members()
         self._note_failures(members, now_ms)
-        has_probes = supports(state.format, Feature.PROBES)
-        is_new_round = has_probes and self._reachability.probe(state.nodes, state.format, now_ms)
+        is_new_round = self._reachability.probe(state.nodes, now_ms)
         self._publish_reluctance(members)
         if not is_new_round:
             return

@@ -77,10 +77,10 @@ class LinkWatch:
         measured = tuple(self._round_trips_ms)
         return min(measured) if len(measured) == MEASURED_ROUNDS else 0
 
-    def begin_round(self, node: Node, own: Links, timeout_ms: int, *, may_be_large: bool, is_suspect: bool) -> None:
+    def begin_round(self, node: Node, own: Links, timeout_ms: int, *, is_suspect: bool) -> None:
         """Send a small probe to the node, unless one is still under way.
 
-        With `may_be_large`, a large probe follows the answer if one is due.
+        A large probe follows the answer if one is due.
 
         A link `is_suspect` if the peer does not reach this node, or if a third node does not reach the peer.
         """
@@ -98,7 +98,7 @@ class LinkWatch:
             self._heard(links)
             self._round_trips_ms.append(self._context.clock.now_ms() - sent_at_ms)
             self._probe = ProbeState.ANSWERED
-            if may_be_large and is_large_due:
+            if is_large_due:
                 self._send_large(node, own, timeout_ms)
 
         self._context.peers.probe(node, own, timeout_ms, probed)

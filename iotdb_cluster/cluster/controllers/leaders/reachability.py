@@ -20,7 +20,6 @@ from iotdb_cluster.cluster.controllers.members.series_fit import SeriesFit
 from iotdb_cluster.cluster.datagroup.series_limit import SeriesRoom
 from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.types.disk_floors import DiskFloors
-from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.identity import Node, NodeId
 from iotdb_cluster.types.membership import majority_of
@@ -189,7 +188,7 @@ class Reachability:
             return replace(self._own, reluctance=Reluctance.SLOW_DISK)
         return self._own
 
-    def probe(self, nodes: Iterable[Node], cluster_format: int, now_ms: int) -> bool:
+    def probe(self, nodes: Iterable[Node], now_ms: int) -> bool:
         """Evaluate the last round of probes and begin the next one, if that is due. Return True if it was."""
         if now_ms < self._next_round_ms:
             return False
@@ -201,42 +200,40 @@ class Reachability:
         recent = self._recent_links(peers, now_ms)
         me = self._context.me.identifier
         self._judge(partial_cuts.broken_links(me, {**recent, me: Links(answering, silent)}), now_ms)
-        has_link_probes = supports(cluster_format, Feature.LINK_PROBES)
-        self._is_outnumbered = has_link_probes and self.is_cut_off and 1 + len(answering) < majority_of(1 + len(peers))
+        self._is_outnumbered = self.is_cut_off and 1 + len(answering) < majority_of(1 + len(peers))
         speed = self.disk.end_round([recent[peer].disk_speed if peer in recent else None for peer in peers], now_ms)
-        should_lead = not self._bad_rounds and not self.pause.is_running(now_ms)
-        self._own = self._with_features(Links(answering, silent, should_lead), speed, cluster_format)
+        self._own = self._own_links(answering, silent, speed, now_ms)
         known = {**recent, me: self._own}
         self._context.stalled_nodes = frozenset(node for node, links in known.items() if links.is_stalled)
         for peer, watch in self._watches.items():
             is_suspect = any((me if other == peer else peer) not in links.answering for other, links in recent.items())
-            watch.begin_round(
-                peers[peer], self._own, self._round_ms, may_be_large=has_link_probes, is_suspect=is_suspect
-            )
+            watch.begin_round(peers[peer], self._own, self._round_ms, is_suspect=is_suspect)
         return True
 
     def _new_watch(self, peer: NodeId) -> LinkWatch:
         return LinkWatch(self._context, peer, partial(self.exchange, peer))
 
-    def _with_features(self, links: Links, speed: DiskSpeed, cluster_format: int) -> Links:
-        """Return `links` with all additional figures about this node that the cluster's format allows."""
-        if supports(cluster_format, Feature.AUTO_GROUPS):
-            links = replace(links, spare_mb=self._spare_mb())
-        if supports(cluster_format, Feature.RELUCTANT_NODES):
-            links = replace(links, reluctance=self.own_reluctance, disk_speed=speed)
-        elif self.own_reluctance:
-            links = replace(links, should_lead=False)
-        if supports(cluster_format, Feature.SERIES_ROOM):
-            links = replace(links, spare_series_bytes=self._series_room.spare_bytes)
-        if supports(cluster_format, Feature.LINK_PROBES):
-            before, self._last_copied_bytes = self._last_copied_bytes, self._moves.copied_bytes()
-            links = replace(links, is_copying=self._last_copied_bytes > before)
-        if supports(cluster_format, Feature.NODE_LOADS):
-            load = self.series_fit.begin_round()
-            links = replace(links, series_load=load, is_stalled=self._is_stalled())
-            is_splitting = self._moves.is_splitting(self._context.clock.now_ms())
-            links = replace(links, is_splitting=is_splitting, is_fetching_rest=self._moves.is_fetching_rest())
-        return links
+    def _own_links(
+        self, answering: frozenset[NodeId], silent: frozenset[NodeId], speed: DiskSpeed, now_ms: int
+    ) -> Links:
+        """Return what this node tells the others about itself in a new round of probes."""
+        copied_before = self._last_copied_bytes
+        self._last_copied_bytes = self._moves.copied_bytes()
+        series_load = self.series_fit.begin_round()
+        return Links(
+            answering,
+            silent,
+            should_lead=not self._bad_rounds and not self.pause.is_running(now_ms),
+            spare_mb=self._spare_mb(),
+            reluctance=self.own_reluctance,
+            disk_speed=speed,
+            spare_series_bytes=self._series_room.spare_bytes,
+            is_copying=self._last_copied_bytes > copied_before,
+            series_load=series_load,
+            is_stalled=self._is_stalled(),
+            is_splitting=self._moves.is_splitting(now_ms),
+            is_fetching_rest=self._moves.is_fetching_rest(),
+        )
 
     def _is_stalled(self) -> bool:
         lacks_memory = self.series_fit.own_needed_bytes > 0

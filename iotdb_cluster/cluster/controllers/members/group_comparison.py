@@ -21,7 +21,6 @@ from iotdb_cluster.cluster.replication.group_client import GroupClient
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.topology.agreement import Disagreement, disagreement
 from iotdb_cluster.topology.moves import GroupSlots
-from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import META_GROUP
 
 log = structlog.get_logger()
@@ -129,5 +128,4 @@ def _disagreement_of(member: DataGroupMember, content: Content, state: MetaState
 
 
 def _unknown_in(content: Content, state: MetaState) -> tuple[Dropped, ...]:
-    is_recorded = supports(state.format, Feature.UNKNOWN_DATABASES)
-    return tuple(filter(state.is_unknown, content.databases)) if is_recorded else ()
+    return tuple(filter(state.is_unknown, content.databases))

@@ -25,8 +25,6 @@ def next_meta_membership(
     relieving: Nodes = frozenset(),
     stalled: Nodes = frozenset(),
     successions: Successions = NO_SUCCESSIONS,
-    *,
-    swaps_votes: bool = False,
 ) -> Membership | None:
     """Return the next membership of the meta group, or None if no change is due.
 
@@ -35,14 +33,11 @@ def next_meta_membership(
     that replace a silent member. `stalled` are the members that answer, but cannot catch up. `successions` names the
     nodes that get their place on the ring by a takeover, and must not vote before it.
 
-    With `swaps_votes`, a replaced node keeps its vote until its successor gets one in the same change. Any other
+    A replaced node keeps its vote until its successor gets one in the same change, which is a *swap*. Any other
     leaving node loses its vote before a node gains one, unless it is the only voter. Only a swap changes several votes.
     """
     took_over = sorted(current.learners.intersection(roster.staying))
-    swapped_for = {
-        successor: successions.predecessors_of(successor) & current.voters if swaps_votes else frozenset()
-        for successor in took_over
-    }
+    swapped_for = {successor: successions.predecessors_of(successor) & current.voters for successor in took_over}
     leaving = sorted((current.voters & roster.leaving).difference(*swapped_for.values()))
     if leaving and len(current.voters) > 1:
         return Membership(current.voters - {leaving[0]}, current.learners | {leaving[0]})

@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterable
 import structlog
 
 from iotdb_cluster.clock import Deadline
+from iotdb_cluster.cluster.controllers.cluster_format import FormatGate
 from iotdb_cluster.cluster.controllers.members.group_comparison import GroupComparison
 from iotdb_cluster.cluster.controllers.members.other_clusters import OtherClusters
 from iotdb_cluster.cluster.controllers.members.predecessors import Predecessors
@@ -20,7 +21,7 @@ from iotdb_cluster.errors import RequestError, StartRefused
 from iotdb_cluster.pending import ChangeSignal, Pending, pause
 from iotdb_cluster.protocol.payloads.roster import started_payload
 from iotdb_cluster.storage.logstore.identity import IdentityStore, Tombstone
-from iotdb_cluster.types.formats import NEWEST_FORMAT, Feature, release_too_old, supports
+from iotdb_cluster.types.formats import NEWEST_FORMAT, release_too_old
 from iotdb_cluster.types.identity import META_GROUP, Node
 from iotdb_cluster.types.introduction import Introduction
 from iotdb_cluster.types.plans import PlanKind
@@ -48,6 +49,7 @@ class OwnMembership:
         identity: IdentityStore,
         other_clusters: OtherClusters,
         comparison: GroupComparison,
+        gate: FormatGate,
         hints: Callable[[], Iterable[Node]],
         removed: Callable[[str], None],
     ) -> None:
@@ -62,6 +64,7 @@ class OwnMembership:
         self._identity = identity
         self._other_clusters = other_clusters
         self._comparison = comparison
+        self._gate = gate
         self._hints = hints
         self._removed = removed
         self._may_be_removed = False
@@ -82,10 +85,13 @@ class OwnMembership:
             is_in_doubt = self._may_be_removed or not has_leader or bool(self._other_clusters.unknown_members)
             if is_in_doubt and await self._was_removed():
                 return
-            await self._comparison.compare()
-            is_starting = not is_announced or (has_leader and self._comparison.is_due)
+            removal_due_in_ms = None
+            if self._gate.is_open:
+                await self._comparison.compare()
+                removal_due_in_ms = await predecessors.remove()
+            is_starting = not (is_announced and self._gate.is_open) or (has_leader and self._comparison.is_due)
             pause_ms = ASK_AGAIN_MS if is_starting else MEMBERSHIP_CHECK_MS
-            for due_in_ms in (await predecessors.remove(), self._other_clusters.due_in_ms):
+            for due_in_ms in (removal_due_in_ms, self._other_clusters.due_in_ms):
                 if due_in_ms is not None:
                     pause_ms = min(pause_ms, due_in_ms)
             await pause(Deadline.after(self._context.clock, pause_ms), woken)
@@ -141,8 +147,7 @@ class OwnMembership:
             why = lone_copy_remedy(
                 f"{peer.node} refuses this node: its directory is an old copy", self._settings.data_dir
             )
-            if supports(self._identity.current.format, Feature.LOG_CHECKS):
-                await self._context.runtime.run_in_turn(lambda: self._identity.record_unfit(why))
+            await self._context.runtime.run_in_turn(lambda: self._identity.record_unfit(why))
         return StartRefused(why)
 
     def _record_removal(self, meta_index: int) -> None:

@@ -3,9 +3,9 @@
 The meta log says who they are, so a node that restarts continues, and a start option cannot give a member a new
 predecessor. The meta leader checks each request.
 
-From format 11 on, a new node asks for a *takeover* while it is still a learner. That is one entry which puts it on the
-ring, and makes the replaced members leave. A node that is on the ring already asks for a plain removal instead. That
-happens in earlier formats, and when a node whose disk volume has returned cancels its own replacement.
+A new node asks for a *takeover* while it is still a learner. That is one entry which puts it on the ring, and makes the
+replaced members leave. A node that is on the ring already asks for a plain removal instead. That happens if the
+replacement began before format 11, and when a node whose disk volume has returned cancels its own replacement.
 """
 
 from typing import Protocol
@@ -21,7 +21,6 @@ from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.cluster.replication.group_client import GroupClient
 from iotdb_cluster.cluster.replication.peers import CLUSTER_TOO_SMALL
 from iotdb_cluster.errors import RequestError
-from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import META_GROUP, Node, NodeId, address_text
 
 log = structlog.get_logger()
@@ -48,9 +47,9 @@ class RemovalRequests(Protocol):
 class Predecessors:
     """Asks for the removal of each member that this node replaces.
 
-    If no person has ordered the replacement, `confirm_replacements` is set and the cluster's format allows it, the meta
-    log records the replacement first, so that `status` shows it. That entry also makes sure that two nodes which have
-    joined at the same time do not both go on.
+    If no person has ordered the replacement and `confirm_replacements` is set, the meta log records the replacement
+    first, so that `status` shows it. That entry also makes sure that two nodes which have joined at the same time do
+    not both go on.
     """
 
     def __init__(
@@ -139,11 +138,7 @@ class Predecessors:
         me, options = self._context.me, self._options
         if node == me or not (options.is_auto or options.removes_replaced):
             return False
-        state = self._cluster.state
-        if supports(state.format, Feature.ZONES):
-            is_named = state.zones.successors.get(node.identifier) == me.identifier
-        else:
-            is_named = node.identifier == options.replaces  # The meta log does not record replacements yet.
+        is_named = self._cluster.state.zones.successors.get(node.identifier) == me.identifier
         return is_named or node.meta_address == me.meta_address
 
     @property
@@ -158,13 +153,12 @@ class Predecessors:
         return is_ordered_now or state.successions.is_ordered(me)
 
     async def _record_if_automatic(self, node: Node) -> None:
-        """Record a replacement that no person has ordered, if `confirm_replacements` is set and the format allows it.
+        """Record a replacement that no person has ordered, if `confirm_replacements` is set.
 
         Raises `RequestError` if the replacement must wait.
         """
         context = self._context
-        has_record = supports(self._cluster.state.format, Feature.CONFIRMED_REPLACEMENTS)
-        if self._is_ordered or not (has_record and context.settings.confirm_replacements) or node in self._recorded:
+        if self._is_ordered or not context.settings.confirm_replacements or node in self._recorded:
             return
         replacement = Replacement(
             address_text(context.me.meta_address), node.identifier, context.clock.wall_ns() // 1_000_000

@@ -10,7 +10,6 @@ from dataclasses import dataclass, field
 from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.cluster.replication.raft_member import RaftMember
 from iotdb_cluster.errors import EntriesContradicted
-from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.history import CommittedHistory
 from iotdb_cluster.types.identity import GroupId, NodeId
 from iotdb_cluster.types.membership import majority_of
@@ -67,8 +66,7 @@ class ReplicaCheck:
         """Return True if the replica may be dropped, because one of the nodes `witnesses` has committed all that it has
         committed.
 
-        Call this method in every turn until it returns True. In a format without `Feature.LOG_CHECKS`, it does so at
-        once.
+        Call this method in every turn until it returns True.
 
         If the group has ended, nobody commits any more. Then it is enough that no witness contradicts this member.
 
@@ -76,8 +74,6 @@ class ReplicaCheck:
         has another history. While neither side has a majority, the replica stays.
         """
         context, group = self._context, member.group
-        if not supports(context.runtime.journal.format, Feature.LOG_CHECKS):
-            return True
         current = self._rounds.get(group) or self._ask(group, witnesses)
         own, answers = member.raft.committed_history, list(current.answers)
         known = [answer for answer in answers if answer is not None]

@@ -17,7 +17,6 @@ from iotdb_cluster.cluster.raft.events import ContextChanged, Tick
 from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.cluster.replication.raft_member import RaftMember
 from iotdb_cluster.topology.roster import GroupRecord, Roster
-from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import GroupId, NodeId
 from iotdb_cluster.types.membership import Membership
 
@@ -159,8 +158,7 @@ class ReplicaController:
         meta = self._cluster.member
         if meta is None:
             return None
-        targets_may_decline = supports(meta.state.format, Feature.DECLINED_HANDOVERS)
-        return ContextChanged(meta.raft.last_id, meta.applied, meta.state.tombstones, targets_may_decline)
+        return ContextChanged(meta.raft.last_id, meta.applied, meta.state.tombstones, targets_may_decline=True)
 
     def _make(self, record: GroupRecord) -> None:
         """Create this node's replica of a data group.

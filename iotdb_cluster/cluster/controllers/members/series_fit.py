@@ -12,7 +12,6 @@ from iotdb_cluster.cluster.metagroup.view import ClusterView
 from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.topology.moves import Move
 from iotdb_cluster.topology.roster import Roster
-from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.identity import GroupId, NodeId
 from iotdb_cluster.types.status.links import SeriesLoad
@@ -79,7 +78,7 @@ class SeriesFit:
         """Return True if `node` has enough memory for the leader `member` to add it as a learner.
 
         Figures that are still unknown after `UNKNOWN_WAIT_MS` do not prevent that. Nothing is checked if the group's
-        series take at most `FEW_BYTES`, or before format 10.
+        series take at most `FEW_BYTES`.
         """
         return member.store.schema.series_bytes <= FEW_BYTES or self._fits(roster, node)
 
@@ -88,7 +87,7 @@ class SeriesFit:
 
         On each of these nodes, the series of its groups and of all undecided moves to it must fit into
         `TOLERATED_SHARE` times its limit. Figures that are still unknown after `UNKNOWN_WAIT_MS` do not hold the move
-        back. Nothing is checked if the move's series take at most `FEW_BYTES`, or before format 10.
+        back. Nothing is checked if the move's series take at most `FEW_BYTES`.
         """
         roster = self._cluster.state.roster
         assert roster is not None, "a cluster with moves has a roster"
@@ -98,8 +97,6 @@ class SeriesFit:
         return all(self._fits(roster, node) for node in sorted(_gaining_nodes(roster, move)))
 
     def _fits(self, roster: Roster, node: NodeId) -> bool:
-        if not supports(self._cluster.state.format, Feature.NODE_LOADS):
-            return True
         sizes = [self._bytes_of(roster, header) for header in _wanted_groups(roster, node)]
         sizes += [self._most_bytes_of(roster, move) for move in self._moves_to(roster, node)]
         if node in self._limits and self._total(sizes) > TOLERATED_SHARE * self._limits[node]:

@@ -37,7 +37,6 @@ from iotdb_cluster.errors import Fault, RequestError
 from iotdb_cluster.protocol.payloads.generations import of_generations
 from iotdb_cluster.protocol.payloads.moves import in_slots
 from iotdb_cluster.protocol.payloads.plans import encode_plan
-from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import META_GROUP
 from iotdb_cluster.types.plans import TakeChangesPlan
 from iotdb_cluster.types.spans import ALL_TIMES, MarkedSpan
@@ -60,8 +59,6 @@ ROOM_RETRY_SHARE = 20
 """If results are refused again, the pause after the attempt to store them is at least this many times as long as the
 attempt.
 """
-
-_LOST_BEFORE_FORMAT_5 = "windows have no result, or an outdated one, because they begin before the expiry by a TTL"
 
 
 class RunResult(NamedTuple):
@@ -190,21 +187,19 @@ class ContinuousQueryController:
                 return  # The database moves, or was dropped.
 
     async def _report_lost_files(self, member: DataGroupMember, path: str) -> None:
-        """Report the time ranges of a database's lost files to the meta group, unless it knows them already or the
-        cluster's format cannot record them.
+        """Report the time ranges of a database's lost files to the meta group, unless it knows them already.
 
         The meta group records them as possibly incomplete. A later DELETE of such a range clears that record, so the
         record must be there before the DELETE is reported among the changes.
         """
         for loss in member.store.reads.losses_of(path):
-            state = self._cluster.state
-            if supports(state.format, Feature.INCOMPLETE_RANGES) and not state.knows_loss(path, loss):
+            if not self._cluster.state.knows_loss(path, loss):
                 report = plan_of(pipe_payload(SourceDamaged(path, loss)))
                 await self._group_client.one(META_GROUP, report, self._context.write_deadline())
 
     async def _advance(self, query: ContinuousQuery) -> bool:
         """Let a query take one step, and record the outcome in the meta log. Return True if it made progress."""
-        if supports(self._cluster.state.format, Feature.RECORDED_ZONES) and has_older_rules(query):
+        if has_older_rules(query):
             return await self._adopt_rules(query)
         try:
             step = await (self._retry_waiting(query) if self._is_retry_due(query) else self._compute_oldest(query))
@@ -312,9 +307,6 @@ class ContinuousQueryController:
         self, query: ContinuousQuery, until: int, error: str, result: RunResult = _NO_RUN, *, takes: bool
     ) -> ContinuousQueryAdvanced:
         state, notes = self._cluster.state, result.notes
-        if not supports(state.format, Feature.QUERY_UPKEEP):
-            error = error or (_LOST_BEFORE_FORMAT_5 if notes.losses else "")
-            return ContinuousQueryAdvanced(*query.step, until, takes, error)
         now = state.precision.from_ns(self._agreed_clock.estimate_ns())
         released, still_deferred_from = self._release(query, result.trusted_until)
         waiting = query.waiting

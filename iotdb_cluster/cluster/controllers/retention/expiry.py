@@ -4,8 +4,7 @@ Only the leader of a group looks at the time. It proposes entries that say up to
 expired, so all members drop the same points. Expired points never return, even if the time to live is extended. So the
 leader does not rely on its own clock alone: it asks the other nodes for the time, and leaves out recent jumps.
 
-In a format with `Feature.WAITING_EXPIRY`, a database that continuous queries or pipes read expires by
-`requests/continuous/guarded_expiry.py` instead.
+A database that continuous queries or pipes read expires by `requests/continuous/guarded_expiry.py` instead.
 """
 
 from collections.abc import Mapping
@@ -28,7 +27,6 @@ from iotdb_cluster.protocol.payloads.moves import in_slots
 from iotdb_cluster.protocol.payloads.plans import encode_plan
 from iotdb_cluster.types.disk_floors import DiskFloors
 from iotdb_cluster.types.entries import Payload
-from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.paths import is_prefix
 from iotdb_cluster.types.patterns import BELOW
 from iotdb_cluster.types.plans import FOR_EVER, ExpirePlan
@@ -64,8 +62,7 @@ def expire_plan(state: MetaState, database: str, expiry: Mapping[str, int]) -> E
     until = min(times.values())
     if until == max(times.values()):
         return ExpirePlan(database, until)
-    allows_exceptions = supports(state.format, Feature.DELETION_EXCEPTIONS)
-    return ExpirePlan(database, until, tuple(times.items()), allows_exceptions=allows_exceptions)
+    return ExpirePlan(database, until, tuple(times.items()), allows_exceptions=True)
 
 
 def has_ttl(state: MetaState, database: str) -> bool:
@@ -90,8 +87,7 @@ def has_points_at_stake(state: MetaState, groups: DataGroups, base: TimeBase) ->
 
 def needs_guard(state: MetaState, database: str) -> bool:
     """Return True if the meta log limits a database's expiry, or is about to, because queries or pipes read it."""
-    is_read = state.continuous_queries.guard_of(database) is not None or state.is_read(database)
-    return is_read and supports(state.format, Feature.WAITING_EXPIRY)
+    return state.continuous_queries.guard_of(database) is not None or state.is_read(database)
 
 
 def may_expiry_wait(state: MetaState) -> bool:

@@ -20,7 +20,6 @@ from iotdb_cluster.cluster.metagroup.derived.continuous_query_steps import ANY_R
 from iotdb_cluster.cluster.metagroup.derived.losses import Loss, LossCause
 from iotdb_cluster.cluster.metagroup.derived.pipe import Pipe
 from iotdb_cluster.cluster.metagroup.state import MetaState
-from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.paths import is_prefix, nodes_of
 from iotdb_cluster.types.patterns import ANY_NODES, BELOW, is_wildcard
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
@@ -169,8 +168,6 @@ class ExpiryHolds:
 
         No query could read the points during that time.
         """
-        if not supports(self._state.format, Feature.EXPIRY_PAUSES):
-            return WaitPause()
         last_round, length = self._guard.pause
         if last_round:
             counted = _ROUNDS_COUNTED * max(interval_ms, _LEAST_INTERVAL_MS) * self._state.precision.per_ms

@@ -106,7 +106,7 @@ class PendingWindows:
         Unlike the lag, it is short for one old point, and for a stream of late points that the query keeps up with.
         """
         schedule, taken, taken_at = self.schedule_of(query), query.backlog.taken, query.upkeep.taken_at
-        if not taken_at:  # Before format 5, only the windows that were never computed have a known age.
+        if not taken_at:  # Steps from before format 5 have no time. Only uncomputed windows have a known age then.
             taken = tuple(span for span in taken if span.last == ALL_TIMES.last and not span.deleted)
         window = schedule.window_at(min(self._now, *(span.first for span in taken)))
         if window >= schedule.due(self._now):

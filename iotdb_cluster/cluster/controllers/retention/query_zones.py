@@ -1,8 +1,7 @@
 """Lets a continuous query follow a new version of the rules of its time zone, but only for the times to come.
 
 A result is stored at the start of its window. If new rules moved a window that has begun, its day would get a second
-result, and an hour would count twice or never. So in a format with `Feature.RECORDED_ZONES`, a query records its
-rules, and every node computes with those.
+result, and an hour would count twice or never. So a query records its rules, and every node computes with those.
 """
 
 from iotdb_cluster.cluster.controllers.retention.pending_windows import statement_of

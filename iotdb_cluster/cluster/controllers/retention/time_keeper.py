@@ -15,7 +15,6 @@ from iotdb_cluster.cluster.metagroup.view import ClusterView
 from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.cluster.replication.group_client import GroupClient
 from iotdb_cluster.errors import RequestError
-from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import META_GROUP, GroupId, LogIndex
 from iotdb_cluster.types.precision import LEAST_TIME
 
@@ -32,8 +31,8 @@ A data group without a majority must not delay the expiry of the others for long
 class TimeKeeper:
     """Compares the clocks with the time that has elapsed, so that a jump of the clocks expires no points.
 
-    The meta leader records the result in the meta log, if the format has `Feature.GUARDED_TIME`. It does so without a
-    TTL, too, because the first SET TTL may come while the clock is wrong. `run_retention` calls `run` regularly.
+    The meta leader records the result in the meta log. It does so without a TTL, too, because the first SET TTL may
+    come while the clock is wrong. `run_retention` calls `run` regularly.
     """
 
     def __init__(self, context: Context, cluster: ClusterView, groups: DataGroups, group_client: GroupClient) -> None:
@@ -43,8 +42,6 @@ class TimeKeeper:
         self._group_client = group_client
         self._steps = StepWatch(context.clock)
         self._due_at_ms = context.clock.now_ms()
-        self._has_stored = False
-        """Whether the last reading of the clocks was meant to be recorded in the meta log."""
         self._replay_deadline: Deadline | None = None
         self._log_ends: dict[GroupId, LogIndex] = {}
         """The last log index of each data group at the moment when the first time base was needed."""
@@ -59,24 +56,18 @@ class TimeKeeper:
 
     async def run(self) -> None:
         """Read the nodes' clocks if that is due, and update the time base, which is the reference for detecting clock
-        jumps.
-
-        Until the meta log has a time base, each node that knows of a TTL keeps one in memory.
+        jumps. Only the meta leader does that.
         """
         meta = self._cluster.member
-        if meta is None or not meta.is_up_to_date:
-            return
-        stores = meta.raft.is_leader and supports(meta.state.format, Feature.GUARDED_TIME)
-        if not (stores or (meta.state.ttls and meta.state.time_base is None)):
+        if meta is None or not (meta.is_up_to_date and meta.raft.is_leader):
             return
         now_ms = self._context.clock.now_ms()
-        is_due = now_ms >= self._due_at_ms or self._steps.has_stepped or stores != self._has_stored
+        is_due = now_ms >= self._due_at_ms or self._steps.has_stepped
         if (self.is_ready and not is_due) or self._awaits_replay(now_ms):
             return
         self._steps.reset()
-        self._has_stored = stores
         try:
-            await self._read_clocks(stores=stores)
+            await self._read_clocks()
         except RequestError as error:
             log.debug("time_not_recorded", reason=error.message)
             self._due_at_ms = now_ms
@@ -97,7 +88,7 @@ class TimeKeeper:
         is_replaying = any(member.applied.index < self._log_ends.get(member.group, 0) for member in self._groups)
         return is_replaying and not self._replay_deadline.has_passed(now_ms)
 
-    async def _read_clocks(self, *, stores: bool) -> None:
+    async def _read_clocks(self) -> None:
         context, cluster = self._context, self._cluster
         stored = cluster.state.time_base
         clock_ms = await agreed_time_ns(context, cluster) // 1_000_000
@@ -106,10 +97,7 @@ class TimeKeeper:
         if known is None or (known.base.was_never_set and not cluster.state.ttls):
             known = KnownBase(TimeBase.trusting(self._last_expiry_ms(clock_ms)), now_ms)
         base = known.at(now_ms, clock_ms)
-        if stored is None:
-            cluster.unstored_time_base = KnownBase(base, now_ms)
-        if stores:
-            await self._group_client.one(META_GROUP, plan_of(base.payload_after(stored)), context.write_deadline())
+        await self._group_client.one(META_GROUP, plan_of(base.payload_after(stored)), context.write_deadline())
         _log_step(known.base, base)
 
     def _last_expiry_ms(self, clock_ms: int) -> int:

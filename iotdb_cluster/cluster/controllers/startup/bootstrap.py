@@ -12,7 +12,6 @@ from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.errors import NotAuthenticated, RequestError, StartRefused
 from iotdb_cluster.pending import Pending, pause
 from iotdb_cluster.topology.zones import IDENTIFIERS, seed_ranges
-from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import Node
 from iotdb_cluster.types.introduction import Introduction
 from iotdb_cluster.types.status.report import NO_ANSWER_YET, ForeignCaller
@@ -132,12 +131,12 @@ class Bootstrapper:
 
         Returns True once every seed node has such a place.
 
-        No node bootstraps before that, so none relies on an identifier that will change. A node of an earlier release
-        would not wait. With such a node, and after the bootstrap, all identifiers stay as they are.
+        No node bootstraps before that, so none relies on an identifier that will change. After the bootstrap, all
+        identifiers stay as they are.
         """
         own = self._introductions.own()
         seeds = [seed for _, seed in sorted({**self._met, own.node.meta_address: own}.items())]
-        if not all(seed.blind and supports(seed.newest_format, Feature.ZONES) for seed in seeds):
+        if not all(seed.blind for seed in seeds):
             return True
         ranges = seed_ranges([zone_of(seed.zone, seed.node.ip) for seed in seeds], own.replica_num)
         misplaced = {

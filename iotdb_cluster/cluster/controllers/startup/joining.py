@@ -15,8 +15,6 @@ from iotdb_cluster.cluster.replication.peers import AGREE, ASK_AGAIN, IDENTIFIER
 from iotdb_cluster.errors import MalformedInput, NotAuthenticated, RemoteError, RequestError, StartRefused
 from iotdb_cluster.pending import Pending, pause
 from iotdb_cluster.protocol.payloads.tables import decode_table
-from iotdb_cluster.topology.zones import IDENTIFIERS
-from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.introduction import Introduction
 
 log = structlog.get_logger()
@@ -183,8 +181,7 @@ class Joiner:
         meaning = f": {_MEANINGS[answer]}" if answer in _MEANINGS else ""
         self._say(*seed.meta_address, f"{seed} answers {answer}{meaning}")
         if answer == IDENTIFIER_CONFLICT:
-            has_zones = supports(peer.required_format, Feature.ZONES)
-            among = await context.peers.find_place(seed, self._introductions.own()) if has_zones else IDENTIFIERS
+            among = await context.peers.find_place(seed, self._introductions.own())
             await self._node.take_new_identifier(among)
         elif answer == AGREE and table is not None:
             self._meet_nodes(table)

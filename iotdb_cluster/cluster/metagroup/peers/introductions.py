@@ -10,7 +10,7 @@ from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.storage.logstore.identity import REJOIN_AFTER_REMOVAL, Identity
 from iotdb_cluster.topology.hashing import HASH_SEED, SLOT_COUNT
-from iotdb_cluster.types.formats import FORMAT_2, NEWEST_FORMAT, Feature, supports
+from iotdb_cluster.types.formats import MINIMUM_FORMAT, NEWEST_FORMAT
 from iotdb_cluster.types.identity import Node, NodeId, Start, address_text
 from iotdb_cluster.types.introduction import Introduction
 from iotdb_cluster.version import VERSION
@@ -113,7 +113,7 @@ class Introductions:
             refusal = f"node {peer.node.identifier} was removed; {REJOIN_AFTER_REMOVAL}"
         return replace(
             self.own(),
-            is_disk_low=self._is_disk_low() if supports(state.format, Feature.WAITING_EXPIRY) else None,
+            is_disk_low=self._is_disk_low(),
             refusal=refusal,
             members=state.nodes,
             removed_at=removed_at,
@@ -261,11 +261,11 @@ class Introductions:
     def newest_format_of(self, node: NodeId) -> int:
         """The newest format that a node can read, by its last introduction.
 
-        If that node has not responded to this one yet, the result is format 2, which all nodes can read.
+        If that node has not responded to this one yet, the result is the minimum format, which every peer can read.
         """
         if node == self._me().identifier:
             return self.newest_format
-        return self._believed[node].newest_format if node in self._believed else FORMAT_2
+        return self._believed[node].newest_format if node in self._believed else MINIMUM_FORMAT
 
     def client_port_of(self, node: NodeId) -> int | None:
         """The port at which clients reach a node, or None if that node has not responded to this one yet."""

@@ -36,10 +36,8 @@ from iotdb_cluster.topology.moves import Decision, MoveRecord
 from iotdb_cluster.topology.placement import WEIGHED_BYTES
 from iotdb_cluster.topology.rebalancing import slots_to_move
 from iotdb_cluster.topology.roster import Roster
-from iotdb_cluster.types.buckets import BUCKETS
 from iotdb_cluster.types.dates.recorded_zones import digests_in_use
 from iotdb_cluster.types.disk import summed_by_wait
-from iotdb_cluster.types.formats import FORMAT_2, Feature, supports
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.identity import META_GROUP, GroupId, LogIndex, NodeId, address_text
 from iotdb_cluster.types.messages.wording import counted
@@ -267,14 +265,13 @@ def _with_advice(report: Report) -> Report:
     shares, total = [report.share_of(node) for node in report.slots], sum(report.group_bytes.values())
     if report.change or min(shares) >= _UNEVEN * max(shares):
         return report
-    groups = "AUTO" if supports(report.cluster_format or FORMAT_2, Feature.AUTO_GROUPS) else BUCKETS
     for path, each in report.databases.items():
         can_spread = each.group_limit < len(shares)
         if can_spread and max(each.region_bytes.values()) > max(WEIGHED_BYTES, total / len(shares)):
             advice = (
                 f"{path} keeps the nodes unbalanced: they hold between {min(shares):.0%} and {max(shares):.0%} of the "
                 "data. This statement spreads it over all nodes, also over later ones: "
-                f"ALTER DATABASE {current_path_text(path)} WITH DATA_REGION_GROUP_NUM={groups}"
+                f"ALTER DATABASE {current_path_text(path)} WITH DATA_REGION_GROUP_NUM=AUTO"
             )
             report.databases[path] = replace(each, advice=advice)
     return replace(report, unbalancing_databases=sum(each.advice is not None for each in report.databases.values()))
@@ -416,7 +413,7 @@ def _stopped_since(found_at_ms: Mapping[NodeId, int], reachability: Reachability
     """Return the peers that have not responded since a leader found their logs faulty, and told them to stop.
 
     `found_at_ms` has the time of each finding. A response within `_STOP_MS` after it does not count, because a peer
-    may need that long to stop. Before format 5, such a peer keeps running and may catch up, and is then not returned.
+    may need that long to stop.
     """
     return {peer for peer, at_ms in found_at_ms.items() if not reachability.has_heard(peer, at_ms + _STOP_MS)}
 

@@ -66,7 +66,7 @@ class Rig:
             pause=LeadingPause(),
             is_cut_off=False,
             own_reluctance=WILLING,
-            probe=lambda nodes, cluster_format, now_ms: True,
+            probe=lambda nodes, now_ms: True,
             reluctant_nodes=dict,
             reluctance_of=lambda peer: WILLING,
             should_lead=lambda peer: peer not in self.paused,

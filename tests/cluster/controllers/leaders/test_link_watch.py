@@ -25,17 +25,16 @@ class Link:
         self.large_count += 1
         on_done(self.carries_large)
 
-    def run(self, rounds, *, may_be_large=True, is_suspect=False):
+    def run(self, rounds, *, is_suspect=False):
         """Returns whether the peer answers, and whether it is silent."""
         for _ in range(rounds):
-            self.watch.begin_round(None, Links(), 1_000, may_be_large=may_be_large, is_suspect=is_suspect)
+            self.watch.begin_round(None, Links(), 1_000, is_suspect=is_suspect)
         return self.watch.is_answering, self.watch.is_silent
 
 
-def test_few_probes_are_large_and_none_before_their_format_or_to_a_dead_node():
+def test_few_probes_are_large_and_none_goes_to_a_dead_node():
     link = Link()
     assert (False, False) == link.run(0)
-    assert (True, False) == link.run(30, may_be_large=False, is_suspect=True)
     link.carries_small = False
     assert (False, True) == link.run(30, is_suspect=True)
     assert 0 == link.large_count

@@ -158,9 +158,7 @@ def after_takeover(nodes, predecessors):
 
 
 def due_in_format_12(roster, successions, caught_up):
-    return next_meta_membership(
-        roster, roster.membership, ids(*caught_up), NOBODY, successions=successions, swaps_votes=True
-    )
+    return next_meta_membership(roster, roster.membership, ids(*caught_up), NOBODY, successions=successions)
 
 
 @pytest.mark.parametrize(

@@ -18,7 +18,6 @@ from iotdb_cluster.cluster.metagroup.membership.replacements import Replacement,
 from iotdb_cluster.errors import StartRefused
 from iotdb_cluster.pending import Pending, drive
 from iotdb_cluster.settings import Settings
-from iotdb_cluster.types.formats import FORMAT_8, FORMAT_9, FORMAT_11, FORMAT_12
 from iotdb_cluster.types.identity import Node, NodeId
 from iotdb_cluster.types.status.report import ReplacementReport
 
@@ -62,14 +61,13 @@ def test_only_the_replacement_of_a_second_member_waits(monkeypatch, members, unc
 
 
 class Succession:
-    """This node has joined at the address of `OLD`. From format 11 on, it is a learner that waits for its takeover."""
+    """This node has joined at the address of `OLD`. If it `takes_over`, it is a learner that waits for that."""
 
-    def __init__(self, options=AUTO, unconfirmed=(), cluster_format=FORMAT_9, is_ordered=False, **settings):
+    def __init__(self, options=AUTO, unconfirmed=(), takes_over=False, is_ordered=False, **settings):
         self.unconfirmed = unconfirmed
         self.node = Mock()
         self.remove = AsyncMock()
-        state = Mock(nodes=(OLD, OTHER, ME), format=cluster_format)
-        takes_over = cluster_format >= FORMAT_11
+        state = Mock(nodes=(OLD, OTHER, ME))
         state.is_awaiting_takeover.return_value = takes_over
         state.successions.predecessors_of.return_value = {OLD.identifier}
         state.successions.is_ordered.return_value = is_ordered
@@ -89,9 +87,9 @@ class Succession:
         self.unconfirmed = after_replacement_step(self.unconfirmed, decode_change(plan[1], plan[2:]))
 
 
-@pytest.mark.parametrize("cluster_format", [FORMAT_9, FORMAT_11])
-def test_an_automatic_replacement_is_recorded_once(cluster_format):
-    succession = Succession(cluster_format=cluster_format)
+@pytest.mark.parametrize("takes_over", [False, True])
+def test_an_automatic_replacement_is_recorded_once(takes_over):
+    succession = Succession(takes_over=takes_over)
     assert ([(HERE, 1)], 1) == succession.step()
     succession.unconfirmed = ()
     assert ([], 2) == succession.step()
@@ -101,11 +99,10 @@ def test_an_automatic_replacement_is_recorded_once(cluster_format):
     "case",
     [
         {"options": StartOptions(replaces=OLD.identifier, removes_replaced=True)},
-        {"options": StartOptions(replaces=OLD.identifier, removes_replaced=True), "cluster_format": FORMAT_11},
-        {"cluster_format": FORMAT_12, "is_ordered": True},
-        {"cluster_format": FORMAT_12, "is_ordered": True, "options": StartOptions()},
+        {"options": StartOptions(replaces=OLD.identifier, removes_replaced=True), "takes_over": True},
+        {"takes_over": True, "is_ordered": True},
+        {"takes_over": True, "is_ordered": True, "options": StartOptions()},
         {"confirm_replacements": False},
-        {"cluster_format": FORMAT_8},
     ],
 )
 def test_other_replacements_are_not_recorded(case):
@@ -114,12 +111,12 @@ def test_other_replacements_are_not_recorded(case):
 
 @pytest.mark.parametrize("options", [StartOptions(), StartOptions(replaces=OTHER.identifier, removes_replaced=True)])
 def test_an_automatic_replacement_keeps_its_guard_after_a_start_without_an_order_for_it(options):
-    assert ([(HERE, 1)], 1) == Succession(options, cluster_format=FORMAT_12).step()
+    assert ([(HERE, 1)], 1) == Succession(options, takes_over=True).step()
 
 
-@pytest.mark.parametrize("cluster_format", [FORMAT_9, FORMAT_11])
-def test_of_two_nodes_that_have_joined_at_once_the_second_one_leaves_its_predecessor_alone(cluster_format):
-    succession = Succession(unconfirmed=(Replacement(THERE, 2, 0),), cluster_format=cluster_format)
+@pytest.mark.parametrize("takes_over", [False, True])
+def test_of_two_nodes_that_have_joined_at_once_the_second_one_leaves_its_predecessor_alone(takes_over):
+    succession = Succession(unconfirmed=(Replacement(THERE, 2, 0),), takes_over=takes_over)
     assert ([(THERE, 2)], 0) == succession.step()
     assert "ACCEPT REPLACEMENT" in succession.node.set_obstacle.call_args.args[0]
 

@@ -4,6 +4,7 @@ from iotdb_cluster.cluster.controllers import loop
 from iotdb_cluster.cluster.controllers.members.membership import next_meta_membership
 from iotdb_cluster.cluster.metagroup.membership.zones import arrival_of
 from iotdb_cluster.server.requests import node_changes
+from tests.models.takeovers import without_swaps
 from tests.sim.bugs.group.bugs import Bug
 
 
@@ -13,8 +14,8 @@ def successor_votes_beside_its_predecessor(state, roster, new):
 
 
 def predecessor_loses_its_vote_first(*arguments, **options):
-    """Format 12 takes the steps of format 11, between which the meta group lacks a voter."""
-    return next_meta_membership(*arguments, **options | {"swaps_votes": False})
+    """The leader takes the steps of format 11, between which the meta group lacks a voter."""
+    return next_meta_membership(*arguments, **options | {"successions": without_swaps(options["successions"])})
 
 
 EXTRA_VOTE_BUG = Bug(

@@ -2,7 +2,6 @@
 
 import pytest
 
-from iotdb_cluster.types.formats import Feature
 from tests.sim.cluster.handover_scene import (
     HandoverScene,
     fault_of_lagging_header,
@@ -46,20 +45,6 @@ def test_a_stopping_leader_insists_if_every_target_lags() -> None:
     with scene.lagging(*followers):
         scene.stop(leader)
         assert (True, [term + 1] * 2) == (scene.has_leader(), [scene.raft(node).term for node in followers])
-
-
-@pytest.mark.parametrize("lagging", [0, 1])
-def test_before_the_upgrade_no_next_leader_declines_and_no_voter_refuses_it(lagging: int) -> None:
-    scene = HandoverScene()
-    for node in scene.nodes:
-        node.old_starts, node.old_format = 1, Feature.DECLINED_HANDOVERS.first_format - 1
-    scene.begin()
-    followers = sorted([scene.header, *scene.others], key=lambda node: node.node.context.me.identifier)
-    scene.let_lead(scene.first)
-    term = scene.raft(scene.first).term
-    with scene.lagging(followers[lagging]):
-        scene.stop(scene.first)
-        assert (True, term + 1) == (scene.raft(followers[0]).is_leader, scene.raft(followers[0]).term)
 
 
 def test_a_leader_passes_over_a_target_that_stops_too() -> None:

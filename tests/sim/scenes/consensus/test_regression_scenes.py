@@ -9,7 +9,6 @@ from iotdb_cluster.cluster.raft.events import TransferLeadership
 from iotdb_cluster.errors import CommandRefused
 from iotdb_cluster.storage.logstore.disk import RealDisk
 from iotdb_cluster.storage.logstore.journal_reader import read_journal
-from iotdb_cluster.types.formats import FORMAT_4
 from iotdb_cluster.types.identity import META_GROUP
 from tests.sim.bugs.cluster.old_copy_bugs import BUGS
 from tests.sim.cluster.node import SimNode
@@ -86,7 +85,7 @@ def test_a_node_that_has_its_entries_goes_on_when_it_is_told_that_it_has_not() -
     scene.run_ms(500)
     progress = scene.member(scene.header, scene.group).raft.progress[scene.copied.node.context.me.identifier]
     scene.crash(scene.copied)
-    progress.note_regressed(progress.match_index, is_told=True)
+    progress.note_regressed(progress.match_index)
     scene.copied.start()
     scene.settle()
     assert set() == reported(scene, "regressed")
@@ -205,12 +204,3 @@ def test_the_scene_finds_a_node_that_ignores_its_stored_index() -> None:
     (bug,) = BUGS
     assert fault_of_lost_writes(0) is None
     assert hunt(bug, fault_of_lost_writes).is_found
-
-
-def test_a_cluster_of_format_4_stores_no_commit_index() -> None:
-    scene = OldCopyScene()
-    scene.nodes[0].old_starts, scene.nodes[0].old_format = 1, FORMAT_4
-    scene.begin()
-    for node in scene.nodes:
-        logs = read_journal(node.disk, "raft").groups.values()
-        assert {(0, ())} == {(log.commit_index, log.history) for log in logs}

@@ -6,9 +6,7 @@ from iotdb_cluster.client.admin.health.checks import find_problems
 from iotdb_cluster.client.admin.health.survey import HealthSurvey
 from iotdb_cluster.cluster.controllers.leaders import pause
 from iotdb_cluster.storage.logstore.trial import TRIAL_FILE
-from iotdb_cluster.types.formats import Feature
 from iotdb_cluster.types.identity import address_text
-from iotdb_cluster.types.status.links import Links
 from iotdb_cluster.types.status.report import Report
 from tests.sim.cluster.latency import Traffic
 from tests.sim.cluster.node import Stalls
@@ -34,10 +32,6 @@ def problems(scene):
 
 def warning_about(node):
     return "disk_slow", f"node {address_text(node.node.context.me.meta_address)}"
-
-
-def give_old_release(node):
-    node.old_starts, node.old_format = 1, Feature.RELUCTANT_NODES.first_format - 1
 
 
 # ---- one slow disk ----
@@ -206,25 +200,6 @@ def test_a_slow_disk_does_not_become_well_because_another_node_dies():
     scene.check_everything()
 
 
-@long
-def test_a_slow_disk_is_found_once_the_last_node_is_upgraded():
-    scene = SlowDiskScene()
-    slow, other, old = scene.nodes
-    give_old_release(old)
-    scene.begin()
-    traffic, terms = Traffic(scene, [other]), scene.terms()
-    scene.slow_down(slow, sync_ms=200)
-    scene.run_ms(RECOVERY_MS)
-    told = slow.node.parts().reachability.exchange(old.node.context.me.identifier, Links())
-    assert (terms, None, 0) == (scene.terms(), told.disk_speed, told.reluctance)
-
-    old.stop_politely()
-    old.start()
-    scene.run_ms(RECOVERY_MS)
-    scene.stays_quick(traffic, 5_000)
-    assert [warning_about(slow)] == problems(scene)
-
-
 # ---- avoid_leading ----
 
 
@@ -247,12 +222,9 @@ def test_a_node_that_avoids_leading_takes_no_group_when_the_others_stop_or_crash
     scene.check_everything()
 
 
-@pytest.mark.parametrize("is_mixed", [False, pytest.param(True, marks=long)])
-def test_a_node_that_avoids_leading_leads_if_no_other_can_and_then_hands_over(is_mixed):
+def test_a_node_that_avoids_leading_leads_if_no_other_can_and_then_hands_over():
     scene = SlowDiskScene(avoiding=[1])
     small, first, second = scene.nodes
-    if is_mixed:
-        give_old_release(second)
     scene.begin()
     first.crash(power_loss=False)
     with scene.clients_at(small):
@@ -267,12 +239,9 @@ def test_a_node_that_avoids_leading_leads_if_no_other_can_and_then_hands_over(is
 
 
 @long
-@pytest.mark.parametrize("is_mixed", [False, True])
 @pytest.mark.parametrize("avoiding", [[1, 2], [1, 2, 3]], ids=str)
-def test_nodes_that_avoid_leading_do_not_pass_groups_to_each_other(avoiding, is_mixed):
+def test_nodes_that_avoid_leading_do_not_pass_groups_to_each_other(avoiding):
     scene = SlowDiskScene(avoiding=avoiding)
-    if is_mixed:
-        give_old_release(scene.nodes[2])
     scene.begin()
     scene.crash(scene.nodes[2])
     scene.run_ms(10_000)

@@ -14,7 +14,6 @@ from iotdb_cluster.cluster.controllers.moves.planner import MovePlanner
 from iotdb_cluster.cluster.raft.progress import Progress
 from iotdb_cluster.cluster.replication.raft_member import RaftMember
 from iotdb_cluster.errors import RequestError
-from iotdb_cluster.types.formats import Feature
 from iotdb_cluster.types.status.links import LARGE_PROBE_BYTES
 from iotdb_cluster.types.status.report import Report
 from tests.sim.cluster.calls import Connection
@@ -96,16 +95,6 @@ def test_a_leader_that_dies_in_a_slow_transfer_is_replaced_as_fast_as_ever():
     scene.scheduler.after(7_000 * MS, lambda: scene.crash(scene.header))
     assert scene.write_text(scene.header, 700_000) is not None
     scene.until(lambda: scene.group in scene.led_by(scene.follower) + scene.led_by(scene.third), 2 * scene.short_ms)
-
-
-@long
-def test_a_node_of_an_earlier_release_gets_no_progress_notes():
-    scene = LinkScene()
-    scene.nodes[1].old_starts, scene.nodes[1].old_format = 1, Feature.PROGRESS_NOTES.first_format - 1
-    scene.begin()
-    scene.limit(scene.header)
-    assert scene.write_text(scene.third, 400_000) is None
-    assert "no answer" in scene.write_text(scene.follower, 400_000).message
 
 
 def read_at_a_node_that_is_behind():

@@ -10,17 +10,17 @@ from iotdb_cluster.cluster.metagroup.entries import FormatChange
 from iotdb_cluster.protocol.rpc.nodes import introduction_struct
 from iotdb_cluster.storage.timeseries.store_jobs import StoreJobs
 from iotdb_cluster.types.entries import PLAN_FORMATS, Entry
-from iotdb_cluster.types.formats import FORMAT_2, FORMAT_3, NEWEST_FORMAT
+from iotdb_cluster.types.formats import MINIMUM_FORMAT, NEWEST_FORMAT
 from tests.sim.cluster.moving_scene import MovingScene
 from tests.sim.cluster.scene import Scene
 
 pytestmark = pytest.mark.slow
 
 
-def old_cluster(old=FORMAT_2, **knobs):
+def old_cluster(**knobs):
     scene = Scene(**knobs)
     for node in scene.nodes:
-        node.old_starts, node.old_format = 1, old
+        node.old_starts = 1
     scene.boot()
     scene.settle()
     return scene
@@ -49,14 +49,13 @@ def status(scene):
     return merge_reports([node.node.report() for node in scene.nodes])
 
 
-@pytest.mark.parametrize(("old", "in_hello"), [(2, 1), (3, 3)])
-def test_the_format_rises_after_the_last_node_was_upgraded(old, in_hello):
-    scene = old_cluster(old)
+def test_the_format_rises_after_the_last_node_was_upgraded():
+    scene, old = old_cluster(), MINIMUM_FORMAT
     for node in scene.nodes[:2]:
         upgrade(scene, node)
         assert ({old}, {old}, {old}) == formats(scene)
         assert (old, False) == (status(scene).format, status(scene).upgrade_complete)
-        assert in_hello == introduction_struct(node.node.introductions.own()).format_version
+        assert old == introduction_struct(node.node.introductions.own()).format_version
     upgrade(scene, scene.nodes[2])
     scene.settle()
     assert ({NEWEST_FORMAT}, {NEWEST_FORMAT}, {old, NEWEST_FORMAT}) == formats(scene)
@@ -77,7 +76,7 @@ def test_a_node_that_is_off_holds_the_format_because_it_may_go_back():
     scene.run_ms(10_000)
     first.old_starts = first.starts + 1
     upgrade(scene, first)
-    assert ({FORMAT_2}, {FORMAT_2}, {FORMAT_2}) == formats(scene)
+    assert ({MINIMUM_FORMAT}, {MINIMUM_FORMAT}, {MINIMUM_FORMAT}) == formats(scene)
     scene.check_everything()
 
 
@@ -106,7 +105,7 @@ def test_a_new_node_learns_the_format_from_a_snapshot():
 
 @pytest.mark.long
 def test_a_snapshot_of_a_data_group_raises_the_format_of_a_directory_that_missed_the_entry(monkeypatch):
-    scene = old_cluster(FORMAT_3, log_keep_entries=2, databases=1)
+    scene = old_cluster(log_keep_entries=2, databases=1)
     with monkeypatch.context() as patch:
         patch.setattr(loop, "raise_format", lambda *_: None)
         for node in scene.nodes:
@@ -128,7 +127,7 @@ def test_a_snapshot_of_a_data_group_raises_the_format_of_a_directory_that_missed
     monkeypatch.setattr(StoreJobs, "begin_install", watched)
     late.start()
     scene.member(late).suspend()
-    assert FORMAT_3 == late.node.identity.format
+    assert MINIMUM_FORMAT == late.node.identity.format
     scene.run_until(lambda: None if seen else "no install", 30_000, "the snapshot")
     assert NEWEST_FORMAT == seen[0] > late.node.cluster.state.format
 

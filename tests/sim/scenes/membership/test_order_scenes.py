@@ -14,10 +14,8 @@ NOTICE_MS = 3_000
 
 
 class OrderScene(Site):
-    def __init__(self, monkeypatch, nodes=3, *, is_service=False, old_format=None):
+    def __init__(self, monkeypatch, nodes=3, *, is_service=False):
         super().__init__(nodes, "orders", monkeypatch, is_service=is_service, tell=print)
-        for machine in self.nodes if old_format else ():
-            machine.old_starts, machine.old_format = 9, old_format
         self.boot()
         self.first = [machine.node.context.me for machine in self.nodes]
 

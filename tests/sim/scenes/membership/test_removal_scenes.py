@@ -6,7 +6,6 @@ from iotdb_cluster.cluster.controllers.moves.controller import MoveController
 from iotdb_cluster.cluster.replication.peers import AGREE, CLUSTER_TOO_SMALL
 from iotdb_cluster.protocol.rpc.nodes import node_struct
 from iotdb_cluster.topology.moves import MoveStep
-from iotdb_cluster.types.formats import FORMAT_6
 from tests.sim.cluster.moving_scene import MovingScene
 from tests.sim.scenes.membership.test_replica_scenes import FEW, sizes, writing
 
@@ -41,17 +40,6 @@ def test_the_replicas_are_lowered_in_the_middle_of_a_removal(step, count):
         scene.balanced()
     assert {count} == sizes(scene)
     scene.check_everything()
-
-
-def test_before_format_7_fewer_replicas_wait_for_the_removal():
-    scene = MovingScene(4, **FEW)
-    scene.nodes[0].old_starts = 1
-    scene.nodes[0].old_format = FORMAT_6
-    scene.boot().remove(scene.nodes[3])
-    scene.until(lambda: scene.growing.roster().leaving)
-    scene.growing.operator.set_replicas(2)
-    scene.until(lambda: scene.table.replica_num == 2)
-    assert not scene.growing.roster().leaving
 
 
 @pytest.mark.long

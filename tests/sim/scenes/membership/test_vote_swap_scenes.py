@@ -7,7 +7,6 @@ import pytest
 from iotdb_cluster.cluster.controllers import loop
 from iotdb_cluster.cluster.controllers.members.membership import next_meta_membership
 from iotdb_cluster.cluster.controllers.startup.options import StartOptions
-from iotdb_cluster.types.formats import FORMAT_11, FORMAT_12
 from tests.sim.bugs.cluster.replacement_bugs import MISSING_VOTE_BUG
 from tests.sim.cluster.replacement_scene import RunningReplacementScene, fault_of_failed_bystander
 from tests.sim.cluster.world import Violated
@@ -90,17 +89,3 @@ def test_the_old_node_keeps_its_vote_until_the_successor_of_a_dead_successor_get
 def without_catching_up(node):
     """Return the meta leader's decision for the case that `node` never counts as caught up."""
     return lambda *arguments, caught_up, **options: next_meta_membership(*arguments, caught_up - {node}, **options)
-
-
-@pytest.mark.parametrize("steps", [pytest.param([3], id="early"), pytest.param(EARLY_STEPS, marks=pytest.mark.long)])
-def test_a_replacement_that_has_begun_in_format_11_ends_after_an_upgrade(steps):
-    for step in steps:
-        scene = RunningReplacementScene(old_format=FORMAT_11)
-        scene.until_step(step)
-        assert FORMAT_11 == scene.newest_state().format
-        for node in (scene.predecessor, *scene.bystanders):
-            if node.is_alive:
-                node.crash(power_loss=False)
-                node.start()
-        scene.check_replaced()
-        assert scene.newest_state().format >= FORMAT_12

@@ -1,12 +1,12 @@
 """No irreversible step trusts one reading of the clock (docs/internals/retention.md, "Guarded time")."""
 
 from random import Random
-from unittest.mock import patch
+from unittest.mock import AsyncMock, patch
 
 import pytest
 
+from iotdb_cluster.cluster.controllers.retention.time_keeper import TimeKeeper
 from iotdb_cluster.cluster.metagroup.databases.time_base import TimeBase
-from iotdb_cluster.types.formats import FORMAT_6
 from tests.sim.cluster.clock_scene import DAY_MS, DAYS, HOUR_MS, YEAR_MS, ClockScene
 from tests.sim.cluster.two_sites import TwoSites
 
@@ -93,7 +93,9 @@ def test_a_board_that_boots_in_1970_expires_points_as_soon_as_its_clock_is_set()
 @pytest.mark.long
 @pytest.mark.parametrize("nodes", [1, 3])
 def test_a_clock_that_is_wrong_at_the_first_start_after_an_upgrade_costs_no_point(nodes):
-    scene = ClockScene(nodes, old_format=FORMAT_6)
+    # Up to format 6, points expired without a recorded time base.
+    with patch.object(TimeKeeper, "run", AsyncMock()), patch.object(TimeKeeper, "is_ready", True):
+        scene = ClockScene(nodes)
     assert scene.leader().node.cluster.state.time_base is None
     scene.set_error(10 * YEAR_MS, at_boot=True)
     scene.check_expiry()
