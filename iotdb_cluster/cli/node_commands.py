@@ -16,6 +16,7 @@ from iotdb_cluster.system.interruptions import explain_interruption
 from iotdb_cluster.system.launcher import command_for
 from iotdb_cluster.system.option_defaults import CONFIGURED, VALID_DAYS
 from iotdb_cluster.types.dates.time_zones import normalised
+from iotdb_cluster.types.precision import Precision
 
 AnyConfOption = Annotated[
     Path | None,
@@ -30,6 +31,10 @@ AnyConfOption = Annotated[
 SingleOption = Annotated[bool, typer.Option("--single", help="Use the single node in ~/.iotdb-cluster.")]
 BackgroundOption = Annotated[bool, typer.Option("-d", help="Run the node in the background.")]
 AutoOption = Annotated[bool, typer.Option("--auto", help="Bootstrap, join, replace or resume, as needed.")]
+PrecisionOption = Annotated[
+    Precision | None,
+    typer.Option(metavar="UNIT", show_default="ms", help="Unit of a new cluster's timestamps: ms, us or ns."),
+]
 TlsOption = Annotated[bool, typer.Option("--tls", help="Create certificates, and require TLS on all ports.")]
 
 
@@ -63,6 +68,7 @@ def init(
         str | None,
         typer.Option(metavar="NAME", show_default="this machine's", help="Time zone, such as Europe/Berlin."),
     ] = None,
+    precision: PrecisionOption = None,
     if_needed: IfNeededOption = False,
 ) -> None:
     """Write the configuration for one machine or several.
@@ -92,6 +98,8 @@ def init(
         raise CommandRefused("--password has no effect with --join: the cluster keeps its passwords")
     if join and time_zone:
         raise CommandRefused("--time-zone has no effect with --join: a new node gets that of the existing one")
+    if join and precision:
+        raise CommandRefused("--precision has no effect with --join: a cluster never changes its unit")
     if join and installs:
         raise CommandRefused("--install is for a new cluster: pass --systemd, and run 'install' on the new machine")
     if conf is not None and not join:
@@ -113,6 +121,7 @@ def init(
                 installation=installation,
                 joined=existing,
                 time_zone=time_zone,
+                precision=precision,
             )
         )
     if existing is not None:
@@ -129,6 +138,7 @@ def init(
             authority_directory=authority,
             installation=installation,
             time_zone=time_zone,
+            precision=precision,
         )
         single = started_single_node()
         if hosts and single is not None:
@@ -260,6 +270,7 @@ def start(
     single: SingleOption = False,
     auto: AutoOption = False,
     background: BackgroundOption = False,
+    precision: PrecisionOption = None,
     if_needed: IfNeededOption = False,
 ) -> None:
     """Start a node. The first start bootstraps the cluster.
@@ -287,7 +298,9 @@ def start(
         raise CommandRefused("--if-needed needs -d: in the foreground, this command is the node")
     if auto and background:
         raise CommandRefused("--auto runs in the foreground, under systemd or in a container: leave out -d")
-    conf = conf or conf_to_start(single=single)
+    if precision and not single:
+        raise CommandRefused("--precision needs --single; for other nodes, pass it to init, or set timestamp_precision")
+    conf = conf or conf_to_start(single=single, precision=precision)
     if if_needed:
         _exit_if_done(already_started(BackgroundNode(conf, say)))
     check_ports(conf)

@@ -9,11 +9,13 @@ import pytest
 from typer.testing import CliRunner
 
 from iotdb_cluster.apps.gateway.__main__ import app as gateway
+from iotdb_cluster.cli.local.single_node import conf_to_start
 from iotdb_cluster.cli.main import app
 from iotdb_cluster.demo.__main__ import app as demo
 from iotdb_cluster.errors import ClusterError
 from iotdb_cluster.server.node.configuration.config import load
 from iotdb_cluster.storage.logstore.disk import LOCK_FILE
+from iotdb_cluster.types.precision import Precision
 from tests.project.generated import commands
 
 
@@ -34,6 +36,23 @@ def test_init_without_hosts_configures_one_node_on_loopback(tmp_path):
     assert (1, 1, True) == (len(settings.seeds), settings.replica_num, settings.is_loopback_only)
     assert ("root", str(tmp_path / "data"), ()) == (settings.password, settings.data_dir, configuration.notices)
     assert settings.require_read_schema
+
+
+def test_init_chooses_the_unit_of_time(tmp_path):
+    run("init", "--precision", "us")
+    assert "us" == load(tmp_path / "conf").settings.timestamp_precision
+    assert "nothing to do" in run("init", "--precision", "us", "--if-needed")
+    with pytest.raises(ClusterError, match="timestamp_precision = 'us' instead of 'ns'"):
+        run("init", "--precision", "ns", "--if-needed")
+
+
+def test_the_single_node_keeps_the_unit_that_it_was_created_with():
+    for precision in (Precision.NS, Precision.NS, None):
+        assert "ns" == load(conf_to_start(single=True, precision=precision)).settings.timestamp_precision
+    with pytest.raises(ClusterError, match="counts in ns instead of ms"):
+        run("start", "--single", "--precision", "ms")
+    with pytest.raises(ClusterError, match="--precision needs --single"):
+        run("start", "--precision", "ns")
 
 
 def test_the_commented_settings_are_the_defaults(tmp_path):

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 from iotdb_cluster.cli.local.installation import START_COMMAND, Installation
 from iotdb_cluster.cli.local.systemd_units import SERVICE_DATA_DIR, write_units
+from iotdb_cluster.cli.local.time_unit import precision_setting
 from iotdb_cluster.client.admin.health.zone_verdict import ZonePlan
 from iotdb_cluster.client.encoding.local_time import NO_ZONE, machine_zone
 from iotdb_cluster.errors import CommandRefused
@@ -16,6 +17,7 @@ from iotdb_cluster.settings import SeedNode, Settings, new_secret, seed_nodes_te
 from iotdb_cluster.system.new_files import write_file
 from iotdb_cluster.system.temporary_files import temporary_directory
 from iotdb_cluster.types.identity import address_text, is_host_name
+from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.zones import zone_fault, zone_of
 
 if TYPE_CHECKING:
@@ -34,6 +36,7 @@ def write_configurations(
     authority_directory: Path | None = None,
     installation: Installation | None = None,
     time_zone: str | None = None,
+    precision: Precision | None = None,
 ) -> list[str]:
     """Write `conf/` into `directory`, or into a subdirectory for each of several hosts. Returns what to tell the user.
 
@@ -43,6 +46,7 @@ def write_configurations(
     """
     hosts, zones = split_zones(hosts)
     shared = _shared_settings(hosts, password, time_zone or _zone_of_machine(), systemd=systemd)
+    shared |= precision_setting(precision)
     Settings(**shared).check_for_new_cluster()
     shared |= REQUIRE_TLS if authority_directory else {}
     if len(hosts) > 1:

@@ -4,12 +4,14 @@ import os
 from contextlib import suppress
 from pathlib import Path
 
+from iotdb_cluster.cli.local.time_unit import precision_of, precision_setting
 from iotdb_cluster.errors import CommandRefused, StartRefused
 from iotdb_cluster.server.node.configuration.config import YAML_NAME, files_in, is_configured, load, load_file
 from iotdb_cluster.server.node.configuration.config_text import as_yaml
 from iotdb_cluster.storage.logstore.identity import IDENTITY_FILE
 from iotdb_cluster.system.new_files import write_file
 from iotdb_cluster.system.option_defaults import CONFIGURED
+from iotdb_cluster.types.precision import Precision
 
 DIRECTORY = ".iotdb-cluster"
 """The name of the single node's directory, inside the user's home directory."""
@@ -46,17 +48,20 @@ def configured_among(*directories: Path) -> list[Path]:
     return found
 
 
-def conf_to_start(*, single: bool) -> Path:
+def conf_to_start(*, single: bool, precision: Precision | None = None) -> Path:
     """Return the configuration directory that `start` should use.
 
     That is `conf`, if it exists or if environment variables describe a node. Otherwise, and always with `single`, it is
-    that of the user's single node, which is created if needed.
+    that of the user's single node, which is created if needed. Raises `CommandRefused` if that node exists with
+    another `precision`.
     """
     if not single and (os.path.isdir(CONFIGURED) or is_configured(CONFIGURED)):
         return CONFIGURED
     conf = single_conf()
     if not files_in(conf):
-        write_file(conf / YAML_NAME, as_yaml(SETTINGS).encode())
+        write_file(conf / YAML_NAME, as_yaml(SETTINGS | precision_setting(precision)).encode())
+    elif precision:
+        precision_of(conf, precision)
     return conf
 
 

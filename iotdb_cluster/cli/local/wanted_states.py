@@ -26,6 +26,7 @@ from iotdb_cluster.settings import SECRETS, Settings, seed_nodes_text
 from iotdb_cluster.storage.logstore.disk import LOCK_FILE, is_in_use
 from iotdb_cluster.storage.logstore.identity import IDENTITY_FILE, decode_identity
 from iotdb_cluster.types.identity import NodeId, address_text
+from iotdb_cluster.types.precision import Precision
 
 UNCHANGED = "nothing to do"
 """The start of the output if nothing was changed, by which a configuration tool can recognize that case."""
@@ -41,6 +42,7 @@ def already_initialised(
     installation: Installation | None = None,
     joined: Path | None = None,
     time_zone: str | None = None,
+    precision: Precision | None = None,
 ) -> str | None:
     """Return the line to print if `init` has already written this configuration, or else None.
 
@@ -61,6 +63,7 @@ def already_initialised(
     shared |= directory_settings(systemd=True) if systemd else {}
     shared |= {} if password is None else {"password": password}
     shared |= {} if time_zone is None else {"time_zone": time_zone}
+    shared |= {} if precision is None else {"timestamp_precision": precision.value}
     if joined is None:
         shared["seed_nodes"] = seed_nodes_text(sorted(seeds_of(hosts)))
         shared["cluster_secret"] = next(iter(found.values())).settings.cluster_secret
