@@ -13,6 +13,7 @@ A range that is open at one end has one of these two limits there.
 """
 
 _DIGITS = {"ms": 3, "us": 6, "ns": 9}
+_UNITS_NS = {"ms": 10**6, "us": 10**3, "ns": 1}
 _LATEST = {"ms": 10**13, "us": 10**16, "ns": GREATEST_TIME}
 _SPANS = {"ms": "all years", "us": "all years", "ns": "from September 1677 to April 2262"}
 
@@ -42,6 +43,11 @@ class Precision(StrEnum):
     @property
     def per_ms(self) -> int:
         return self.per_second // 1000
+
+    @property
+    def unit_ns(self) -> int:
+        """The length of the unit in nanoseconds."""
+        return _UNITS_NS[self]
 
     @property
     def per_day(self) -> int:

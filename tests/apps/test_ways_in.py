@@ -123,8 +123,7 @@ CASES = {
         [(T, 0.5), (T + 1, 1.5), (T, 2.5)],
         warned("1 of 3 rows would be overwritten.*its own device", [(T, 2.5), (T + 1, 1.5)]),
         {
-            "insert_row insert_statement rest": specified(LAST_WINS, [(T, 2.5), (T + 1, 1.5)]),
-            "line_protocol": warned("different values for one timestamp", [(T, 2.5), (T + 1, 1.5)]),
+            "insert_row insert_statement rest line_protocol": specified(LAST_WINS, [(T, 2.5), (T + 1, 1.5)]),
             "mqtt": warned("replaces the value of an earlier message", [(T, 2.5), (T + 1, 1.5)]),
             "import_csv": refused("1 of 3 rows would be overwritten"),
         },
@@ -135,7 +134,7 @@ CASES = {
         {
             ONLY_NUMBERS: CANNOT_SAY,
             "insert_row insert_statement": specified(f"finer digits are cut off, and {LAST_WINS}", FAST_KEPT),
-            "line_protocol": warned("different values for one timestamp.*timestamp_precision: us", FAST_KEPT),
+            "line_protocol": refused("partial write.*--precision us.*dropped=2", FAST_KEPT),
             "mqtt": warned("replaces the value of an earlier message.*send finer times", FAST_KEPT),
             "import_csv": refused("2 of 4 rows would be overwritten.*timestamp_precision: us"),
         },

@@ -24,7 +24,6 @@ from iotdb_cluster.apps.mqtt.decoder import Decoder
 from iotdb_cluster.apps.mqtt.mapping import Mapping
 from iotdb_cluster.apps.mqtt.session import SubscriberSession
 from iotdb_cluster.apps.mqtt.sinks import ClusterSink
-from iotdb_cluster.client.admin.status import ask_cluster
 from iotdb_cluster.client.internal_session import TransferSession
 from iotdb_cluster.errors import ValueRefused
 from iotdb_cluster.types.precision import Precision
@@ -167,11 +166,7 @@ def line_protocol(doors, device, rows):
         f"{device.rpartition('.')[2]} {field(value)}beside=0 {time if are_numbers else pd.Timestamp(time).value}"
         for time, value in rows
     ]
-    before = doors.node.report().overwrites.points
-    _answered(doors.http.post("/write", "\n".join(lines), db=DATABASE, precision="ms" if are_numbers else "n"))
-    if doors.node.report().overwrites.points == before:
-        return []
-    return [problem.message for problem in ask_cluster(doors.node.meta_address).problems]
+    return _answered(doors.http.post("/write", "\n".join(lines), db=DATABASE, precision="ms" if are_numbers else "n"))
 
 
 def rest(doors, device, rows):

@@ -13,7 +13,6 @@ from typing import NamedTuple
 
 import numpy as np
 
-from iotdb_cluster.apps.line_protocol.overwrites import find_overwrites
 from iotdb_cluster.apps.line_protocol.parser import PRECISIONS, Batch, parse
 from iotdb_cluster.apps.line_protocol.recordings import Recordings
 from iotdb_cluster.apps.line_protocol.values import INT64
@@ -54,11 +53,17 @@ def is_joinable(data: bytes) -> bool:
 
 
 def write_joined(
-    writer: LineWriter, session: InternalSession, database: str, bodies: Sequence[Body], precision: str, policy: str
+    writer: LineWriter,
+    session: InternalSession,
+    database: str,
+    bodies: Sequence[Body],
+    precision: str,
+    policy: str,
+    user: str,
 ) -> list[Outcome | RequestError | None]:
     """Write several request bodies together, and return for each what `LineWriter.write` would return or raise.
 
-    All bodies must have passed `is_joinable`. The outcomes contain the refusals and overwrites, but no counts.
+    All bodies must have passed `is_joinable`. The outcomes contain the refusals, but no counts.
 
     None means that nothing of the body was written, and that the caller must write it alone. That happens if the parser
     refuses one of its lines, because the refusal may depend on the rest of the body, and if the body has no lines.
@@ -72,10 +77,11 @@ def write_joined(
         chosen = [position for at, position in enumerate(chosen) if at not in joined.doubtful]
     else:
         return results
-    outcome = Outcome(failures={}, stored=[])
+    outcome = Outcome(failures={})
     try:
         path = writer.paths.database_path(session, database, policy)
-        row_errors = [writer.write_batch(session, path, batch, outcome) for batch in joined.batches]
+        with writer.refusing_collisions(session, outcome, user, joined.first_lines):
+            row_errors = [writer.write_batch(session, path, batch, outcome) for batch in joined.batches]
     except RequestError as error:
         own_results: list[Outcome | RequestError] = [error] * len(chosen)
     else:
@@ -90,8 +96,8 @@ class _Joined:
 
     def __init__(self, bodies: Sequence[Body], precision: str, cluster: Precision) -> None:
         texts = [body.data if body.data.endswith(b"\n") else body.data + b"\n" for body in bodies]
-        self._first_lines = list(accumulate([text.count(b"\n") for text in texts], initial=1))[:-1]
-        self._cluster = cluster
+        self.first_lines = list(accumulate([text.count(b"\n") for text in texts], initial=1))[:-1]
+        """The number of the first line of each body."""
         now_ns = bodies[-1].arrival_ns
         # The times of one request must not excuse those of another.
         no_recordings = Recordings(tuple, PRECISIONS[precision], now_ns)
@@ -101,7 +107,7 @@ class _Joined:
         """The positions of the bodies with a line that the parser has refused."""
 
     def _body_of(self, line: int) -> int:
-        return bisect_right(self._first_lines, line) - 1
+        return bisect_right(self.first_lines, line) - 1
 
     def _with_arrivals(self, batch: Batch, bodies: Sequence[Body], cluster: Precision) -> Batch:
         assert batch.times_ns is not None, "the parser keeps the exact timestamps"
@@ -118,14 +124,12 @@ class _Joined:
 
         `row_errors` has, for each parsed batch, the errors of the rows that were refused as a whole.
         """
-        outcomes = [Outcome() for _ in self._first_lines]
+        outcomes = [Outcome() for _ in self.first_lines]
         for line, reason in outcome.refused.items():
             body = self._body_of(line)
-            own_line = line - self._first_lines[body] + 1
+            own_line = line - self.first_lines[body] + 1
             outcomes[body].refused[own_line] = reason
             outcomes[body].codes[own_line] = outcome.codes[line]
-        for body, overwrites in find_overwrites(outcome.stored or (), self._cluster, self._first_lines).items():
-            outcomes[body].overwrites = overwrites
         results: list[Outcome | RequestError] = list(outcomes)
         if any(row_errors):
             errors_of: list[list[RequestError | None]] = [[] for _ in outcomes]

@@ -10,7 +10,6 @@ from itertools import accumulate, groupby
 from operator import attrgetter
 from typing import NamedTuple
 
-from iotdb_cluster.apps.line_protocol.joined_bodies import BODY_MAX_BYTES
 from iotdb_cluster.apps.line_protocol.parser import times_in_ns
 from iotdb_cluster.apps.line_protocol.values import DOUBLE, INTEGER, field_of
 from iotdb_cluster.client.tables.mixed_rows import Field
@@ -18,6 +17,9 @@ from iotdb_cluster.types.block import Block, NumberColumns
 from iotdb_cluster.types.helpers.bounded_cache import BoundedCache
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.precision import Precision
+
+_LINE_MAX_BYTES = 4_096
+"""The size of the longest line. A longer one has so many values that arrays pay."""
 
 _FIELD = r"[\w.\-]++=(?:-?[0-9]{1,18}+i|-?[0-9]{1,30}+(?:\.[0-9]*+)?)"
 """Matches a field whose number has so few digits that it is never out of range."""
@@ -29,6 +31,7 @@ _USUAL_NS = range(10**18, 1 << 63)
 
 class _Columns(NamedTuple):
     fields: tuple[Field, ...]
+    names: tuple[str, ...]
     codes: str
     """The format character of `struct` for each field."""
 
@@ -44,6 +47,8 @@ class SingleLine(NamedTuple):
     time_ns: int
     columns: _Columns
     values: list[float]
+    has_time: bool
+    """False if the line has no timestamp, so that `time_ns` is the time of its arrival."""
 
 
 class DeviceLine(NamedTuple):
@@ -56,7 +61,7 @@ def single_line(body: bytes, precision: str, now_ns: int) -> SingleLine | None:
 
     The measurement and the tags are not validated.
     """
-    if len(body) > BODY_MAX_BYTES or (match := _LINE.fullmatch(body.decode(errors="surrogateescape"))) is None:
+    if len(body) > _LINE_MAX_BYTES or (match := _LINE.fullmatch(body.decode(errors="surrogateescape"))) is None:
         return None
     head, fields, time = match.groups("")
     (time_ns,) = times_in_ns((time,), precision, now_ns)
@@ -66,16 +71,17 @@ def single_line(body: bytes, precision: str, now_ns: int) -> SingleLine | None:
     if columns is None or time_ns not in _USUAL_NS:
         return None
     values = [float(text) if code == "d" else int(text) for code, text in zip(columns.codes, parts[1::2], strict=True)]
-    return SingleLine(head, time_ns, columns, values)
+    return SingleLine(head, time_ns, columns, values, bool(time))
 
 
 def _new_columns(around: tuple[str, ...], text: str) -> _Columns | None:
     pairs = [(field.partition("=")[0], field.endswith("i")) for field in text.split(",")]
     fields = tuple([field_of(b"%b=%c" % (name.encode(), INTEGER if is_whole else DOUBLE)) for name, is_whole in pairs])
-    if len({field.name for field in fields}) < len(fields):
+    names = tuple([field.name for field in fields])
+    if len(set(names)) < len(names):
         return None
     codes = "".join(["q" if is_whole else "d" for _, is_whole in pairs])
-    return _COLUMNS.put(around, _Columns(fields, codes), _COLUMN_BYTES * (1 + len(fields)) + 2 * len(text))
+    return _COLUMNS.put(around, _Columns(fields, names, codes), _COLUMN_BYTES * (1 + len(fields)) + 2 * len(text))
 
 
 def blocks_of_lines(lines: Sequence[DeviceLine], cluster: Precision) -> tuple[list[Block], list[int]]:

@@ -1,15 +1,17 @@
 """Writes line protocol to a cluster, and says which lines and fields can never be written."""
 
 import time
-from collections.abc import Callable, Mapping, Sequence
-from contextlib import suppress
+from bisect import bisect_right
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import NamedTuple
 
 import numpy as np
 
-from iotdb_cluster.apps.line_protocol.overwrites import Overwrites, StoredRows, find_overwrites
+from iotdb_cluster.apps.line_protocol.latest_lines import LatestLines, LineAdmission, refusal_of
+from iotdb_cluster.apps.line_protocol.overwrites import StoredRows, find_collisions
 from iotdb_cluster.apps.line_protocol.parser import Batch, parse
 from iotdb_cluster.apps.line_protocol.paths import DevicePaths
 from iotdb_cluster.apps.line_protocol.values import add_reason
@@ -17,7 +19,7 @@ from iotdb_cluster.client.calls.row_calls import TagKeysChanged
 from iotdb_cluster.client.connections.statuses import is_transient
 from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.client.tables.mixed_rows import MixedRows
-from iotdb_cluster.errors import PathIllegal, RequestError, RowsRefused, StatusCode
+from iotdb_cluster.errors import PathIllegal, RequestError, RowsRefused, StatusCode, ValueRefused
 from iotdb_cluster.storage.columns.blocks import Positions
 from iotdb_cluster.types.paths import name_of
 
@@ -68,10 +70,8 @@ class Outcome:
 
     A caller that can store such values in other series passes an empty list.
     """
-    stored: list[StoredRows] | None = None
-    """The rows that the cluster has stored. A caller that looks for `overwrites` passes an empty list."""
-    overwrites: Overwrites | None = None
-    """The points that later lines of the same request have overwritten with other values, if there are any."""
+    admission: LineAdmission | None = None
+    """What compares the lines with earlier requests. It is only set within `LineWriter.refusing_collisions`."""
 
     @property
     def code(self) -> StatusCode:
@@ -81,8 +81,12 @@ class Outcome:
     def note_stored(self, rows: MixedRows, batch: Batch, places: Positions) -> None:
         """Count the points of rows that the cluster has stored. `places` has the position of each row in `batch`."""
         self.points += int(rows.shapes.widths[rows.shape_of].sum())
-        if self.stored is not None:
-            self.stored.append(StoredRows(rows, batch, places))
+        if self.admission is not None:
+            self.admission.stored.append(StoredRows(rows, batch, places))
+
+    def admitted(self, rows: MixedRows, batch: Batch, places: Positions) -> MixedRows:
+        """Return the rows as they may be sent. `places` has the position of each row in `batch`."""
+        return rows if self.admission is None else self.admission.admit(rows, batch, places)
 
     def note_failures(self, errors: Mapping[int, RequestError]) -> None:
         """Record transient errors by line number, or raise the first one if the caller does not collect them."""
@@ -114,15 +118,18 @@ def check_permitted(row_errors: Sequence[RequestError], row_count: int, may_writ
 class LineWriter:
     """Parses line protocol and writes it to a cluster. Any thread may use it.
 
-    Keep one writer for many writes, because it caches paths. `may_pass` chooses the errors that are transient. They are
-    raised, or collected in `Outcome.failures`, so that the caller sends the lines again. Any other error of a row
-    refuses its line or some of its fields. Errors that concern the whole request are raised.
+    Keep one writer for many writes, because it caches paths and remembers the latest values.
+
+    `may_pass` chooses the errors that are transient. They are raised, or collected in `Outcome.failures`, so that the
+    caller sends the lines again. Any other error of a row refuses its line or some of its fields. Errors that concern
+    the whole request are raised.
     """
 
     def __init__(
         self, paths: DevicePaths | None = None, *, may_pass: Callable[[RequestError], bool] = is_transient
     ) -> None:
         self.paths = paths or DevicePaths()
+        self.latest = LatestLines()
         self._may_pass = may_pass
 
     def write(
@@ -133,26 +140,30 @@ class LineWriter:
         precision: str = "ns",
         policy: str = "",
         *,
+        user: str = "",
         is_of_questdb: bool = False,
     ) -> Outcome:
         """Parse and write line protocol, and return which lines were refused. `data` must consist of whole lines.
 
-        For each series and timestamp, the last value counts, and the outcome reports the values that it replaces.
+        Lines with exactly the same time replace each other. Values that collide with another one of this request, or of
+        an earlier request of the same `user`, are refused.
+
         Raises `RequestError` if the user may write nowhere in the database, even if `data` has no lines, or if the
         lines should be sent again. Sending them again is harmless even if some were written, except that a line without
         a timestamp then gets a new one, and may be stored twice.
         """
         path = self.paths.database_path(session, database, policy)
-        stored: list[StoredRows] = []
-        outcome = Outcome(stored=stored)
+        outcome = Outcome()
         row_errors: list[RequestError] = []
         row_count = 0
         now_ns = time.time_ns()
-        for batch in parse(data, precision, now_ns, session.precision, recent_ns=now_ns, is_of_questdb=is_of_questdb):
-            outcome.line_count += batch.line_count
-            outcome.refused |= batch.refused
-            row_count += len(batch.rows)
-            row_errors += self.write_batch(session, path, batch, outcome).values()
+        batches = parse(data, precision, now_ns, session.precision, recent_ns=now_ns, is_of_questdb=is_of_questdb)
+        with self.refusing_collisions(session, outcome, user):
+            for batch in batches:
+                outcome.line_count += batch.line_count
+                outcome.refused |= batch.refused
+                row_count += len(batch.rows)
+                row_errors += self.write_batch(session, path, batch, outcome).values()
         check_permitted(row_errors, row_count, partial(self.paths.may_write, session, path))
         # Tools test their settings with an empty write.
         if not outcome.line_count and self.paths.may_write(session, path) is False:
@@ -161,8 +172,33 @@ class LineWriter:
                 "privilege INSERT_TIMESERIES on it",
                 code=StatusCode.NO_PERMISSION_ERROR,
             )
-        outcome.overwrites = find_overwrites(stored, session.precision).get(0)
         return outcome
+
+    @contextmanager
+    def refusing_collisions(
+        self, session: InternalSession, outcome: Outcome, user: str, first_lines: Sequence[int] = (1,)
+    ) -> Iterator[None]:
+        """Check the batches that are written in this context for colliding values, and refuse those in `outcome`.
+
+        If the lines of several requests were parsed as one text, `first_lines` has the number of each one's first line.
+        """
+        cluster = session.precision
+        admission = outcome.admission = LineAdmission(self.latest, user, cluster, first_lines)
+        try:
+            yield
+            lost, displaced = find_collisions(admission.stored, cluster, first_lines)
+            for part in displaced:
+                for error in _refused(session, part.rows).values():
+                    raise error
+                admission.stored.append(part)
+        finally:
+            admission.finish()
+            outcome.admission = None
+        outcome.points -= len(lost)
+        within = [refusal_of(each, cluster, first_lines[bisect_right(first_lines, each.line) - 1]) for each in lost]
+        for line, name, reason in (*admission.refusals, *within):
+            add_reason(outcome.refused, line, name_of(name), reason)
+            outcome.codes.setdefault(line, ValueRefused.code)
 
     def write_batch(
         self, session: InternalSession, path: str, batch: Batch, outcome: Outcome
@@ -203,7 +239,7 @@ class LineWriter:
         heads = batch.rows.devices
         places = np.arange(len(heads))
         if cached := self.paths.cached_devices(path, heads):
-            rows = replace(batch.rows, devices=cached.devices)
+            rows = outcome.admitted(replace(batch.rows, devices=cached.devices), batch, places)
             with suppress(TagKeysChanged):
                 return _Sent(rows, places, {}, _refused(session, rows, cached.tag_keys_version))
         devices, of_heads = self.paths.devices(session, path, heads)
@@ -216,6 +252,7 @@ class LineWriter:
             outcome.note_failures({batch.line_numbers[row]: errors[row] for row in may_pass})
             places = np.delete(places, list(errors))
             rows = rows.take(places)
+        rows = outcome.admitted(rows, batch, places)
         refused: dict[int, RequestError] = {}
         for turn in self.paths.turns_of(rows.devices):
             own = _refused(session, rows if len(turn) == len(rows) else rows.take(turn))

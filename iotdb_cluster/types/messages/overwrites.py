@@ -21,3 +21,12 @@ def advice_on_lines(present: Precision, finer: Precision | None) -> str:
             "necessary, or add a tag that tells their sources apart"
         )
     return f"{advice_on_unit(present, finer, 'write them')}, or send timestamps at least 1 {present.value} apart"
+
+
+def advice_on_close_times(present: Precision, rest_ns: int, other_rest_ns: int) -> str:
+    """Say how to keep two values whose times differ only in the nanoseconds that the cluster's unit cuts off."""
+    finer = Precision.NS if rest_ns // 1_000 == other_rest_ns // 1_000 else Precision.US
+    return (
+        f"Their times differ only below the {_UNIT_NAMES[present]}, which is the unit of this cluster. To keep them "
+        f"all, send times at least 1 {present.value} apart, or create a new cluster with --precision {finer.value}"
+    )

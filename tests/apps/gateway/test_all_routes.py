@@ -296,6 +296,6 @@ def test_refused_lines_are_counted_once_with_their_code(http, session, database)
     session.execute(f"CREATE USER {database} 'a secret'")
     assert 204 == http.post("/write", b"m x=1 1", db=database).status
     before = counts()
-    assert 400 == http.post("/write", b'm x="warm" 2', db=database).status
+    assert 400 == http.post("/write", b'm x="warm" 2', db=database, precision="ms").status
     assert 403 == http.post("/write", b"m x=3 3", db=database, headers={}, u=database, p="a secret").status
     assert [count + 1 for count in before] == counts()

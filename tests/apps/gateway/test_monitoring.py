@@ -107,7 +107,7 @@ def test_health_has_the_fields_of_etcd_and_of_influxdb(http: Http, node: Running
 
 def test_metrics_of_the_node(http: Http, database: str) -> None:
     before = metrics(http)
-    assert 204 == http.post("/write", "m v=1,w=2 1\nm v=3 2", db=database).status
+    assert 204 == http.post("/write", "m v=1,w=2 1\nm v=3 2", db=database, precision="ms").status
     after = metrics(http)
     assert 1 == after[("iotdb_up",)] == after[("iotdb_ready",)] == after[("iotdb_has_leader", "meta")]
     for name in (("iotdb_log_sync_seconds_count",), ("iotdb_http_request_seconds_count", "/write", "204")):

@@ -65,7 +65,7 @@ def test_a_collector_is_listed_with_its_own_address(node: RunningNode, session: 
     login = {"Authorization": f"Token {database}_collector:{PASSWORD}"}
     with gateway([node.client_address], key=node.gateway_key) as http:
         assert 204 == http.post("/write", "m v=1", db=database, headers=login).status
-        for body in ("m v=2\nbroken", "m v=2\nm v=3\nbroken"):
+        for body in ("m v=2\nbroken", "m v=2\nm w=3\nbroken"):
             assert 400 == http.post("/write", body, db=database, headers=login, source="127.0.0.2").status
     ((_, client, count, cause),) = [row for row in listed(session) if row[0] == f"{database}_collector"]
     assert ("127.0.0.2", 2, "line 3: ") == (client, count, cause[:8])

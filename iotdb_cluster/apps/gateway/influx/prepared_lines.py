@@ -20,8 +20,8 @@ from starlette.types import ASGIApp, Message, Receive, Scope, Send
 from iotdb_cluster.apps.gateway.joining import Joiner
 from iotdb_cluster.apps.gateway.requests import WAITED_S, AnswerError, Call, Gateway
 from iotdb_cluster.apps.gateway.sessions import AGE_MAX_S, Account
-from iotdb_cluster.apps.line_protocol.paths import DevicePaths
 from iotdb_cluster.apps.line_protocol.single_lines import DeviceLine, blocks_of_lines, single_line
+from iotdb_cluster.apps.line_protocol.writer import LineWriter
 from iotdb_cluster.client.calls.loop_calls import try_blocks
 from iotdb_cluster.errors import OutcomeUnknown, RequestError
 from iotdb_cluster.types.helpers.sizes import MIB
@@ -52,10 +52,11 @@ def _key_of(scope: Scope) -> tuple[str, bytes, _Headers]:
 class PreparedLines:
     """The prepared requests of a gateway. Any thread may call `prepare`, but only the event loop may call `serve`."""
 
-    def __init__(self, gateway: Gateway, paths: DevicePaths, written: Response, answer_error: AnswerError) -> None:
-        """`written` is the response to a line that was stored."""
+    def __init__(self, gateway: Gateway, writer: LineWriter, written: Response, answer_error: AnswerError) -> None:
+        """`writer` is that of the usual route, and `written` is the response to a line that was stored."""
         self._gateway = gateway
-        self._paths = paths
+        self._paths = writer.paths
+        self._latest = writer.latest
         self._written = written
         self._answer_error = answer_error
         self._targets: VersionedCache[Hashable, _Target] = VersionedCache(TARGETS_MAX_BYTES)
@@ -110,15 +111,22 @@ class PreparedLines:
         self, account: Account, tag_keys_version: int | None, lines: Sequence[DeviceLine]
     ) -> Sequence[Response | None]:
         timeout_ms = self._gateway.settings.write_timeout_ms
+        responses: list[Response | None] = [None] * len(lines)
         with self._gateway.sessions.idle_login(account, timeout_ms) as login:
             if login is None:
-                return [None] * len(lines)
-            blocks, positions = blocks_of_lines(lines, login.precision)
+                return responses
+            admitted = self._latest.begin_lines(lines, account.user, login.precision)
             try:
-                refused = await try_blocks(login, blocks, tag_keys_version, timeout_ms)
-            except RequestError as error:
-                refused = dict.fromkeys(range(len(lines)), error)
-        responses: list[Response | None] = [self._written] * len(lines)
+                blocks, rows = blocks_of_lines([each.line for each in admitted], login.precision)
+                try:
+                    refused = await try_blocks(login, blocks, tag_keys_version, timeout_ms) if blocks else {}
+                except RequestError as error:
+                    refused = dict.fromkeys(range(len(rows)), error)
+                positions = [admitted[row].position for row in rows]
+                for row, position in enumerate(positions):
+                    responses[position] = None if row in refused else self._written
+            finally:
+                self._latest.end_lines(admitted, [response is self._written for response in responses])
         for row, refusal in refused.items():
             # The usual route, too, never repeats a line that may be stored. Any other refused line had no effect.
             responses[positions[row]] = self._answer_error(refusal) if isinstance(refusal, OutcomeUnknown) else None
