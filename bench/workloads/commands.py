@@ -37,7 +37,10 @@ def _cases() -> Iterator[tuple[str, Callable[[Cluster], float]]]:
         yield f"`iotdb-cluster {' '.join(words)}`, CPU ms", partial(_cpu_ms, [*PROGRAM, *words], "Usage:")
     program = "from iotdb_cluster import Session; print(Session)"
     yield "importing `Session`, CPU ms", partial(_cpu_ms, ["-c", program], "Session")
-    yield "`iotdb-cluster sql -e`, CPU ms", partial(_cpu_ms, [*PROGRAM, "sql", "-e", "SHOW DATABASES"], "storage group")
+    yield (
+        "`iotdb-cluster sql -e`, CPU ms",
+        partial(_cpu_ms, [*PROGRAM, "sql", "--dialect=2020", "-e", "SHOW DATABASES"], "storage group"),
+    )
     yield "`iotdb-cluster status`, CPU ms", partial(_cpu_ms, [*PROGRAM, "status"], "leader")
     yield "`iotdb-cluster start --single -d` until the node serves, ms", _start_ms
     yield "`iotdb-cluster start --single -d` and the first write, ms", partial(_start_ms, writes=True)

@@ -137,7 +137,7 @@ def small_machines(run: Run) -> None:
 def _stages(cluster: SmallCluster, steps: Mapping[Shape, int]) -> Iterator[str]:
     """Yield the name of each stage at its end."""
     header = cluster.leader_of(DATABASE.removeprefix("root."))
-    with Session([(header.ip, header.client_port)], timeout_ms=TIMEOUT_MS, repeatable=True) as session:
+    with Session([(header.ip, header.client_port)], timeout_ms=TIMEOUT_MS, repeatable=True, dialect="2020") as session:
         # The shapes take turns, so they share flushes and merges.
         for _ in zip_longest(*[shape.write(session, range(count)) for shape, count in steps.items()]):
             pass
@@ -163,7 +163,7 @@ def _stages(cluster: SmallCluster, steps: Mapping[Shape, int]) -> Iterator[str]:
     yield "removeNode"
 
     for node in cluster.local.nodes:
-        with Session([(node.ip, node.client_port)], timeout_ms=TIMEOUT_MS) as session:
+        with Session([(node.ip, node.client_port)], timeout_ms=TIMEOUT_MS, dialect="2020") as session:
             for shape, count in steps.items():
                 shape.check(session, count)
     yield "reading every point from each node"

@@ -44,8 +44,8 @@ DialectOption = Annotated[
     str | None,
     typer.Option(
         metavar="current|2020",
-        show_default="IOTDB_DIALECT; else current at the prompt, and 2020 elsewhere",
-        help="Dialect of SQL: see docs/sql.md.",
+        show_default="IOTDB_DIALECT, or current",
+        help="Dialect of SQL: see docs/compatibility.md.",
     ),
 ]
 ZoneOption = Annotated[

@@ -371,7 +371,7 @@ class BaseSession:
 
     @_takes_turn
     def delete_data(self, paths: Sequence[str] | str, time: Time) -> None:
-        """Delete the points up to `time`, included, of all series that the paths or patterns match."""
+        """Delete the points up to `time`, included, of the series that the paths match, as in DELETE FROM."""
         given = [paths] if isinstance(paths, str) else list(paths)
         last = time_of(time, self._zone, self.precision)
         self._warn(None if isinstance(plain_time(time), datetime) else warning_about_deletion(last, self.precision))
@@ -439,12 +439,9 @@ class BaseSession:
     def query(self, sql: str, *, fetch_size: int = FETCH_ROWS) -> Result:
         """Run a query. Its rows arrive in pages of `fetch_size`. Raises `StatusError`."""
         with self._turn:
-            return self._query(sql, fetch_size)
-
-    def _query(self, sql: str, fetch_size: int) -> Result:
-        repeatable = MAY_WRITE.search(sql) is None
-        ask = partial(self._start, sql, fetch_size, is_query=True, repeatable=repeatable)
-        return self._result(sql, fetch_size, ask, repeatable=repeatable)
+            repeatable = MAY_WRITE.search(sql) is None
+            ask = partial(self._start, sql, fetch_size, is_query=True, repeatable=repeatable)
+            return self._result(sql, fetch_size, ask, repeatable=repeatable)
 
     def _result(self, sql: str, fetch_size: int, ask: Callable[[], QueryHandle], *, repeatable: bool) -> Result:
         return Result(
@@ -507,22 +504,14 @@ class BaseSession:
 
     @property
     def dialect(self) -> str:
-        """The dialect of SQL: `2020` or `current`. Setting it logs in again, which ends the open queries.
-
-        Setting it to None undoes the choice, as if the session had been made without one.
-        """
-        return (self._account.dialect or SqlDialect.V2020).value
+        """The dialect of SQL: `current` or `2020`. Setting it logs in again, which ends the open queries."""
+        return self._account.dialect.value
 
     @dialect.setter
     def dialect(self, name: str | None) -> None:
         with self._turn:
             self._account.dialect = _dialect_of(name)
             self._logins.close()
-
-    @property
-    def has_chosen_dialect(self) -> bool:
-        """True if an argument or the environment has chosen the dialect, and False if 2020 applies as the default."""
-        return self._account.dialect is not None
 
     @property
     def time_zone(self) -> str:
@@ -616,22 +605,13 @@ def warning_in(message: str | None) -> str | None:
     return message if message and message.startswith(WARNING) else None
 
 
-def _dialect_of_environment() -> SqlDialect | None:
-    name = os.environ.get(DIALECT_VARIABLE)
-    if not name:
-        return None
-    if name not in tuple(SqlDialect):
-        raise ValueRefused(f"{DIALECT_VARIABLE} is {name!r}, but there is no such dialect: choose 'current' or '2020'")
-    return SqlDialect(name)
-
-
-def _dialect_of(name: str | None) -> SqlDialect | None:
-    """Return the SQL dialect that the argument or the environment chooses, or None."""
-    if name is None:
-        return _dialect_of_environment()
-    if name not in tuple(SqlDialect):
-        raise ValueRefused(f"there is no dialect {name!r}: choose 'current' or '2020'")
-    return SqlDialect(name)
+def _dialect_of(name: str | None) -> SqlDialect:
+    """Return the SQL dialect that the argument chooses, or else the environment. The default is the current one."""
+    chosen = (os.environ.get(DIALECT_VARIABLE) or SqlDialect.CURRENT) if name is None else name
+    if chosen not in tuple(SqlDialect):
+        source = DIALECT_VARIABLE if name is None else "dialect"
+        raise ValueRefused(f"{source} is {chosen!r}, but there is no such dialect: choose 'current' or '2020'")
+    return SqlDialect(chosen)
 
 
 def _request(struct: Callable[..., Any], **fields: object) -> Callable[[int], tuple[Any]]:

@@ -34,7 +34,7 @@ class InternalSession(BaseSession):
     We promise programs only what the manual shows, and it does not show this class. So its methods may change with any
     release, and a new internal call belongs here.
 
-    Unlike `Session`, it issues no `DataWarning`, suggests no names, and neither refuses timestamps after the year 2286
+    Unlike `Session`, it issues no `DataWarning`, and neither refuses timestamps after the year 2286
     nor checks for other threads. The programs that use it check their input by the rules of their own protocols, and a
     restore must write any time.
     """

@@ -127,7 +127,7 @@ class Result:
         zone: tzinfo = UTC,
         *,
         repeatable: bool = True,
-        dialect: str = SqlDialect.V2020,
+        dialect: str = SqlDialect.CURRENT,
         turn: Turn = UNCHECKED,
         warn: Callable[[str], None] | None = None,
     ) -> None:

@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 from iotdb_cluster.client.encoding.literals import with_parameters
 from iotdb_cluster.errors import RequestError
-from iotdb_cluster.sql.expressions import END_OF_GROUP, Call, Expression, Time, paths_in
+from iotdb_cluster.sql.expressions import END_OF_GROUP, Call, Expression, Time
 from iotdb_cluster.sql.parser.statements import parse
 from iotdb_cluster.sql.rules import RULES
 from iotdb_cluster.sql.statements import InsertRows, Statement
@@ -34,15 +34,6 @@ def labels_of_times(statement: str, dialect: str, labels: tuple[str, ...]) -> se
     items = query.items if isinstance(query, Query) else ()
     aliases = {item.alias for item in items if item.alias is not None and _gives_times(item.expression)}
     return {label for label in labels if {label, label.strip("`")} & aliases or _LABEL_OF_TIMES.fullmatch(label)}
-
-
-def selected_paths(statement: str, dialect: str) -> list[tuple[str, str]]:
-    """Return all pairs of a path after FROM and a selected path of a query. Other statements have none."""
-    query = _parsed(statement, dialect)
-    if not isinstance(query, Query):
-        return []
-    names = paths_in(*[item.expression for item in query.items])
-    return [(prefix, name) for name in names for prefix in query.prefixes]
 
 
 @lru_cache(64)

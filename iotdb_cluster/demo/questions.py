@@ -110,8 +110,8 @@ def ask_site(session: Session, site: Site) -> list[Question]:
         ),
         ask(
             "the wind between two readings",
-            "wind_speed",
-            f"WHERE time = {gap} FILL(float[linear, 1h, 1h])",
+            "avg(wind_speed)",
+            f"GROUP BY([{wind.times[at]}, {gap + HOUR_MS}), 20m) FILL(linear) LIMIT 1 OFFSET 1",
             [filled],
         ),
     ]

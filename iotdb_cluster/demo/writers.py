@@ -29,7 +29,7 @@ def connect(nodes: Sequence[LocalNode]) -> Session:
     That is safe, because the demo writes only one value for each timestamp.
     """
     addresses = [(node.ip, node.client_port) for node in nodes]
-    return Session(addresses, timeout_ms=STALL_S * 1000, repeatable=True, time_zone="UTC", dialect="2020")
+    return Session(addresses, timeout_ms=STALL_S * 1000, repeatable=True, time_zone="UTC", dialect="current")
 
 
 def create_databases(nodes: Sequence[LocalNode], sites: Sequence[Site]) -> None:

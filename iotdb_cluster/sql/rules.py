@@ -6,8 +6,9 @@ The query engine reads these fields to learn what a statement means.
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 
+from iotdb_cluster.errors import ValueRefused
 from iotdb_cluster.sql.names import current_path_text, v2020_path_text
-from iotdb_cluster.types.dialect import NOT_CHOSEN, ClientProtocol, SqlDialect
+from iotdb_cluster.types.dialect import NOT_CHOSEN, SQL, ClientProtocol, SqlDialect
 from iotdb_cluster.types.paths import ROOT, nodes_of
 from iotdb_cluster.types.patterns import Pattern, is_wildcard
 
@@ -81,8 +82,6 @@ class Rules:
     """Whether `avg` may round an integer beyond 2^53, even if `rounds_integers` is not set."""
     is_strict: bool = False
     """Whether clauses and wildcards that were added after IoTDB 0.10 are refused, as that release refused them."""
-    warns_of_differences: bool = False
-    """Whether a statement gets a warning if it would mean something else in the current dialect."""
 
     def pattern_text(self, pattern: str) -> str:
         """Write a stored pattern as SQL. Unlike `path_text`, it keeps wildcards such as `a*`."""
@@ -121,9 +120,6 @@ V2020 = Rules(
 PLAIN_2020 = replace(V2020, rounds_integers=True, is_strict=True)
 """The rules for clients of IoTDB 0.10, which know nothing about dialects."""
 
-DEFAULT_2020 = replace(V2020, warns_of_differences=True)
-"""The rules for this project's own client if its user has not chosen a dialect."""
-
 CURRENT = Rules(
     matches_below=False,
     needs_match=False,
@@ -152,11 +148,15 @@ CURRENT_0_13 = replace(CURRENT, columns_of=ClientProtocol.V0_13)
 RULES: dict[str, Rules] = {SqlDialect.V2020: V2020, SqlDialect.CURRENT: CURRENT}
 """The rules by the name of their dialect."""
 
+_RULES_ON_WIRE = {**RULES, SqlDialect.CURRENT.on_wire: CURRENT, NOT_CHOSEN: V2020}
+"""The rules by the names that logins have."""
+
 
 def rules_at_login(protocol: ClientProtocol, asked_for: str | None) -> Rules:
     """Return the rules for a new session.
 
-    `asked_for` is the dialect that this project's own client sends with its login.
+    `asked_for` is the dialect that a client of the 2020 interface has chosen at its login. Raises `ValueRefused` if
+    there is no such dialect.
     """
     if protocol is ClientProtocol.V1:
         return CURRENT
@@ -164,6 +164,6 @@ def rules_at_login(protocol: ClientProtocol, asked_for: str | None) -> Rules:
         return CURRENT_0_13
     if asked_for is None:
         return PLAIN_2020
-    if asked_for == NOT_CHOSEN:
-        return DEFAULT_2020
-    return CURRENT if asked_for == SqlDialect.CURRENT.on_wire else V2020
+    if asked_for not in _RULES_ON_WIRE:
+        raise ValueRefused(f"the option {SQL} of the login is {asked_for[:40]!r}: choose 'current' or '2020'")
+    return _RULES_ON_WIRE[asked_for]

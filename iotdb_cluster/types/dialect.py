@@ -3,13 +3,12 @@
 from enum import Enum, StrEnum
 
 SQL = "sql"
-"""The key in the configuration of `openSession` by which our client chooses a dialect. Clients of IoTDB 0.10 send none.
+"""The key in the configuration of `openSession` by which a client of `thrift/rpc.thrift` chooses a dialect.
+
+Clients of IoTDB 0.10 send none.
 """
 NOT_CHOSEN = "default"
-"""The value for `SQL` if the user has chosen no dialect.
-
-It means the 2020 dialect, also to nodes that do not know this value.
-"""
+"""The value for `SQL` that our clients up to release 0.12.0 send if their user has chosen no dialect. It means 2020."""
 WAIT_MAX = "wait_max_ms"
 """The key by which our client says how long an overloaded node may let a request wait."""
 NODE_FORMAT = "newest_format"
@@ -37,7 +36,7 @@ class SqlDialect(StrEnum):
     def on_wire(self) -> str:
         """The name of this dialect as a client sends it at login, in the option "sql".
 
-        The current dialect is sent as "today", because nodes of release 0.1 know only that name and ignore others.
+        The current dialect is sent as "today", because nodes up to release 0.12.0 take any other name for 2020.
         """
         return "today" if self is SqlDialect.CURRENT else self.value
 

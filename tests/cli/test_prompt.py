@@ -53,7 +53,7 @@ def typed(node: RunningNode, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) ->
         with (
             create_pipe_input() as keyboard,
             create_app_session(input=keyboard, output=DummyOutput()),
-            InternalSession([node.client_address]) as session,
+            InternalSession([node.client_address], is_guarded=True) as session,
         ):
             keyboard.send_text("".join(keys))
             statements = Statements(session, console, go_on=ask_to_continue, confirm=ask_to_confirm)
@@ -154,25 +154,23 @@ def test_a_query_is_drawn_and_a_file_is_carried_out(typed: Callable[..., str], t
     assert "draw a query" in typed("\\h", ENTER, CTRL_D)
 
 
-def test_the_prompt_switches_its_dialect_and_explains_an_empty_answer(typed, capsys) -> None:
+def test_the_prompt_switches_its_dialect_and_explains_a_path_without_a_match(typed) -> None:
     query = "SELECT * FROM root.farm LIMIT 1;" + ENTER
     shown = typed(query, "\\dialect 2020", ENTER, query, "\\dialect new", ENTER, CTRL_D)
     before, after = shown.split("the dialect is 2020")
     assert ("the dialect is current" in before, [], ["1000"]) == (True, values(before), values(after))
-    assert "there is no dialect 'new'" in after
-    assert "root.farm.* matches no series; try root.farm.**" in capsys.readouterr().err
+    assert "'new', but there is no such dialect" in after
+    assert "try root.farm.**" in " ".join(before.split())
 
 
-def test_a_file_keeps_the_dialect_of_2020_unless_one_was_chosen(typed, tmp_path: Path, monkeypatch, capsys) -> None:
+def test_a_file_has_the_dialect_of_the_prompt(typed, tmp_path: Path, monkeypatch) -> None:
     query, file = "SELECT * FROM root.farm LIMIT 1;", tmp_path / "old.sql"
     file.write_text(query)
     include = f"\\i {file}{ENTER}"
-    assert ["1000"] == values(typed(include, query, ENTER, CTRL_D)), "only the file reads below root.farm"
-    assert 1 == capsys.readouterr().err.count("warning: no dialect was chosen")
-    assert [] == values(typed("\\dialect current", ENTER, include, CTRL_D))
+    assert 2 == typed(include, query, ENTER, CTRL_D).count("matches no series")
+    assert "1000" in values(typed("\\dialect 2020", ENTER, include, CTRL_D))
     monkeypatch.setenv("IOTDB_DIALECT", "2020")
     assert ["1000", "1000"] == values(typed(include, query, ENTER, CTRL_D))
-    assert "warning" not in capsys.readouterr().err
 
 
 @pytest.mark.parametrize(

@@ -250,7 +250,7 @@ def test_what_headings_have_in_common(headings: list[str], prefix: str, names: l
 
 @pytest.mark.parametrize("columns", ["max_time(t)", "max_time(t), min_time(t)"])
 def test_the_time_of_the_last_value_is_a_time(run: Callable[..., Result], columns: str) -> None:
-    query = f"SELECT {columns} FROM root.s.d" + (" GROUP BY DEVICE" if "," in columns else "")
+    query = f"SELECT {columns} FROM root.s.d" + (" ALIGN BY DEVICE" if "," in columns else "")
     assert "2024-01-01T15:00:00.000Z" in run("sql", "-e", query).stdout
     (row,) = json.loads(run("sql", "--format", "json", "-e", query).stdout)
     assert "2024-01-01T15:00:00.000Z" in row.values()
@@ -352,8 +352,8 @@ def test_types_are_given_or_in_the_header_or_those_of_the_series_or_what_it_look
     file = tmp_path / "types.csv"
     file.write_text("time,root.ty.d.given,root.ty.d.head(FLOAT),root.ty.d.there,root.ty.d.like\n1,1,1,1,1\n")
     assert 0 == run("import", str(file), "--types", "given=INT32").exit_code
-    found = json.loads(run("sql", "--format", "json", "-e", "SHOW TIMESERIES root.ty.d").stdout)
-    kinds = {each["timeseries"].rpartition(".")[2]: each["dataType"] for each in found}
+    found = json.loads(run("sql", "--format", "json", "-e", "SHOW TIMESERIES root.ty.d.*").stdout)
+    kinds = {each["Timeseries"].rpartition(".")[2].strip("`"): each["DataType"] for each in found}
     assert {"given": "INT32", "head": "FLOAT", "there": "FLOAT", "like": "DOUBLE"} == kinds
 
 

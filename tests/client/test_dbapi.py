@@ -45,7 +45,7 @@ def test_a_node_does_not_load_it() -> None:
 def test_rows_are_fetched_in_all_the_ways_of_the_standard(connection: iotdb_cluster.Connection) -> None:
     with connection.cursor() as cursor:
         cursor.execute("SELECT i, t FROM root.pep.d WHERE time >= ?", (1,))
-        assert [("Time", "INT64"), ("root.pep.d.i", "INT64"), ("root.pep.d.t", "TEXT")] == [
+        assert [("Time", "INT64"), ("root.pep.d.i", "DOUBLE"), ("root.pep.d.t", "TEXT")] == [
             column[:2] for column in cursor.description or ()
         ]
         assert iotdb_cluster.STRING == "TEXT" != iotdb_cluster.NUMBER
@@ -207,7 +207,7 @@ def test_a_connection_has_the_dialect_that_it_asks_for(node):
         connection.session.dialect = "2020"
         assert "version" == cursor.execute("SHOW VERSION").description[0][0].strip()
         assert "2020" == connection.session.dialect
-    with pytest.raises(iotdb_cluster.Error, match="there is no dialect 'today': choose 'current' or '2020'"):
+    with pytest.raises(iotdb_cluster.Error, match="'today', but there is no such dialect: choose 'current' or '2020'"):
         iotdb_cluster.connect([node.client_address], dialect="today")
 
 

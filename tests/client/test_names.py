@@ -27,7 +27,8 @@ NAMES = [
 
 @pytest.fixture
 def session(node: RunningNode):
-    with Session(f"{IP}:{node.settings.local_client_port}") as session:
+    """A session in the 2020 dialect, which has the most ways to quote a name."""
+    with Session(f"{IP}:{node.settings.local_client_port}", dialect="2020") as session:
         yield session
 
 

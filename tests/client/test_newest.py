@@ -12,13 +12,14 @@ def session(node: RunningNode):
         session.insert_row("root.new.`press-1`", 10, ["f", "b", "t", "n"], [4.4, True, "é x", float("nan")])
         session.execute("FLUSH root.new")
         session.insert_row("root.new.`press-1`", 20, ["f"], [-2.5])
+        session.create_timeseries("root.new.`press-2`.i", "INT64")
         session.insert_row("root.new.`press-2`", 15, ["i"], [7])
         session.create_timeseries("root.new.`press-2`.empty", "INT32")
         yield session
 
 
 def test_a_row_for_each_series_with_its_time_value_and_type(session):
-    result = session.query("SELECT LAST * FROM root.new")
+    result = session.query("SELECT LAST f, b, t, n, i, empty FROM root.new.*")
     assert (True, ("Timeseries", "Value", "DataType")) == (result.has_time, result.columns)
     assert [
         (20, "root.new.`press-1`.f", "-2.5", "DOUBLE"),
@@ -35,6 +36,7 @@ def test_the_newest_point_before_a_time(session):
     assert [] == list(session.query("SELECT LAST f FROM root.new.* WHERE time < 10"))
 
 
-def test_limits_count_series(session):
-    assert [10, 10] == [row[0] for row in session.query("SELECT LAST * FROM root.new LIMIT 2 OFFSET 1")]
-    assert 1 == len(list(session.query("SELECT LAST * FROM root.new SLIMIT 1")))
+def test_limits_count_series(node, session):
+    assert [10, 10] == [row[0] for row in session.query("SELECT LAST f, b, t, n FROM root.new.* LIMIT 2 OFFSET 1")]
+    with Session([node.client_address], dialect="2020") as old:
+        assert 1 == len(list(old.query("SELECT LAST * FROM root.new SLIMIT 1")))

@@ -68,8 +68,9 @@ def test_plain_rows_need_no_import_of_pandas(session: Session, node: RunningNode
 
 def test_a_repeated_statement_sees_each_change_of_its_series(session: Session) -> None:
     def last_values() -> list[Any]:
-        (row,) = session.query("SELECT last_value(s) FROM root.again.*, root.again.d0")
-        return list(row[:-1])
+        result = session.query("SELECT last_value(s) FROM root.again.*, root.again.d0")
+        (row,) = result
+        return [value for _, value in sorted(zip(result.columns[:-1], row, strict=False))]
 
     for device in range(8):
         session.insert_row(f"root.again.d{device}", 1, ["s"], [device])
@@ -108,8 +109,9 @@ def test_a_result_without_times_gives_only_its_columns(session: Session) -> None
 
 
 def test_series_that_are_not_aligned_are_put_side_by_side(session: Session) -> None:
-    result = session.query("SELECT gappy, i FROM root.q.d WHERE time <= 10 DISABLE ALIGN", fetch_size=1)
-    assert [(0, None, 0), (5, 1, None), (10, 2, 1)] == list(result)
+    with Session([session.node], dialect="2020") as old:
+        result = old.query("SELECT gappy, i FROM root.q.d WHERE time <= 10 DISABLE ALIGN", fetch_size=1)
+        assert [(0, None, 0), (5, 1, None), (10, 2, 1)] == list(result)
 
 
 def test_what_was_written_from_arrow_comes_back_as_arrow(session: Session) -> None:

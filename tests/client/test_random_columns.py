@@ -118,6 +118,8 @@ def table_of(case):
 
 
 def stored_points(session, prefix):
+    if not list(session.query(f"SHOW TIMESERIES {prefix}.*.v")):
+        return {}
     rows = session.query(f"SELECT v FROM {prefix}.* ALIGN BY DEVICE")
     return {(device.rpartition(".")[2], time): value for time, device, value in rows}
 

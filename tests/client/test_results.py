@@ -129,14 +129,13 @@ def test_a_number_that_is_no_date_is_not_shown_as_another_day(session):
         ("SELECT LAST vibration, bearing_tmp FROM root.lab.mill", "root.lab.mill.bearing_temp"),
         ("SELECT avg(vibration), avg(bearing_tmp) FROM root.lab.mill ALIGN BY DEVICE", "root.lab.mill.bearing_temp"),
         ("SELECT vibration FROM root.lab.fan, root.lab.mil", "root.lab.mill.vibration"),
-        ("SELECT vibration FROM root.lab", "root.lab.**, which includes all levels below"),
+        ("SELECT vibration FROM root.lab", "root.lab.**.vibration, which includes all levels below"),
     ],
 )
 def test_a_misspelt_series_gets_a_suggestion(session, select, suggestion):
-    with pytest.warns(DataWarning, match="matches no series") as caught:
-        session.query(select).close()
-    assert str(caught[-1].message).endswith(f"; try {suggestion}.")
-    assert session.warning.endswith(str(caught[-1].message))
+    with pytest.raises(StatusError, match="matches no series") as refused:
+        session.query(select)
+    assert refused.value.message.endswith(f"; try {suggestion}")
 
 
 def test_the_refusal_of_the_2020_dialect_has_the_suggestion(node, session):

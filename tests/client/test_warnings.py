@@ -8,8 +8,8 @@ from typer.testing import CliRunner
 
 from iotdb_cluster.cli.main import app
 from iotdb_cluster.client.dbapi import connect
-from iotdb_cluster.client.interactive.advice import notes_for
 from iotdb_cluster.client.interactive.confirmations import confirmation_for
+from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import RequestError, ValueRefused
 from iotdb_cluster.types.identity import address_text
@@ -75,23 +75,36 @@ def test_a_ttl_rule_says_which_devices_it_misses(chosen, db):
         chosen.execute(f"SET TTL TO {db}.line.press.t INF")
 
 
-def test_a_delete_names_the_paths_without_a_match(chosen, db):
+@pytest.fixture(params=["current", "2020"])
+def unguarded(node, request):
+    """A session that gets a warning where `Session` gets a refusal, as IoTDB's clients do."""
+    with InternalSession([node.client_address], dialect=request.param) as session:
+        yield session
+
+
+def test_a_delete_names_the_paths_without_a_match(unguarded, db):
     expected = "warning: DB.line.pres.t matches no series, so nothing was deleted there"
-    assert expected == warning_of(chosen, db, "DELETE FROM DB.line.oven.t, DB.line.pres.t")
-    assert "" == warning_of(chosen, db, "DELETE FROM DB.line.oven.t, DB.line.oee")
-    assert "no time fulfils" in warning_of(chosen, db, "DELETE FROM DB.** WHERE time > 5 AND time < 2")
-    if chosen.dialect == "current":
-        assert expected == warning_of(chosen, db, "DELETE FROM DB.line.pres.t")
-        assert 1 == len(notes_for(chosen, f"DELETE FROM {db}.line.pres.t", found_nothing=True)[1:]), "the proposal"
-        assert "DB.line.press matches no series" in warning_of(chosen, db, "DELETE FROM DB.line.press")
-        assert expected == warning_of(chosen, db, "DELETE TIMESERIES DB.line.oven.t, DB.line.pres.t")
-        assert "DB_none matches no database" in warning_of(chosen, db, "DROP DATABASE DB, DB_none")
+    assert expected == warning_of(unguarded, db, "DELETE FROM DB.line.oven.t, DB.line.pres.t")
+    assert "" == warning_of(unguarded, db, "DELETE FROM DB.line.oven.t, DB.line.oee")
+    assert "no time fulfils" in warning_of(unguarded, db, "DELETE FROM DB.** WHERE time > 5 AND time < 2")
+    if unguarded.dialect == "current":
+        assert expected == warning_of(unguarded, db, "DELETE FROM DB.line.pres.t")
+        assert "DB.line.press matches no series" in warning_of(unguarded, db, "DELETE FROM DB.line.press")
+        assert expected == warning_of(unguarded, db, "DELETE TIMESERIES DB.line.oven.t, DB.line.pres.t")
+        assert "DB_none matches no database" in warning_of(unguarded, db, "DROP DATABASE DB, DB_none")
 
 
-def test_an_unknown_attribute_of_a_database_is_named(chosen, db):
-    assert "" == warning_of(chosen, db, "CREATE DATABASE DB_a WITH TTL=3600000, TIME_PARTITION_INTERVAL=5")
-    assert "warning: TLL is no attribute" in warning_of(chosen, db, "CREATE DATABASE DB_b WITH TLL=3600000")
-    assert "TLL is no attribute" in warning_of(chosen, db, "ALTER DATABASE DB WITH DATA_REGION_GROUP_NUM=1, TLL=5")
+def test_an_old_script_still_deletes_the_paths_that_match(node, db):
+    with Session([node.client_address], dialect="2020") as old:
+        warning = warning_of(old, db, "DELETE FROM DB.line.oven.t, DB.line.pres.t")
+        assert "warning: DB.line.pres.t matches no series; try DB.line.press.t" == warning
+        assert [] == list(old.query(f"SELECT t FROM {db}.line.oven"))
+
+
+def test_an_unknown_attribute_of_a_database_is_named(unguarded, db):
+    assert "" == warning_of(unguarded, db, "CREATE DATABASE DB_a WITH TTL=3600000, TIME_PARTITION_INTERVAL=5")
+    assert "warning: TLL is no attribute" in warning_of(unguarded, db, "CREATE DATABASE DB_b WITH TLL=3600000")
+    assert "TLL is no attribute" in warning_of(unguarded, db, "ALTER DATABASE DB WITH DATA_REGION_GROUP_NUM=1, TLL=5")
 
 
 @pytest.mark.parametrize(
@@ -110,76 +123,24 @@ def test_an_ignored_dead_band_is_named(chosen, db, statement):
 
 
 def test_a_batch_has_the_warnings_of_its_statements(default, db):
-    default.execute_batch([f"INSERT INTO {db}.new(time, v) VALUES (1, 22)", f"SET TTL TO {db} 30"])
-    first, second = default.warning.splitlines()
-    assert ("INT64" in first, second.startswith("warning: statement 1: a TTL")) == (True, True)
+    default.execute_batch([f"INSERT INTO {db}.new(time, v) VALUES (1, 22)", f"SET TTL TO {db}.nope 1d"])
+    assert default.warning.startswith("warning: statement 1: the TTL")
     default.execute_batch([f"UNSET TTL TO {db}"])
     assert default.warning is None
 
 
-def test_the_first_insert_of_a_batch_decides_whether_a_series_would_be_double(default, db):
-    insert = f"INSERT INTO {db}.new(time, {{}}) VALUES (1, {{}})".format
-    default.execute_batch([insert("serial", 2**53 + 1), insert("serial", 5)])
-    assert default.warning is None
-    default.execute_batch([insert("parts", 2**53), insert("parts", 2**53 + 1)])
-    assert "it would be DOUBLE" in default.warning
-
-
-DIFFERENT = {
-    "SELECT * FROM DB.line": "all levels below it, such as DB.line.",
-    "SELECT LAST * FROM DB": "all levels below it",
-    "SELECT count(press) FROM DB.**": "such as DB.line.press.t",
-    "SHOW TIMESERIES DB": "DB also matches all levels below",
-    "COUNT DEVICES DB.line": "DB.line also matches all levels below",
-    "SELECT got FROM DB.c WHERE want != got": "got is a string",
-    "SELECT got FROM DB.c WHERE \"want\" = 'A'": '"want" is a series',
-    "SELECT t FROM DB.line.oven WHERE t = NaN": "NaN equals itself",
-    "SELECT count(oee) FROM DB.line GROUP BY ([2026-01-01, 2027-01-01), 1mo)": "1mo is 30 days",
-    "SELECT oee FROM DB.line WHERE time > 2024-03-31 12:00 - 1d": "1d is 24 hours",
-    "INSERT INTO DB.line(time, oee, parts) VALUES (1, 1, 22)": "The new series DB.line.parts is INT64",
-    "DELETE FROM DB.line.* WHERE time < 0": "DB.line.* also matches all levels below it",
-    "DELETE TIMESERIES DB.line.oven": "such as DB.line.oven.t",
-}
-SAME = (
-    "SELECT ** FROM DB",
-    "SELECT t, press.t FROM DB.**",
-    "SELECT * FROM DB.line.press WHERE t > 1 ALIGN BY DEVICE",
-    "SELECT got FROM DB.c WHERE want != 'got' AND want = (got) AND got = \"want\"",
-    "SELECT got FROM DB.c WHERE want = '1mo'",
-    "SELECT oee FROM DB.line WHERE time > 2024-03-20 - 1d",
-    "SHOW TIMESERIES DB.**.t",
-    "INSERT INTO DB.line(time, oee, speed) VALUES (1, 1, 2.5)",
-    "INSERT INTO DB.line(time, serial) VALUES (1, 9007199254740993)",
-    "INSERT INTO DB.line(time, balance) VALUES (1, 5), (2, -9007199254740993)",
-    "DELETE FROM DB.line.press.*, DB.line.oee WHERE time < 0",
-    "SET TTL TO DB 100y",
-)
-
-
-def test_only_a_session_without_a_chosen_dialect_hears_of_differences(node, default, db):
-    default.insert_row(f"{db}.c", 1, ["want", "got"], ["A", "B"])
-    assert dict.fromkeys(SAME, "") == {statement: warning_of(default, db, statement) for statement in SAME}
-    with Session([node.client_address], dialect="2020", time_zone="Europe/Berlin") as chosen:
-        for statement, difference in DIFFERENT.items():
-            if statement.startswith(("SELECT", "SHOW", "COUNT")):
-                assert "" == warning_of(chosen, db, statement)
-            warning = warning_of(default, db, statement)
-            assert difference in warning, statement
-            assert "--dialect current" in warning
-
-
 def test_the_environment_chooses_the_dialect_unless_an_argument_does(node, monkeypatch):
     nodes = [node.client_address]
-    monkeypatch.setenv("IOTDB_DIALECT", "current")
-    assert ("current", "2020") == (Session(nodes).dialect, Session(nodes, dialect="2020").dialect)
+    assert "current" == Session(nodes).dialect
+    monkeypatch.setenv("IOTDB_DIALECT", "2020")
+    assert ("2020", "current") == (Session(nodes).dialect, Session(nodes, dialect="current").dialect)
     with connect(nodes) as connection:
-        assert "current" == connection.session.dialect
+        assert "2020" == connection.session.dialect
     monkeypatch.setenv("IOTDB_DIALECT", "new")
     with pytest.raises(ValueRefused, match="IOTDB_DIALECT is 'new'"):
         Session(nodes)
 
 
-@pytest.mark.filterwarnings("ignore:.*matches no series")
 def test_the_question_counts_the_points_that_a_delete_removes(chosen, db):
     questions = {
         "DELETE FROM DB.**.t, DB.line.oven.*, DB.none": "This deletes all 4 points of 2 series.",
@@ -215,19 +176,16 @@ def test_a_user_who_may_not_read_is_still_asked(node, chosen, db):
     assert (3, True) == (found.series, "not counted" in found.message or "could not be counted" in found.message)
 
 
-def test_commands_print_warnings_on_standard_error_and_ask_nothing(node, db, tmp_path, monkeypatch):
+def test_commands_print_warnings_on_standard_error_and_ask_nothing(node, db, tmp_path):
     def run(*arguments):
         done = CliRunner().invoke(app, [*arguments, "--node", address_text(node.client_address)])
         assert 0 == done.exit_code, done.output
         assert "warning" not in done.stdout
         return done.stderr
 
-    query = f"SELECT * FROM {db}.line"
-    assert 1 == run("sql", "-e", query).count("warning: no dialect was chosen")
-    assert "warning: no dialect was chosen" in run("export", query, str(tmp_path / "line.csv"))
-    monkeypatch.setenv("IOTDB_DIALECT", "current")
-    assert "" == run("sql", "-e", query)
-    assert 1 == run("sql", "-e", f"DELETE FROM {db}.line.zzz").count("matches no series")
+    assert "" == run("sql", "-e", f"SELECT * FROM {db}.line")
+    assert "matches no series" in run("export", f"SELECT z* FROM {db}.line", str(tmp_path / "line.csv"))
+    assert 1 == run("sql", "-e", f"DELETE FROM {db}.line.zzz.**").count("matches no series")
     assert "30 milliseconds" in run("sql", "-e", f"SET TTL TO {db} 30")
 
 

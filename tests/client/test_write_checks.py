@@ -78,7 +78,10 @@ def rows_of(session, device, names="v"):
     ],
 )
 def test_a_program_that_makes_the_warning_an_error_sends_nothing(write, pattern):
-    with client_ports(1) as (ports, servers), Session([servers[0].address], time_zone="Europe/Berlin") as session:
+    with (
+        client_ports(1) as (ports, servers),
+        Session([servers[0].address], time_zone="Europe/Berlin", dialect="2020") as session,
+    ):
         with pytest.raises(DataWarning, match=pattern) as caught:
             write(session)
         assert [] == ports[0].calls

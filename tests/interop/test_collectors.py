@@ -245,6 +245,6 @@ def test_the_loader_of_the_time_series_benchmark_suite(http: Http, session: Sess
     arguments = [f"--urls={url}", "--db-name=tsbs", f"--file={tmp_path / 'data'}", "--workers=2"]
     done = subprocess.run(["tsbs_load_influx", *arguments], capture_output=True, text=True, timeout=60, check=False)
     assert 0 == done.returncode, done.stdout + done.stderr
-    (counts,) = session.query("SELECT count(*) FROM root.tsbs")
+    (counts,) = session.query("SELECT count(**) FROM root.tsbs")
     hosts, fields, times = 100, 10, 60
     assert [times] * hosts * fields == list(counts)

@@ -10,6 +10,7 @@ from typing import Any, Self
 from thriftpy2.thrift import TApplicationException, TException
 
 from iotdb_cluster.cli.local.cluster import LocalCluster
+from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.protocol.payloads.plans import encode_plan
@@ -30,6 +31,8 @@ SETTINGS = {"replica_num": 2}
 
 FORMS = {"BOOLEAN": "?", "INT32": "i", "INT64": "q", "FLOAT": "f", "DOUBLE": "d"}
 EXPIRED = 305
+_DOUBT_BEGINNING = 24
+"""The characters that tell the kind of a doubt. A refusal may name another series than the warning."""
 
 
 @dataclass
@@ -55,7 +58,7 @@ class Cluster:
     def __init__(self, directory: Path) -> None:
         self._local = LocalCluster.open(directory, node_count=NODES, settings=SETTINGS)
         self._connections: dict[int, tuple[ExitStack, LoggedIn]] = {}
-        self._sessions: dict[tuple[int, str], Session] = {}
+        self._sessions: dict[tuple[int, str, type], Session | InternalSession] = {}
         self._used: set[str] = set()
 
     def __enter__(self) -> Self:
@@ -199,20 +202,33 @@ class Cluster:
             self._disconnect(node)
             return Found(500, f"node {node + 1} did not answer: {error!r}")
 
-    def session(self, node: int, dialect: str) -> Session:
-        """Our own client, which has every clause in both dialects."""
-        if (node, dialect) not in self._sessions:
+    def session(self, node: int, dialect: str, kind: type = InternalSession) -> Session | InternalSession:
+        """Our own client, which has every clause in both dialects. By default, it is not guarded."""
+        if (node, dialect, kind) not in self._sessions:
             address = self._local.nodes[node].ip, self._local.nodes[node].client_port
-            self._sessions[node, dialect] = Session([address], time_zone=str(ZONE), dialect=dialect)
-        return self._sessions[node, dialect]
+            self._sessions[node, dialect, kind] = kind([address], time_zone=str(ZONE), dialect=dialect)
+        return self._sessions[node, dialect, kind]
 
     def rows(self, statement: str, node: int, dialect: str) -> list[tuple[Any, ...]]:
-        """All rows of a query of our own client. Raises `Refused`."""
+        """All rows of a query of our own client. Raises `Refused`, also if a guarded session gets other rows.
+
+        That session may be refused, but only for a name without a match or with a warning that the other one has got.
+        """
+        unguarded = self.session(node, dialect)
         try:
-            with self.session(node, dialect).query(statement) as result:
-                return list(result)
+            rows = list(unguarded.query(statement))
         except RequestError as error:
             raise Refused(f"{statement}: {error}") from None
+        try:
+            guarded = list(self.session(node, dialect, Session).query(statement))
+        except RequestError as error:
+            has_warned = error.message[:_DOUBT_BEGINNING] in (unguarded.warning or "")
+            if not has_warned and "matches no series" not in error.message:
+                raise Refused(f"{statement}: only a guarded session gets {error}") from None
+            return rows
+        if repr(guarded) != repr(rows):
+            raise Refused(f"{statement}: a guarded session gets {str(guarded)[:1500]}, others get {str(rows)[:1500]}")
+        return rows
 
     def _session(self, node: int) -> LoggedIn:
         if node not in self._connections:

@@ -52,7 +52,6 @@ def node(tmp_path_factory):
 
 
 @pytest.mark.parametrize("file", FILES, ids=lambda file: file.stem)
-@pytest.mark.filterwarnings("ignore:.*matches no series")
 def test_both_dialects_give_the_answers_of_a_transcript(node, file):
     assert file.read_text(encoding="utf-8").splitlines() == played(file, node).splitlines()
 

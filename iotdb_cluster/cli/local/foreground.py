@@ -37,7 +37,7 @@ def run_local(node_count: int, directory: Path, client_port: int | None, *, with
             trusted = f", ca_file={ca_file!r}" if ca_file else ""
             print(
                 "ready, until Ctrl-C; from another terminal: iotdb-cluster sql, iotdb-cluster status; "
-                f"from Python: Session('{first.ip}:{first.client_port}'{trusted}, dialect='current'); "
+                f"from Python: Session('{first.ip}:{first.client_port}'{trusted}); "
                 f"in a browser: {first.console}",
                 file=sys.stderr,
                 flush=True,

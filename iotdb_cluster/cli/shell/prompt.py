@@ -39,7 +39,6 @@ class _PrivateHistory(FileHistory):
 
 
 def run_prompt(session: InternalSession, statements: Statements, console: Console) -> None:
-    statements.begin_prompt()
     completer = SqlCompleter(session.paths)
     keys = KeyBindings()
 

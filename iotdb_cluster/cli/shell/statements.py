@@ -11,7 +11,7 @@ import pyarrow as pa
 from rich.console import Console
 
 from iotdb_cluster.cli.shell.table import show_table
-from iotdb_cluster.client.interactive.advice import hints_for, notes_for
+from iotdb_cluster.client.interactive.advice import message_with_hints, notes_for
 from iotdb_cluster.client.interactive.confirmations import confirmation_for
 from iotdb_cluster.client.interactive.schema_lookup import parsed
 from iotdb_cluster.client.interactive.script import COMMAND, first_of
@@ -22,7 +22,6 @@ from iotdb_cluster.errors import CommandRefused, StatusError
 from iotdb_cluster.sql.rules import RULES
 from iotdb_cluster.sql.tree import Query
 from iotdb_cluster.system.new_files import synced
-from iotdb_cluster.types.dialect import SqlDialect
 from iotdb_cluster.types.messages.wording import plural
 
 _PICTURE = re.compile(r"""(?!select\s)(?P<path>(?P<quote>['"]?).+?\.png(?P=quote))(?:\s|$)""", re.IGNORECASE)
@@ -38,9 +37,9 @@ A statement ends with ; or where it is complete; an empty line sends what is the
   INSERT INTO root.plant.press(time, temperature) VALUES(now(), 20.5)
   DELETE FROM root.plant.press.** WHERE time < now() - 30d           values; DELETE TIMESERIES: whole series
 
-  \\dialect [current|2020]         show or switch the dialect of SQL; these examples work in both
+  \\dialect [current|2020]         show or switch the dialect of SQL
   \\plot [FILE.png] [SELECT ...]   draw a query, or the last one, here or into a file
-  \\i FILE                         run the statements of a file; in the 2020 dialect, unless you chose one
+  \\i FILE                         run the statements of a file
   help, \\h                        this page; docs/sql.md has every statement with an example
   exit, quit, \\q                  leave (so does Ctrl-D); Ctrl-C ends a query that runs
 """
@@ -87,18 +86,6 @@ class Statements:
         self._last_query = ""
         self._depth = 0
         self._paused_s = 0.0
-        self._has_default_of_prompt = False
-        """True while the session uses the SQL dialect `current` only because that is the prompt's default."""
-
-    def begin_prompt(self) -> None:
-        """Switch to the SQL dialect `current` for the interactive prompt, unless the user has chosen a dialect."""
-        if not self._session.has_chosen_dialect:
-            self._switch_dialect(SqlDialect.CURRENT)
-            self._has_default_of_prompt = True
-
-    def _switch_dialect(self, name: str | None) -> None:
-        self._session.dialect = name
-        self._has_default_of_prompt = False
 
     def run(self, text: str) -> None:
         position = 0
@@ -119,25 +106,25 @@ class Statements:
             if self._confirm and confirmation and confirmation.series and not self._confirm(confirmation.message):
                 raise CommandRefused("cancelled: nothing was changed")
             try:
-                rows, columns = self._execute(sql)
+                rows = self._execute(sql)
             except StatusError as error:
-                error.message = "\n".join([error.message, *hints_for(self._session, sql, found_nothing=True)])
+                error.message = message_with_hints(self._session, sql, error)
                 raise
-            for note in notes_for(self._session, sql, found_nothing=rows == 0, columns=columns):
+            for note in notes_for(self._session, sql, found_nothing=rows == 0):
                 print(note, file=sys.stderr)
 
-    def _execute(self, sql: str) -> tuple[int, int] | tuple[None, None]:
-        """Run a statement and show its result. Returns the numbers of rows and columns of a query."""
+    def _execute(self, sql: str) -> int | None:
+        """Run a statement and show its result. Returns the number of rows of a query."""
         begun, self._paused_s = time.perf_counter(), 0.0
         result = self._session.execute(sql)
         if result is None:
             self._tell("done", begun)
-            return None, None
+            return None
         self._last_query = sql
         with result, self._cancelled_when_interrupted():
             rows = self._show(result)
         self._tell(f"{rows:,} {plural(rows, 'row')}", begun)
-        return rows, len(result.columns)
+        return rows
 
     @contextmanager
     def _cancelled_when_interrupted(self) -> Iterator[None]:
@@ -198,7 +185,7 @@ class Statements:
                 self._console.print(HELP, markup=False)
             case "\\dialect":
                 if rest:
-                    self._switch_dialect(rest.lower())
+                    self._session.dialect = rest.lower()
                 self._console.print(f"the dialect is {self._session.dialect}", highlight=False, style="dim")
             case "\\i":
                 self._include(_path_of(rest))
@@ -216,17 +203,11 @@ class Statements:
             raise CommandRefused(f"{path}: {error.strerror or error}") from error
         except UnicodeDecodeError as error:
             raise CommandRefused(f"{path}: is not UTF-8 text: {error.reason} at byte {error.start}") from error
-        # A file means the same here as on standard input, so the default of the prompt does not apply to it.
-        leaves_default = self._has_default_of_prompt
         self._depth += 1
         try:
-            if leaves_default:
-                self._switch_dialect(None)
             self.run(text)
         finally:
             self._depth -= 1
-            if leaves_default:
-                self.begin_prompt()
 
     def _plot(self, rest: str) -> None:
         from iotdb_cluster.cli.shell.chart import curves_of, draw_in_terminal, draw_png

@@ -13,7 +13,7 @@ from iotdb_cluster.errors import ClusterError, MalformedInput, OutcomeUnknown, R
 from iotdb_cluster.protocol.rpc.caller import ThriftClient, liveness_at
 from iotdb_cluster.protocol.wire import structs
 from iotdb_cluster.tls import Tls
-from iotdb_cluster.types.dialect import GUARDED, NODE_FORMAT, NOT_CHOSEN, PROGRESS_NOTES, SQL, WAIT_MAX, SqlDialect
+from iotdb_cluster.types.dialect import GUARDED, NODE_FORMAT, PROGRESS_NOTES, SQL, WAIT_MAX, SqlDialect
 from iotdb_cluster.types.identity import address_text
 from iotdb_cluster.types.precision import Precision
 
@@ -38,11 +38,7 @@ class Account:
     user: str
     password: str
     time_zone: str
-    dialect: SqlDialect | None = SqlDialect.V2020
-    """The SQL dialect, or None if the user has chosen none.
-
-    Then the 2020 dialect applies, and the node warns of differences.
-    """
+    dialect: SqlDialect = SqlDialect.CURRENT
     is_guarded: bool = True
     """True if the node should refuse statements whose result or effect is probably not what the user has meant."""
     tls: Tls | None = None
@@ -241,7 +237,7 @@ class Logins:
                 username=account.user,
                 password=account.password,
                 configuration={
-                    SQL: account.dialect.on_wire if account.dialect else NOT_CHOSEN,
+                    SQL: account.dialect.on_wire,
                     WAIT_MAX: f"{self._timeout_ms * OVERLOAD_WAIT_SHARE:.0f}",
                     NODE_FORMAT: "",
                     PROGRESS_NOTES: "",

@@ -4,12 +4,11 @@ from collections.abc import Sequence
 from time import time_ns
 
 from iotdb_cluster.client.internal_session import InternalSession
-from iotdb_cluster.client.suggestions import NameLookup
-from iotdb_cluster.errors import RequestError
+from iotdb_cluster.errors import WARNING, RequestError, StatusError
 from iotdb_cluster.sql import statements as sql
 from iotdb_cluster.sql.names import quoted
 from iotdb_cluster.sql.parser.statements import parse
-from iotdb_cluster.sql.rules import Rules
+from iotdb_cluster.sql.rules import RULES, Rules
 from iotdb_cluster.types.dates.time_zones import normalised, zone_of
 from iotdb_cluster.types.paths import ROOT, WILDCARD, name_of, split_series, stored_path
 from iotdb_cluster.types.patterns import ANY_NODES, BELOW, Pattern, is_wildcard
@@ -27,15 +26,29 @@ def parsed(text: str, rules: Rules, session: InternalSession) -> sql.Statement |
         return None
 
 
-class SchemaLookup(NameLookup):
+class SchemaLookup:
     """Looks up databases, series, point counts and TTLs with queries in the dialect of a session.
 
     Patterns are in stored form, which is how the nodes keep paths, and not as SQL quotes them.
     """
 
     def __init__(self, session: InternalSession) -> None:
-        super().__init__(session.query, session.dialect)
         self._session = session
+        self.rules = RULES[session.dialect]
+
+    def text(self, pattern: str) -> str:
+        """Return a pattern as SQL."""
+        return self.rules.pattern_text(pattern)
+
+    def hint(self, pattern: str) -> str | None:
+        """Return what the node says about a pattern without a match, such as a similar name. None if it has a match."""
+        if pattern == ROOT or self.count([pattern]):
+            return None
+        try:
+            self._session.query(f"EXPLAIN {self._select('{}', pattern)}").close()
+        except StatusError as refusal:
+            return refusal.message
+        return self._session.warning and self._session.warning.removeprefix(WARNING)
 
     def below(self, path: str) -> str:
         """Return the pattern that matches all series below a path in the session's dialect."""
@@ -44,7 +57,7 @@ class SchemaLookup(NameLookup):
     def count(self, patterns: Sequence[str]) -> int:
         """Count the series that at least one of the patterns matches."""
         if len(patterns) == 1:
-            return self._count(patterns[0])
+            return int(self._column(f"COUNT TIMESERIES {self.text(patterns[0])}")[0])
         return len({path for each in patterns for path in self._column(f"SHOW TIMESERIES {self.text(each)}")})
 
     def databases(self, patterns: Sequence[str]) -> list[str]:
@@ -60,13 +73,9 @@ class SchemaLookup(NameLookup):
         where = f" WHERE {' AND '.join(bounds)}" if bounds else ""
         found: dict[str, int] = {}
         for pattern in patterns:
-            if self.rules.needs_match and not self.count([pattern]):
+            if not self.count([pattern]):
                 continue
-            if pattern == ROOT and not self.rules.matches_below:
-                continue
-            prefix, name = split_series(f"{ROOT}.{WILDCARD}" if pattern == ROOT else pattern)
-            selected = name if is_wildcard(name) else quoted(name_of(name))
-            with self._session.query(f"SELECT count({selected}) FROM {self.text(prefix)}{where}") as result:
+            with self._session.query(self._select("count({})", pattern) + where) as result:
                 for row in result:
                     for label, count in zip(result.columns, row[result.has_time :], strict=True):
                         found[stored_path(label.removeprefix("count(").removesuffix(")"))] = int(count or 0)
@@ -87,3 +96,12 @@ class SchemaLookup(NameLookup):
             if ttl_ms is not None and not is_inherited:
                 rules[database] = rules[database + BELOW] = ttl_ms
         return rules
+
+    def _select(self, item: str, pattern: str) -> str:
+        """Return a SELECT of the series that a pattern matches. `item` has `{}` in the place of their name."""
+        prefix, name = split_series(f"{ROOT}.{WILDCARD}" if pattern == ROOT else pattern)
+        return f"SELECT {item.format(name if is_wildcard(name) else quoted(name_of(name)))} FROM {self.text(prefix)}"
+
+    def _column(self, statement: str) -> list[str]:
+        with self._session.query(statement) as result:
+            return [str(row[0]) for row in result]

@@ -31,8 +31,6 @@ class Answer:
     on_close: Callable[[], None] | None = None
     warnings: Sequence[str] = ()
     """Warnings for the user about the query. Reading a later page may add more."""
-    unmatched: Sequence[tuple[str, str]] = ()
-    """The selected names that match no series. See `BoundQuery.unmatched`."""
 
     def close(self) -> None:
         """Free all memory and files, also on other nodes."""

@@ -1,10 +1,12 @@
 """The series and columns of a query after binding."""
 
 from collections.abc import Mapping, Sequence
+from typing import NamedTuple
 
 from iotdb_cluster.types.helpers.frozen import value
 from iotdb_cluster.types.identity import GroupId
 from iotdb_cluster.types.paths import nodes_of, series_path, split_series
+from iotdb_cluster.types.patterns import is_wildcard
 from iotdb_cluster.types.schema import ALIAS, DataType, LogicalType, TimeseriesSchema
 
 
@@ -51,3 +53,17 @@ class OutputColumn:
     def type_name(self) -> str:
         """Return the name of the type as current clients know it."""
         return (self.logical_type or self.data_type).name
+
+
+class Unmatched(NamedTuple):
+    """A name or a path of a statement, given as the patterns that it is part of. None of these matches a series."""
+
+    patterns: tuple[str, ...]
+    is_series_name: bool
+    """True if it ends in a name without wildcards, and so says that such a series exists."""
+    is_alias: bool = False
+    """True if a column of the query has this name."""
+
+    @classmethod
+    def of_name(cls, *patterns: str) -> "Unmatched":
+        return cls(patterns, not is_wildcard(split_series(patterns[0])[1]))

@@ -11,13 +11,11 @@ from iotdb_cluster.cluster.metagroup.accounts import Accounts
 from iotdb_cluster.errors import Busy, RequestError, StatusCode
 from iotdb_cluster.sql.rules import PLAIN_2020, Rules
 from iotdb_cluster.types.dialect import ClientProtocol
-from iotdb_cluster.types.helpers.bounded_cache import BoundedCache
 
 SESSIONS_MAX_COUNT = 100_000
 """The most sessions on a node. It limits the memory that clients can use by many logins without a logout."""
 SESSION_ID_MAX = (1 << 63) - 1
 """The largest session id. The Thrift interface has signed 64-bit integers for them."""
-CHECKED_SERIES_MAX_COUNT = 10_000
 
 
 class NotLoggedIn(RequestError):
@@ -94,11 +92,6 @@ class Session:
     """
     has_current_password: Callable[[], bool] = lambda: True
     """A function that returns False if `password` is no longer the user's password."""
-    checked_series: BoundedCache[str, bool] = field(default_factory=lambda: BoundedCache(CHECKED_SERIES_MAX_COUNT))
-    """The series that INSERTs of this session have already checked for a warning about their type.
-
-    The warning says that a new series would get another type in the current dialect.
-    """
 
     @property
     def user(self) -> str:

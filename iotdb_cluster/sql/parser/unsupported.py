@@ -111,7 +111,7 @@ _CLAUSES = {
     r"duration \^ FOR duration": "write RANGE instead of FOR",
     r"(?<!INSERT )INTO \^": "INTO names a device and its series, as in INTO root.means.press(temperature)",
     r"\^ WITHOUT NULL": "instead of WITHOUT NULL, write a condition with IS NOT NULL",
-    r"\^ DISABLE ALIGN": "only the 2020 dialect has DISABLE ALIGN: leave it out, or send a query for each series",
+    r"\^ DISABLE ALIGN": "leave out DISABLE ALIGN, or send a query for each series",
     r"\^ PREVIOUSUNTILLAST": "write FILL(PREVIOUS), which also fills the windows after the last point",
     r"FILL \( \^ \w+ \[": "leave out the type, as in FILL(PREVIOUS)",
 }

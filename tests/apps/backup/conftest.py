@@ -9,6 +9,7 @@ from unittest.mock import patch
 import pytest
 
 from iotdb_cluster.cli import main
+from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.client.session import Session
 from tests.nodes.rig import one_node
 
@@ -44,8 +45,8 @@ class Server:
         return Session(self.address, *login, dialect="current", timeout_ms=60_000)
 
     def sql(self, *statements):
-        """The rows of the last statement."""
-        with self.session() as session:
+        """The rows of the last statement. A series that does not exist has no rows, as for IoTDB's clients."""
+        with InternalSession(self.address, timeout_ms=60_000) as session:
             results = [list(session.execute(statement) or ()) for statement in statements]
         return results[-1]
 

@@ -371,12 +371,12 @@ def audit_lines(logs):
 
 def test_a_long_statement_hides_nothing(root, database):
     root.set_storage_group(f"root.{database}")
-    unknown = ", ".join(f"root.nothing{number}" for number in range(150))
+    unknown = ", ".join(f"root.nothing{number}.*" for number in range(150))
     with capture_logs() as logs:
         root.execute(f"DROP DATABASE {unknown}, root.{database}")
     first, second = audit_lines(logs)
     assert ("audit", [f"root.{database}"], "audit_continued") == (first["event"], first["objects"], second["event"])
-    assert (first["details"] + second["details"]).endswith(f"'root.nothing149', 'root.{database}'))")
+    assert (first["details"] + second["details"]).endswith(f"'root.nothing149.*', 'root.{database}'))")
 
 
 def test_the_lines_name_each_object_that_a_pattern_has_matched(root, database):

@@ -134,7 +134,7 @@ def current(node):
 
 def points_of(session: Session, database: str) -> dict:
     """By door, device, field and time. The points at time 0 only made the series."""
-    with session.query(f"SELECT * FROM root.{database} WHERE time > 0") as result:
+    with session.query(f"SELECT ** FROM root.{database} WHERE time > 0") as result:
         names = [tuple(map(name_of, nodes_of(stored_path(path))[2:])) for path in result.columns]
         cells = [(*name, time, value) for time, *row in result for name, value in zip(names, row, strict=True)]
     return {cell[:-1]: cell[-1] for cell in cells if cell[-1] is not None}

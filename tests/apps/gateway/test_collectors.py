@@ -163,7 +163,7 @@ def test_only_lines_that_can_never_be_written_are_dropped_and_named(
 def test_lines_with_other_tag_keys_are_other_series(http: Http, session: Session, database: str) -> None:
     lines = "m,host=a v=1 1\nm,zone=a v=2 1\nm,host=a,zone=b v=3 1\nm v=4 1"
     assert 204 == http.post("/write", lines, db=database, precision="ms").status
-    found = session.query(f"SELECT * FROM root.{database}")
+    found = session.query(f"SELECT ** FROM root.{database}")
     assert [f"root.{database}.{path}.v" for path in ("`m,zone`.a", "m.a.b", "m.a", "m")] == sorted(found.columns)
     ((_, *values),) = found
     assert [1.0, 2.0, 3.0, 4.0] == sorted(values)
@@ -197,7 +197,7 @@ def test_another_gateway_gives_the_same_tags_the_same_path(
     assert 204 == http.post("/write", "m,zone=a v=1 1\nm,host=a v=2 1", db=database, precision="ms").status
     with gateway([node.client_address]) as other:
         assert 204 == other.post("/write", "m,host=a v=3 1\nm,zone=a v=4 1", db=database, precision="ms").status
-    ((_, *values),) = session.query(f"SELECT * FROM root.{database}")
+    ((_, *values),) = session.query(f"SELECT ** FROM root.{database}")
     assert {3.0, 4.0} == {value for value in values if value is not None}
 
 

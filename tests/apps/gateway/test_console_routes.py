@@ -130,7 +130,8 @@ def test_the_dialect_is_the_current_one_unless_the_request_names_another(
 ) -> None:
     session.insert_row(f"root.{database}.hall.d", 1, ["s"], [1.5])
     sql = f"SELECT * FROM root.{database}"
-    assert [] == http.post("/api/sql", sql).json["columns"]
+    assert f"try root.{database}.**" in http.post("/api/sql", sql).body.decode()
+    assert [] == http.post("/api/sql", sql, skip_missing="true").json["columns"]
     assert [[1.5]] == http.post("/api/sql", sql, headers={**ROOT, "Sql": "2020"}).json["columns"]
 
 

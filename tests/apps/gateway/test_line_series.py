@@ -25,7 +25,7 @@ def write(http: Http, database: str, lines: str, **more: str) -> str:
 
 def stored(session: Session, database: str) -> dict[str, list[object]]:
     """The values of each series, by its path below the database."""
-    with session.query(f"SELECT * FROM root.`{database}`") as result:
+    with session.query(f"SELECT ** FROM root.`{database}`") as result:
         rows = list(result)
     return {
         stored_path(path).removeprefix(path_of(database) + "."): [row[at] for row in rows if row[at] is not None]
@@ -176,7 +176,7 @@ def test_each_retention_policy_is_a_database(http, session, database, is_created
     found = [stored(session, database + suffix) for suffix in ("@raw", "", "@hourly")]
     assert [{"m.a.v": [0, 3]}, {"m.a.v": [1]}, {"m.a.v": [2]}] == found
     assert {} == influxql(http, f"DROP DATABASE {database}")
-    assert [] == [row for row in session.query("SHOW STORAGE GROUP") if f"{database}@" in row[-1]]
+    assert [] == [row for row in session.query("SHOW DATABASES") if f"{database}@" in row[0]]
 
 
 def test_a_database_of_an_earlier_release_keeps_its_policies_together_and_warns(session, database, monkeypatch):

@@ -267,7 +267,8 @@ def test_grafana_counts_in_milliseconds_on_both_ways(doors: Doors) -> None:
 def test_a_time_that_does_not_fit_is_refused(doors: Doors) -> None:
     session, late = doors.session, datetime(2400, 1, 1, tzinfo=UTC)
     if doors.unit == "us":
-        session.insert_row("root.late.d", late, ["s"], [1])
+        with Session([session.node], dialect="2020") as old:  # The current dialect refuses times after 2286.
+            old.insert_row("root.late.d", late, ["s"], [1])
         assert [int(late.timestamp()) * 10**6] == times_of(doors, "root.late.d")
         return
     with pytest.raises(ValueRefused, match="from September 1677 to April 2262"):

@@ -13,6 +13,7 @@ import pyarrow.csv
 import pytest
 
 from iotdb_cluster.apps.gateway.rest import grafana
+from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.client.session import Session
 from tests.apps.gateway.rig import ROOT, Http, gateway
 from tests.nodes.rig import RunningNode, free_ports, wait_for
@@ -187,7 +188,8 @@ def test_an_answer_stops_when_its_client_disconnects(node: RunningNode, session:
 
 def test_times_beyond_the_calendar_are_numbers_in_csv(http: Http, session: Session, database: str) -> None:
     times = [-(2**63), 0, 2**63 - 1]
-    session.insert_tablet(f"root.{database}.m", ["v"], ["INT32"], times, [[1, 2, 3]])
+    with InternalSession([session.node]) as unchecked:
+        unchecked.insert_tablet(f"root.{database}.m", ["v"], ["INT32"], times, [[1, 2, 3]])
     headers = {**ROOT, "Accept": "text/csv"}
     answer = http.post("/rest/v2/query", {"sql": f"select v from root.{database}.m"}, headers=headers)
     found = [line.split(",")[0].strip('"') for line in answer.body.decode().splitlines()[1:]]

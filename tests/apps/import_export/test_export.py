@@ -78,7 +78,7 @@ def test_formulas_stay_text_in_a_file_and_come_back(run, session):
 
 
 @pytest.mark.parametrize("file", ["out.csv", "out.json"])
-@pytest.mark.parametrize("ending", ["", " GROUP BY DEVICE"])
+@pytest.mark.parametrize("ending", ["", " ALIGN BY DEVICE"])
 def test_a_typed_header_keeps_all_types(run, session, file, ending):
     database = f"root.typed_{file[4:]}{len(ending)}"
     values = {"BOOLEAN": "true", "INT32": 1, "INT64": 2, "FLOAT": 4.4, "DOUBLE": 5, "TEXT": "'1,5'", "STRING": "'true'",
@@ -101,7 +101,7 @@ def test_a_name_may_have_different_types_on_different_devices(run, session, file
     database = f"root.mixed_{file[4:]}"
     for device, kind, value in ("a", "INT32", 1), ("a.inner", "TEXT", "007"), ("b", "INT32", 3), ("c", "FLOAT", 4.5):
         session.insert_tablet(f"{database}.{device}", ["x", "t-1"], [kind, "DOUBLE"], [1], [[value], [0.5]])
-    dialect = ["--dialect", "current"] if "ALIGN" in query else []
+    dialect = [] if "ALIGN" in query else ["--dialect", "2020"]
     assert comes_back(run, session, database, query.format(database), file, *dialect)
 
 

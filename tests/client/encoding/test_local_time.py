@@ -51,7 +51,7 @@ def test_one_rule_for_all_that_a_session_takes_and_gives(node: RunningNode):
         session.insert_tablet("root.noon.arrow", pa.table({"Time": [NOON], "s": [1]}))
         with connect([node.client_address], time_zone="Europe/Berlin") as connection:
             connection.cursor().execute("INSERT INTO root.noon.dbapi(timestamp, s) VALUES(?, ?)", (NOON, 1))
-        result = session.query("SELECT * FROM root.noon WHERE time >= 2024-07-01T12:00 AND time < 2024-07-02")
+        result = session.query("SELECT ** FROM root.noon WHERE time >= 2024-07-01T12:00 AND time < 2024-07-02")
         assert 7 == len(result.columns)
         frame = result.to_pandas()
         assert [pd.Timestamp("2024-07-01 12:00", tz=BERLIN)] == list(frame.index)

@@ -2,9 +2,10 @@
 
 import pytest
 
-from iotdb_cluster.client.interactive.advice import hints_for
+from iotdb_cluster.client.interactive.advice import message_with_hints, notes_for
 from iotdb_cluster.client.interactive.confirmations import confirmation_for
 from iotdb_cluster.client.session import Session
+from iotdb_cluster.errors import StatusError
 
 
 @pytest.fixture(scope="module")
@@ -31,7 +32,6 @@ def sessions(node):
         ("SET TTL TO root.works 1d", 3, 3),
     ],
 )
-@pytest.mark.filterwarnings("ignore:.*matches no series")
 def test_the_series_that_a_statement_would_delete_are_counted(sessions, statement, in_current, in_2020):
     for dialect, series in (("current", in_current), ("2020", in_2020)):
         found = confirmation_for(sessions[dialect], statement)
@@ -44,33 +44,40 @@ def test_other_statements_need_no_confirmation(sessions, statement):
     assert [None, None] == [confirmation_for(session, statement) for session in sessions.values()]
 
 
+def advice_on(session, statement):
+    """Run a statement as the prompt does, and return the lines that the prompt shows beside its result."""
+    try:
+        result = session.execute(statement)
+    except StatusError as error:
+        return message_with_hints(session, statement, error).splitlines()
+    return notes_for(session, statement, found_nothing=result is not None and not list(result))
+
+
 @pytest.mark.parametrize(
     ("dialect", "statement", "hint"),
     [
-        ("current", "SELECT * FROM root.works", "root.works.* matches no series; try root.works.**,"),
-        ("current", "SHOW TIMESERIES root.works", "root.works matches no series; try root.works.**,"),
+        ("current", "SELECT * FROM root.works", "root.works.* matches no series, although"),
+        ("current", "SHOW TIMESERIES root.works", "lie below it; try root.works.**,"),
+        ("current", "SHOW DEVICES root.works.lien", "; try root.works.line.*"),
+        ("current", "SHOW TIMESERIES root.wroks.**", "root.wroks.** matches no series; try root.works.**"),
         ("current", "DELETE FROM root.works.line.`oven-1`", "; try root.works.line.`oven-1`.**,"),
-        ("current", "SELECT temp* FROM root.works.*", "root.works.*.temp* matches no series; try root.works.**,"),
-        ("2020", "SELECT temperature FROM root.works", "root.works.temperature matches no series; try root.works.**,"),
-        ("current", "SELECT temprature FROM root.works.Line.press", "; try root.works.line.press.temperature."),
-        ("2020", "SELECT temprature FROM root.works.line.press", "; try root.works.line.press.temperature."),
-        ("2020", "SELECT x FROM root.works.line.oee", "root.works.line.oee.x matches no series."),
-        ("current", "SELECT oee FROM root.works.line GROUP BY DEVICE", "valid in the dialect '2020'"),
-        ("2020", "SELECT count(oee) FROM root.works.line GROUP BY([0, 5), 1mo)", "1mo is 30 days"),
+        ("current", "DELETE TIMESERIES root.works.line.press", "; try root.works.line.press.**,"),
+        ("current", "SELECT temp* FROM root.works.*", "no series; try root.works.**.temp*,"),
+        ("2020", "SELECT temperature FROM root.works", "; try root.works.**.temperature,"),
+        ("current", "SELECT temprature FROM root.works.Line.press", "; try root.works.line.press.temperature"),
+        ("2020", "SELECT temprature FROM root.works.line.press", "; try root.works.line.press.temperature"),
+        ("2020", "DELETE FROM root.works.line.press.temprature", "; try root.works.line.press.temperature"),
+        ("2020", "SELECT x FROM root.works.line.oee", "root.works.line.oee.x matches no time series"),
+        ("current", "SELECT oee FROM root.works.line GROUP BY DEVICE", "Only the 2020 dialect accepts"),
     ],
 )
-def test_a_hint_says_why_nothing_was_found(sessions, dialect, statement, hint):
-    (found,) = hints_for(sessions[dialect], statement, found_nothing=True)
-    assert hint in found
+def test_the_advice_says_once_why_nothing_was_found(sessions, dialect, statement, hint):
+    assert 1 == sum(hint in line for line in advice_on(sessions[dialect], statement))
 
 
-def test_a_missing_column_has_a_hint_although_there_are_rows(sessions):
-    statement = "SELECT oee, speed FROM root.works.line"
-    assert ["root.works.line.speed matches no series."] == hints_for(
-        sessions["current"], statement, found_nothing=False, columns=1
-    )
-
-
-@pytest.mark.parametrize("statement", ["SELECT oee FROM root.works.line WHERE time > now() - 1mo", "SELEC", "FLUSH"])
+@pytest.mark.parametrize(
+    "statement",
+    ["SELECT oee FROM root.works.line WHERE time > now() - 1mo", "SHOW TIMESERIES root.works.** OFFSET 9", "FLUSH"],
+)
 def test_there_is_no_hint_without_a_reason(sessions, statement):
-    assert [] == hints_for(sessions["current"], statement, found_nothing=True)
+    assert [] == advice_on(sessions["current"], statement)

@@ -56,11 +56,11 @@ def test_the_answer_names_the_wider_grant(root, name):
         root.execute(f"REVOKE READ_DATA ON root.site.chiller.** FROM USER {name}")
 
 
-def test_a_grant_without_effect_says_so(root, name):
-    root.execute(f"GRANT USER {name} PRIVILEGES INSERT_TIMESERIES ON root.site.*")
-    assert "a grant on root.site.* covers no series" in root.warning
-    root.execute(f"GRANT USER {name} PRIVILEGES CREATE_USER, READ_TIMESERIES ON root.site")
-    assert "CREATE_USER has no effect on root.site: grant it on root" in root.warning
+def test_a_grant_without_effect_is_refused(root, name):
+    with pytest.raises(RequestError, match=r"a grant on root\.site\.\* covers no series"):
+        root.execute(f"GRANT USER {name} PRIVILEGES INSERT_TIMESERIES ON root.site.*")
+    with pytest.raises(RequestError, match=r"CREATE_USER has no effect on root\.site: grant it on root"):
+        root.execute(f"GRANT USER {name} PRIVILEGES CREATE_USER, READ_TIMESERIES ON root.site")
 
 
 def test_the_list_for_a_path_has_the_grants_of_both_dialects(node, root, name):

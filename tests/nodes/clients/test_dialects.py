@@ -5,7 +5,7 @@ import pytest
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import StatusError
 from tests.nodes.asking import do, request
-from tests.nodes.rig import code
+from tests.nodes.rig import RPC, code, stock
 
 
 @pytest.mark.parametrize("dialect", ["current", "2020"])
@@ -29,6 +29,48 @@ def test_a_plain_client_of_2020_gains_nothing(node, session, new_name, statement
     with Session([node.client_address]) as ours:
         assert [(1, 1)] == list(ours.query(f"SELECT s FROM {database}.**"))
         ours.execute(statement.format(database))
+
+
+def open_session(client, dialect):
+    login = RPC.TSOpenSessionReq(client_protocol=0, username="root", password="root", configuration={"sql": dialect})
+    return client.openSession(login)
+
+
+def run(client, opened, statement):
+    return client.executeStatement(RPC.TSExecuteStatementReq(opened.sessionId, statement, statementId=0))
+
+
+def test_a_generated_client_chooses_the_current_dialect_at_its_login(node, session, new_name):
+    device = f"{new_name()}.d"
+    do(session, f"INSERT INTO {device}(timestamp, s) VALUES(1, 1)")
+    statement = f"SELECT count(s) AS n FROM {device} ALIGN BY DEVICE"
+    refusal = session.client.executeStatement(request(session, statement)).status.statusType.message
+    assert "Only the current dialect accepts this statement: a Thrift client chooses it with sql=current" in refusal
+    assert "dialect" not in session.client.executeStatement(request(session, "SELEC s")).status.statusType.message
+    with stock("TSIService", node.client_address) as client:
+        assert ["Device", "n"] == run(client, open_session(client, "current"), statement).columns
+        assert "choose 'current' or '2020'" in open_session(client, "Current").status.statusType.message
+
+
+@pytest.mark.parametrize(("sent", "column_count"), [("default", 1), ("2020", 1), ("today", 0)])
+def test_the_clients_of_the_last_release_keep_their_dialect(node, session, new_name, sent, column_count):
+    database = new_name()
+    do(session, f"INSERT INTO {database}.d(timestamp, s) VALUES(1, 1)")
+    with stock("TSIService", node.client_address) as client:
+        assert column_count == len(run(client, open_session(client, sent), f"SELECT * FROM {database}").columns)
+
+
+@pytest.mark.parametrize(
+    ("dialect", "other", "clause"), [("current", "2020", "DISABLE ALIGN"), ("2020", "current", "WHERE s = 'it''s'")]
+)
+def test_our_client_hears_how_to_choose_the_other_dialect(node, new_name, dialect, other, clause):
+    statement = f"SELECT s FROM {(device := f'{new_name()}.d')} {clause}"
+    with Session([node.client_address], dialect=dialect) as ours:
+        ours.insert_row(device, 1, ["s"], ["it's"])
+        with pytest.raises(StatusError, match=f"Only the {other} dialect accepts .* dialect='{other}'"):
+            ours.query(statement)
+        ours.dialect = other
+        assert [(1, "it's")] == list(ours.query(statement))
 
 
 def test_only_the_main_account_may_clear_the_cache(node, new_name):

@@ -10,7 +10,7 @@ from random import Random
 import numpy as np
 import pytest
 
-from iotdb_cluster.client.session import Session
+from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.server.query.aggregate import source_choice, weighted
 from iotdb_cluster.server.query.plan import aggregate_planner, by_device, class_binder, planner
@@ -155,14 +155,14 @@ def test_samples_give_the_answer_of_all_series(trio, new_name, seed, monkeypatch
     with ExitStack() as stack:
         sessions = [
             stack.enter_context(
-                Session([node.client_address], dialect=dialect, time_zone="Europe/Berlin", timeout_ms=HANG_MS)
+                InternalSession([node.client_address], dialect=dialect, time_zone="Europe/Berlin", timeout_ms=HANG_MS)
             )
             for node in trio
             for dialect in ("current", "2020")
         ]
         write_fleet(sessions[0], db, random)
         for dialect in ("current", "current", "2020"):
-            viewer = Session(
+            viewer = InternalSession(
                 [trio[0].client_address], f"viewer_{db[5:]}", PASSWORD, dialect=dialect, timeout_ms=HANG_MS
             )
             sessions.append(stack.enter_context(viewer))
@@ -186,7 +186,7 @@ def test_samples_give_the_answer_of_all_series(trio, new_name, seed, monkeypatch
 def line(node, new_name):
     """A session, and a database with 200 devices. Only the first three have a point after the time 1."""
     db = new_name()
-    with Session([node.client_address], dialect="current") as session:
+    with InternalSession([node.client_address]) as session:
         for time, count in ((1, 200), (2, 3)):
             session.execute("FLUSH")
             devices = np.array([f"{db}.d{number:03}" for number in range(count)])

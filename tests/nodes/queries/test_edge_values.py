@@ -6,6 +6,7 @@ from zoneinfo import ZoneInfo
 
 import pytest
 
+from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import RequestError
 from tests.nodes import asking
@@ -63,8 +64,8 @@ class Asker:
 def dialects(node, new_name):
     database = new_name()
     with (
-        Session([node.client_address], time_zone=str(BERLIN), dialect="current") as current,
-        Session([node.client_address], time_zone=str(BERLIN)) as old,
+        InternalSession([node.client_address], time_zone=str(BERLIN)) as current,
+        InternalSession([node.client_address], time_zone=str(BERLIN), dialect="2020") as old,
     ):
         current.execute(f"CREATE DATABASE {database}")
         for statement in SETUP.strip().splitlines():

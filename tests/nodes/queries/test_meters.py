@@ -1,10 +1,8 @@
 """`increase` with the faults of real meters, null arguments, and the warnings of time-weighted aggregates."""
 
-from time import time_ns
-
 import pytest
 
-from iotdb_cluster.client.session import Session
+from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.errors import RequestError
 from tests.nodes.queries.sensor import DAY, HOUR, MINUTE, Sensor
 
@@ -14,7 +12,8 @@ RESTART, LEAP, GAP, RETURN = "restart", "leap across zero", "left out the rise",
 
 @pytest.fixture
 def meter(node, database):
-    with Session([node.client_address], time_zone="UTC", dialect="current") as session:
+    """A meter whose session is not guarded, so that doubtful steps have a result. `test_doubts.py` has the refusals."""
+    with InternalSession([node.client_address], time_zone="UTC") as session:
         yield Sensor(session, f"{database}.d")
 
 
@@ -94,7 +93,7 @@ def test_the_warning_names_the_first_restart_and_a_remedy_that_works(meter):
     meter.reports(each_hour(5_200, 5_201, 0, 5_202, 0, 5_203))
     meter.ask("increase(s)")
     assert f"{meter.path}.s at 1970-01-01T02:00:00+00:00" in meter.session.warning
-    assert f"increase({POSITIVE})" in meter.session.warning
+    assert f"increase({POSITIVE}, 'restarts'='false')" in meter.session.warning
     assert [0, 1, 0, 1, 0, 1] == meter.hourly(f"increase({POSITIVE})", 6)
     assert meter.session.warning is None
     meter.ask("increase(s)", f"GROUP BY ([{HOUR}, {6 * HOUR}), 1h, 2h)")
@@ -128,16 +127,13 @@ def test_the_refusal_of_a_condition_advises_null_and_not_zero(meter):
         meter.ask("increase(s)", "WHERE s > 0")
 
 
-def test_a_range_without_an_end_warns_if_the_last_value_has_much_weight(meter):
+def test_a_range_without_an_end_has_a_warning(meter):
     meter.reports({0: 10, 30 * MINUTE: 10, HOUR: 50})
     assert [48.4] == meter.ask("time_weighted_avg(s)")
-    assert "AND time <= 1970-01-01T01:00:00+00:00" in meter.session.warning
+    assert "time <= now()" in meter.session.warning
     assert [10] == meter.ask("time_weighted_avg(s)", "WHERE time <= 1970-01-01T01:00:00+00:00")
     assert meter.session.warning is None
     meter.hourly("time_weighted_avg(s)", 30)
-    assert meter.session.warning is None
-    meter.reports({time_ns() // 1_000_000 - MINUTE: 5})
-    meter.ask("time_weighted_avg(s)")
     assert meter.session.warning is None
 
 

@@ -5,6 +5,7 @@ import re
 import pytest
 
 from iotdb_cluster import Session
+from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.errors import StatusError
 from tests.client.internal import internal
 from tests.nodes.rig import one_node
@@ -101,10 +102,13 @@ def test_groups_of_rows_cannot_test_each_device(current):
         ("SELECT time FROM root.w.oven.north.a WHERE t > 80", "a query of only the time has no rows"),
     ],
 )
-def test_a_surprising_result_of_iotdb_has_a_warning(current, statement, warning):
-    for _ in ("bound", "from the cache"):
-        list(current.query(statement))
-        assert re.search(warning, current.warning or "")
+def test_a_surprising_result_of_iotdb_is_refused_or_has_a_warning(node, current, statement, warning):
+    with InternalSession([node.client_address]) as unguarded:
+        for _ in ("bound", "from the cache"):
+            with pytest.raises(StatusError, match=warning):
+                current.query(statement)
+            list(unguarded.query(statement))
+            assert re.search(warning, unguarded.warning or "")
 
 
 @pytest.mark.parametrize(
@@ -124,9 +128,10 @@ def test_a_statement_that_means_what_it_says_has_no_warning(current, statement):
     assert current.warning is None
 
 
-def test_the_result_beside_the_warning_is_that_of_iotdb(session):
-    assert [(1, 1, 1)] == list(session.query("SELECT count(t) FROM root.w.oven.*.* WHERE t > -100"))
-    assert re.search("add (ALIGN|GROUP) BY DEVICE", session.warning)
+def test_the_result_beside_the_warning_is_that_of_iotdb(node, session):
+    with InternalSession([node.client_address], dialect=session.dialect) as unguarded:
+        assert [(1, 1, 1)] == list(unguarded.query("SELECT count(t) FROM root.w.oven.*.* WHERE t > -100"))
+        assert re.search("add (ALIGN|GROUP) BY DEVICE", unguarded.warning)
 
 
 def test_count_time_in_an_expression_is_one_count_of_all_series(current):

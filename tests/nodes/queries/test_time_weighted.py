@@ -7,7 +7,7 @@ from time import time_ns
 
 import pytest
 
-from iotdb_cluster.client.session import Session
+from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.server.query.aggregate import weighted
 from iotdb_cluster.server.query.scan import devices as device_scans
@@ -20,7 +20,7 @@ LINEAR = "'method'='linear'"
 
 @pytest.fixture(scope="module")
 def db(node):
-    with Session([node.client_address], time_zone="Europe/Berlin", dialect="current") as session:
+    with InternalSession([node.client_address], time_zone="Europe/Berlin") as session:
         yield session
 
 
@@ -188,7 +188,7 @@ ADDITIVE = CALLS[:-1]
 @pytest.fixture(scope="module")
 def sessions(trio):
     with ExitStack() as stack:
-        yield [stack.enter_context(Session([node.client_address], dialect="current")) for node in trio]
+        yield [stack.enter_context(InternalSession([node.client_address])) for node in trio]
 
 
 @pytest.fixture(scope="module")

@@ -5,6 +5,7 @@ import time
 
 import pytest
 
+from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.cluster.controllers.retention import continuous_queries
 from iotdb_cluster.errors import RequestError
@@ -43,7 +44,8 @@ def node(tmp_path_factory):
 @pytest.fixture
 def db(node):
     # CREATE CQ checks every target. For 130,000, the default timeout would be a limit on the speed of the machine.
-    with Session([node.client_address], time_zone="UTC", dialect="current", timeout_ms=240_000) as session:
+    # A guarded session would refuse the queries that wait for the first results.
+    with InternalSession([node.client_address], time_zone="UTC", timeout_ms=240_000) as session:
         yield session
         names = [row[0] for row in rows(session, "SHOW CQS")]
         with RUN:

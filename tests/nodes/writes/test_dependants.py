@@ -74,7 +74,7 @@ def test_a_series_is_found_by_its_measurement_and_by_its_alias(root, series, nam
 
 
 @pytest.mark.parametrize(
-    "rest", ["root.lab.press.unread", "root.plant.none.*", "root.plant.** WHERE time > 5 AND time < 3"]
+    "rest", ["root.lab.press.unread", "root.plant.none.**", "root.plant.** WHERE time >= 5 AND time < 5"]
 )
 def test_a_delete_that_nothing_follows_names_nothing(root, rest):
     root.execute(f"DELETE FROM {rest}")

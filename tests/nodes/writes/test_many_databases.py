@@ -16,7 +16,7 @@ def rows_for(databases: list[str], time: int) -> list[Any]:
 
 
 def counts(session: Session, databases: list[str]) -> list[int]:
-    return [sum(next(iter(session.query(f"SELECT count(*) FROM {path}")))) for path in databases]
+    return [sum(next(iter(session.query(f"SELECT count(**) FROM {path}")))) for path in databases]
 
 
 def entries(node: Any) -> int:

@@ -25,7 +25,7 @@ def kinds_for(databases: list[str], time: int) -> list[DeviceColumns]:
 
 
 def points(session: Session, database: str) -> int:
-    return sum(next(iter(session.query(f"SELECT count(*) FROM {database}"))))
+    return sum(next(iter(session.query(f"SELECT count(**) FROM {database}"))))
 
 
 def entries(node: Any) -> int:

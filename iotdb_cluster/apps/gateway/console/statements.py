@@ -18,7 +18,7 @@ from iotdb_cluster.apps.standard_sql.errors import PgError
 from iotdb_cluster.apps.standard_sql.protocol.tokens import split_statements
 from iotdb_cluster.client.base_session import FETCH_ROWS
 from iotdb_cluster.client.connections.statuses import is_transient
-from iotdb_cluster.client.interactive.advice import hints_for, notes_for
+from iotdb_cluster.client.interactive.advice import message_with_hints, notes_for
 from iotdb_cluster.client.interactive.confirmations import confirmation_for
 from iotdb_cluster.client.interactive.script import statements_in
 from iotdb_cluster.client.internal_session import InternalSession
@@ -40,9 +40,11 @@ def run(call: Call) -> Response:
 
     With `advice=true`, the response also has `hints`. A statement that destroys data then does not run, and only
     returns the question `confirm`, until the request has `confirmed=true`.
+
+    The tree of series sets `skip_missing=true` for its own queries, because a series may be gone since it was listed.
     """
     limit = call.number("limit", ROW_LIMIT)
-    with call.session(for_user_sql=True, is_guarded=True) as session:
+    with call.session(for_user_sql=True, is_guarded=call.parameter("skip_missing") != "true") as session:
         sql = _text_of(call)
         if call.parameter("advice") != "true":
             return JSONResponse(_execute(session, sql, limit))
@@ -94,12 +96,10 @@ def _advised(session: InternalSession, sql: str, limit: int, *, is_confirmed: bo
     try:
         found = _execute(session, sql, limit)
     except RequestError as error:
-        if is_transient(error) or not (hints := hints_for(session, sql, found_nothing=True)):
+        if is_transient(error):
             raise
-        raise RequestError("\n".join([error.message, *hints]), code=error.code) from error
-    # A query is empty without rows. A delete is empty if it got here with a question, which then names no series.
-    is_empty = not any(found["columns"]) if found else question is not None
-    hints = notes_for(session, sql, found_nothing=is_empty, columns=len(found.get("names", ())))
+        raise RequestError(message_with_hints(session, sql, error), code=error.code) from error
+    hints = notes_for(session, sql, found_nothing=bool(found) and not any(found["columns"]))
     return {**found, "hints": hints}
 
 

@@ -242,7 +242,7 @@ export class Tree {
     if (!rows.length) return;
     const selection = `SELECT LAST ${rows.map(({ names }) => belowRoot(names)).join(", ")} FROM root`;
     const load = async (points, comparison) => {
-      const { times, columns: [paths, texts, types] } = await run(`${selection} WHERE time ${comparison} ${END_OF_PRESENT}`, { signal: this.signal });
+      const { times, columns: [paths, texts, types] } = await run(`${selection} WHERE time ${comparison} ${END_OF_PRESENT}`, { signal: this.signal, skip_missing: true });
       // Points may have been deleted, or may no longer be in the future.
       rows.forEach(({ path }) => points.delete(path));
       paths?.forEach((path, at) => points.set(sqlPath(namesOf(path)), { text: texts[at].slice(0, 200), type: types[at], ns: toNs(times[at]) }));

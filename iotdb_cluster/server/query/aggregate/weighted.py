@@ -140,7 +140,7 @@ class WeightedAggregator:
         columns: dict[int, Column] = {}
         for some in _in_batches(distinct, pieces, _most_series(cells)):
             batch = _Batch(self._sources, [pieces[number] for number in some], cells)
-            columns.update(zip(some, await batch.columns(has_end=self._within.has_end), strict=True))
+            columns.update(zip(some, await batch.columns(), strict=True))
         return [columns[number] for number in firsts]
 
 
@@ -220,7 +220,7 @@ class _Batch:
         """For each table, the positions of its pieces in the batch."""
         self._tables = [_Table([pieces[at] for at in own], cells, sources.context) for own in self._positions]
 
-    async def columns(self, *, has_end: bool) -> list[Column]:
+    async def columns(self) -> list[Column]:
         """Return a column for each piece."""
         for feeds, rows in self._similar_devices().items():
             devices = list(map(self._tables[feeds[0][1]].devices.__getitem__, rows[:, 0].tolist()))
@@ -232,7 +232,7 @@ class _Batch:
             if table.values.formula.holding.is_linear:
                 await self._find_next(table)
             with self._naming_series(table):
-                results = table.values.results(has_end=has_end)
+                results = table.values.results()
             window_count = len(results.values) // len(table.devices)
             for position, (low, high) in zip(positions, pairwise(table.starts), strict=True):
                 found[position] = results.slice(low * window_count, high * window_count)
@@ -240,13 +240,16 @@ class _Batch:
         return [found[position] for position in range(len(found))]
 
     def _report(self, table: _Table) -> None:
-        context = self._sources.context
+        context, formula = self._sources.context, table.values.formula
         for assumption, row, first, last in table.values.assumptions():
-            context.assumptions.add(assumption, table.path(row), first, last)
+            context.assumptions.add(assumption, table.path(row), first, last, is_decided=formula.holding.names_restarts)
+        for row, steps in table.values.largest_steps():
+            context.assumptions.add_steps(table.path(row), formula.argument, steps)
+        context.assumptions.check()
         if table.values.is_counter and context.rise_gap is not None:
             is_found, times = table.values.previous_times
             for row in np.flatnonzero(is_found).tolist():
-                context.assumptions.add_base(table.path(row), table.values.formula.argument, int(times[row]))
+                context.assumptions.add_base(table.path(row), formula.argument, int(times[row]))
 
     @contextmanager
     def _naming_series(self, table: _Table) -> Iterator[None]:

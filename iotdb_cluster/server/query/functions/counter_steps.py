@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 import numpy as np
 
-from iotdb_cluster.server.query.assumptions import Assumption
+from iotdb_cluster.server.query.assumptions import IMPLAUSIBLE_SHARE, Assumption
 from iotdb_cluster.server.query.functions.cells import Amounts
 from iotdb_cluster.server.query.functions.numbers import subtract
 from iotdb_cluster.storage.columns.frames import Mask
@@ -21,6 +21,8 @@ _JITTER_RATIO = 10
 
 Such a fall counts as a negative step, which the next rise cancels.
 """
+_JUMP_RATIO = _JITTER_RATIO / IMPLAUSIBLE_SHARE
+"""A step that adds less than this part of its reading is too small to make a restart from that level implausible."""
 _LONGEST_CROSSING = 100
 """The largest step across zero that counts as a real change.
 
@@ -43,6 +45,8 @@ class CounterSteps(NamedTuple):
     rises: Amounts
     assumed: dict[Assumption, Positions]
     """The positions of the steps whose rise is in doubt, by the assumption that was made about them."""
+    jumps: Positions
+    """The positions of the steps that add so much of their reading that they may undo a restart."""
 
 
 def counter_steps(earlier: Values, later: Values, is_bridged: Mask, *, may_restart: bool) -> CounterSteps:
@@ -61,7 +65,8 @@ def counter_steps(earlier: Values, later: Values, is_bridged: Mask, *, may_resta
         rises[restarts] = later[restarts]
         rises[leaps] = 0
         assumed |= {Assumption.RESTART: restarts, Assumption.LEAP: leaps, Assumption.NO_RESTART: towards_zero}
-    return CounterSteps(rises, assumed)
+    (jumps,) = (rises * _JUMP_RATIO > later).nonzero() if may_restart else (gaps[:0],)
+    return CounterSteps(rises, assumed, jumps)
 
 
 def _is_leap(low: Amounts, high: Amounts) -> Mask:

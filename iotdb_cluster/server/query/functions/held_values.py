@@ -20,9 +20,9 @@ from typing import NamedTuple
 import numpy as np
 from numpy.typing import DTypeLike
 
-from iotdb_cluster.server.query.assumptions import Assumption
+from iotdb_cluster.server.query.assumptions import Assumption, LargestSteps
 from iotdb_cluster.server.query.functions.cells import Amounts, CellRuns, Cells, Steps, time_between
-from iotdb_cluster.server.query.functions.counter_steps import counter_steps
+from iotdb_cluster.server.query.functions.counter_steps import CounterSteps, counter_steps
 from iotdb_cluster.server.query.functions.evaluation import Batch, Layout
 from iotdb_cluster.server.query.functions.numbers import differ
 from iotdb_cluster.server.query.functions.options import ExpressionRefused
@@ -39,11 +39,6 @@ BEFORE, AFTER = 0, -1
 """The table columns for the points just before and just after the range. The cells lie between these columns."""
 
 _ANY_GAP = 2**64 - 1
-_NOTABLE_TAIL = 0.1
-"""The threshold for the warning about a time range without an end.
-
-The warning is given if the time after a series' last point is more than this share of all the time that counts.
-"""
 
 
 class PointRefused(Exception):
@@ -122,6 +117,8 @@ class HeldValues:
         """
         self._assumed = {kind: (np.full(series, GREATEST_TIME), np.full(series, LEAST_TIME)) for kind in Assumption}
         """The first and the last timestamp that each `Assumption` affects, for each series."""
+        self._largest_rises, self._largest_falls = np.zeros(series), np.zeros(series)
+        """For each counter, the most that a single step has added, and the deepest fall that counted as a restart."""
 
     @property
     def has_points(self) -> Mask:
@@ -165,11 +162,8 @@ class HeldValues:
         for table in (self._first, self._last):
             table.put((rows[kept], side), points.take(kept))
 
-    def results(self, *, has_end: bool) -> Column:
-        """Return the results in all windows for the first series, then those for the second one, and so on.
-
-        A range without an end has one window.
-        """
+    def results(self) -> Column:
+        """Return the results in all windows for the first series, then those for the second one, and so on."""
         with np.errstate(over="ignore", invalid="ignore"):
             amounts, held = map(self._cells.by_window, self._of_cells())
             valid = held > 0
@@ -180,8 +174,6 @@ class HeldValues:
                     self._check_exact(np.flatnonzero(np.abs(amounts).max(axis=1) >= EXACT_IN_DOUBLE))
             else:
                 amounts /= np.where(valid, held, 1) if self.formula.function is Weighted.AVG else self._unit
-                if not has_end:
-                    self._note_long_tails(held[:, 0])
         return Column(amounts.ravel(), None if valid.all() else valid.ravel())
 
     def assumptions(self) -> Iterator[tuple[Assumption, int, int, int]]:
@@ -189,6 +181,11 @@ class HeldValues:
         for assumption, (firsts, lasts) in self._assumed.items():
             for row in np.flatnonzero(firsts <= lasts).tolist():
                 yield assumption, row, int(firsts[row]), int(lasts[row])
+
+    def largest_steps(self) -> Iterator[tuple[int, LargestSteps]]:
+        """Yield the row of each counter that has jumped or restarted, with its largest steps."""
+        for row in np.flatnonzero(self._largest_rises + self._largest_falls).tolist():
+            yield row, LargestSteps(float(self._largest_rises[row]), float(self._largest_falls[row]))
 
     # ---- values
 
@@ -233,17 +230,14 @@ class HeldValues:
         np.minimum.at(firsts, rows[counts], times[counts])
         np.maximum.at(lasts, rows[counts], times[counts])
 
-    def _note_long_tails(self, held: Amounts) -> None:
-        """Record `OPEN_END` for each series whose last point lies long before the end of the range.
+    def _note_largest(self, steps: CounterSteps, earlier: _Points, later: _Points, rows_of: _RowsOf) -> None:
+        def counted(places: Positions) -> Positions:
+            return places[earlier.exists[places] & self._cells.is_in_window(later.times[places])]
 
-        Only a last point that lies in the range and has a value counts. A sensor that still reports has its last point
-        close to the end, and needs no warning.
-        """
-        (rows,) = self._last.has_value[:, -2].nonzero()
-        times = self._last.times[rows, -2]
-        tails = Steps.between(times, self._cells.edges[-1:], self.max_gap)
-        is_long = ~tails.is_close | (tails.held > _NOTABLE_TAIL * held[rows])
-        self._note(Assumption.OPEN_END, rows[is_long], times[is_long])
+        if len(jumps := counted(steps.jumps)):
+            np.maximum.at(self._largest_rises, rows_of(jumps), steps.rises[jumps])
+        if len(restarts := counted(steps.assumed[Assumption.RESTART])):
+            np.maximum.at(self._largest_falls, rows_of(restarts), earlier.values[restarts] - later.values[restarts])
 
     # ---- steps within a cell
 
@@ -280,6 +274,8 @@ class HeldValues:
         for assumption, candidates in steps.assumed.items():
             if len(places := candidates[earlier.exists[candidates]]):
                 self._note(assumption, rows_of(places), later.times[places])
+        if not self.formula.holding.names_restarts:
+            self._note_largest(steps, earlier, later, rows_of)
         if self._dtype == np.int64:
             # A rounded fall may cancel a rounded rise. The size of their sum would not show that.
             self._check_exact(rows_of(np.flatnonzero(steps.rises <= -EXACT_IN_DOUBLE)))

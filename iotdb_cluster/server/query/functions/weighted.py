@@ -53,6 +53,8 @@ class Holding(NamedTuple):
     is_linear: bool
     may_restart: bool
     """Whether a counter may restart from zero. If False, falls and leaps count as they are."""
+    names_restarts: bool
+    """Whether the call has the option 'restarts', so that its user has decided how to count implausible steps."""
 
     def max_gap(self, precision: Precision) -> int:
         """Return the maximum gap in timestamp units.
@@ -96,7 +98,9 @@ def holding_of(call: Call) -> Holding:
     """Parse the options of a call that say how values are held. Raises an SQL error (401) for invalid options."""
     check_options(call, _OPTIONS[Weighted(call.name)])
     is_linear = choice(call, "method", ("previous", "linear"), "previous") == "linear"
-    return Holding(_duration_ns(call, "max_gap", 0) or None, is_linear, flag(call, "restarts", default=True))
+    names_restarts = any(name.lower() == "restarts" for name, _ in call.options)
+    max_gap_ns = _duration_ns(call, "max_gap", 0) or None
+    return Holding(max_gap_ns, is_linear, flag(call, "restarts", default=True), names_restarts)
 
 
 def formula_of(call: Call, kinds: Mapping[Expression, SqlType], rules: Rules) -> Formula:

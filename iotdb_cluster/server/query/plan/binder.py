@@ -28,6 +28,7 @@ from iotdb_cluster.server.query.plan.pushdown import without_times
 from iotdb_cluster.server.query.plan.scope_binder import (
     MAX_MATCHES,
     Choices,
+    PathUnmatched,
     ScopeBinder,
     check_combinations,
     check_matches,
@@ -37,6 +38,7 @@ from iotdb_cluster.server.query.plan.scope_binder import (
 )
 from iotdb_cluster.server.query.plan.scopes import BoundQuery, Scope
 from iotdb_cluster.server.query.plan.tag_devices import ConditionSeries, calls_by_device, needs_devices_apart
+from iotdb_cluster.server.query.plan.unmatched import unmatched_in
 from iotdb_cluster.server.query.plan.weighted_clauses import check_clauses
 from iotdb_cluster.server.query.selection import BOUND_MATCHES, Catalog, KnownSeries, OutputColumn
 from iotdb_cluster.sql.expressions import (
@@ -84,7 +86,6 @@ _MOST_LISTED_PATTERNS = 16
 
 Each pattern needs a schema listing of its own, whereas single series are found for all patterns at once.
 """
-_MOST_UNMATCHED = 10
 
 Part = TypeVar("Part", bound=Hashable)
 """The key of one part of a query: a device, or the values of some tags."""
@@ -152,7 +153,7 @@ class Binder:
             check_matches(sum([len(catalog[each]) * uses for each, uses in self._shape.patterns.items()]))
             found = _QueryBinder(query, catalog, rules).bound(has_samples=self._has_samples)
             if not all(catalog.values()):
-                found = replace(found, unmatched=_unmatched(query, catalog))
+                found = replace(found, unmatched=unmatched_in(query, catalog))
             characters = query.characters or sum(map(len, self.patterns))  # Some calls have paths, but no text.
             size = len(catalog) + characters // _CHARACTERS_PER_SERIES + sum(map(len, catalog.values()))
             if size <= BOUND_MATCHES:
@@ -239,20 +240,6 @@ def _check(query: Query) -> None:
     if has_aggregate(query.where):
         raise ExpressionRefused("aggregate functions are not supported in WHERE clause")
     check_clauses(query)
-
-
-def _unmatched(query: Query, catalog: Catalog) -> tuple[tuple[str, str], ...]:
-    """Find the names of a query that are probably misspelt, each as a path after FROM and a selected path.
-
-    A name counts only if it matches nothing in any combination, because devices may well differ in their measurements.
-    At most `_MOST_UNMATCHED` pairs are returned.
-    """
-    names = paths_in(*[item.expression for item in query.items])
-    pairs = [(prefix, name) for name in names for prefix in query.prefixes]
-    matching = [pair for pair in pairs if catalog[series_path(*pair)]]
-    used_prefixes, used_names = {prefix for prefix, _ in matching}, {name for _, name in matching}
-    unmatched = [(prefix, name) for prefix, name in pairs if prefix not in used_prefixes or name not in used_names]
-    return tuple(unmatched[:_MOST_UNMATCHED])
 
 
 def _devices_of(query: Query, catalog: Catalog) -> list[str]:
@@ -355,8 +342,7 @@ class _QueryBinder(ScopeBinder):
         def below(path: Path) -> Mapping[str, Sequence[Expression]]:
             found = {device: self.catalog[series_path(device, path.path)] for device in devices}
             if self.rules.needs_match and not any(found.values()):
-                pattern = self.rules.path_text(series_path(devices[0], path.path))
-                raise ExpressionRefused(f"{pattern} matches no time series")
+                raise PathUnmatched(series_path(devices[0], path.path), self.rules)
             return {device: [Path(series.path) for series in each] for device, each in found.items()}
 
         def own(device: str, path: Path) -> Sequence[Expression]:

@@ -1,7 +1,7 @@
-"""Warnings for a path that stands for several devices, where users expect each device to count by itself.
+"""Messages about a path that stands for several devices, where users expect each device to count by itself.
 
 IoTDB joins the comparisons of all matching series with AND, and combines each series of one path with each of another.
-We give the same results (docs/sql.md, "Conditions on several devices").
+We give its clients the same results, and treat them as doubts (docs/sql.md, "Conditions on several devices").
 """
 
 from collections.abc import Sequence
@@ -36,13 +36,14 @@ def warning_of_condition(path: Path, clause: str, query: Query, rules: Rules) ->
     return (
         f"{_short_text(path, rules)} in {clause} stands for several {members}, and a row counts only if all of them "
         f"meet the condition at the same time. {remedy}"
+        + (". To require all, join a comparison for each full path with AND" if members == "devices" else "")
     )
 
 
 def warning_of_pairs(aggregate: Expression, query: Query, rules: Rules) -> str:
     return (
         f"{_short_text(aggregate, rules)} combines the series of each device with those of all other devices. "
-        f"To combine only the series of one device, {_by_device(query, rules)}"
+        f"To combine only the series of one device, {_by_device(query, rules)}. To combine two devices, name both"
     )
 
 

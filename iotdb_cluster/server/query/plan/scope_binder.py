@@ -52,6 +52,14 @@ Choices = Callable[[Path], Sequence[Expression]]
 """A function that returns the series that a path stands for."""
 
 
+class PathUnmatched(ExpressionRefused):
+    """The error of the 2020 dialect for a pattern of a query that matches no series."""
+
+    def __init__(self, pattern: str, rules: Rules) -> None:
+        super().__init__(f"{rules.path_text(pattern)} matches no time series")
+        self.pattern = pattern
+
+
 class ScopeBinder:
     """Binds the expressions of a query to series, and builds scopes from them.
 
@@ -119,7 +127,7 @@ class ScopeBinder:
         found: list[KnownSeries] = []
         for pattern in patterns_below(path, self.query.prefixes):
             if needed and self.rules.needs_match and not self.catalog[pattern]:
-                raise ExpressionRefused(f"{self.rules.path_text(pattern)} matches no time series")
+                raise PathUnmatched(pattern, self.rules)
             found += self.catalog[pattern]
         return found
 

@@ -27,7 +27,7 @@ from iotdb_cluster.server.query.remote.condition_bytes import MAX_DEPTH
 from iotdb_cluster.server.query.scan.device_classes import DeviceClasses
 from iotdb_cluster.server.query.scan.scan_conditions import ScanCondition, scan_condition
 from iotdb_cluster.server.query.scan.series_runs import SeriesRun, runs_of
-from iotdb_cluster.server.query.selection import KnownSeries, OutputColumn
+from iotdb_cluster.server.query.selection import KnownSeries, OutputColumn, Unmatched
 from iotdb_cluster.sql.expressions import (
     END_OF_GROUP,
     Call,
@@ -323,12 +323,9 @@ class BoundQuery:
     If this is set, the scopes have only one sample device of each class.
     """
     warnings: tuple[str, ...] = ()
-    """Warnings about places where the query most likely means something other than its user thinks."""
-    unmatched: tuple[tuple[str, str], ...] = ()
-    """The pairs of a FROM path and a selected path in which one of the two matches no series at all.
-
-    If there are many such pairs, only the first ones are kept.
-    """
+    """The doubts (see `query/doubts.py`) that the binding has found, such as a condition that mixes devices."""
+    unmatched: tuple[Unmatched, ...] = ()
+    """The first names and paths of the query that match no series. With `classes`, other devices may have a match."""
 
     @property
     def series(self) -> list[KnownSeries]:

@@ -143,8 +143,7 @@ def _traits_of_paths(devices: Sequence[str], criteria: ClassCriteria, tag_keys: 
     These are the depth of the path, its nodes at the levels of GROUP BY LEVEL, and the tags of GROUP BY TAGS.
     """
     if not (criteria.levels or criteria.tags):
-        # The warning about the dialect looks for series that lie deeper than the pattern.
-        return [_depths(devices)] if criteria.rules.warns_of_differences else []
+        return []
     if devices and not criteria.tags and "`" not in "".join(devices):
         shared_levels = len(nodes_of(path_above([min(devices), max(devices)])))
         if max(criteria.levels) < shared_levels:

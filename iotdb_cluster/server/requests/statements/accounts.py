@@ -59,9 +59,9 @@ class AccountStatements:
             await self._enter(revocation.change(), update.deadline)
             update.warn(revocation.warning(self._node.cluster.state.accounts))
             return
-        await self._enter(self._change(statement), update.deadline)
         if isinstance(statement, account_sql.GrantPrivileges):
-            update.warn(_warning_of_idle_grant(statement))
+            update.doubt(_doubt_about_grant(statement))
+        await self._enter(self._change(statement), update.deadline)
         if isinstance(statement, account_sql.AlterUser) and statement.user == update.session.user:
             update.session.password = statement.password
 
@@ -220,8 +220,8 @@ def check_privileges(names: Sequence[str]) -> None:
             raise RequestError(f"no such privilege: {name[:60]}", code=StatusCode.SQL_PARSE_ERROR)
 
 
-def _warning_of_idle_grant(statement: account_sql.GrantPrivileges) -> str:
-    """Return a warning if a privilege of a GRANT has no effect on its path, and otherwise "".
+def _doubt_about_grant(statement: account_sql.GrantPrivileges) -> str:
+    """Return a message if a privilege of a GRANT has no effect on its path, and otherwise "".
 
     The syntax of the 2020 dialect accepts any privilege on any path.
     """

@@ -20,6 +20,7 @@ from iotdb_cluster.cluster.metagroup.member import continuous_query_plan
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.errors import ChangeRunning, MetadataRefused, NoLeader, OutcomeUnknown, PathNotFound
 from iotdb_cluster.server.query.answer import Answer, Cell, table_answer
+from iotdb_cluster.server.query.doubts import warn_or_refuse
 from iotdb_cluster.server.query.functions.evaluation import needs_all_rows
 from iotdb_cluster.server.query.functions.options import ExpressionRefused
 from iotdb_cluster.server.query.node_parts import NodeParts
@@ -117,7 +118,7 @@ class ContinuousQueryChanges:
             query = query._replace(rules=newest_rules(query.time_zone, COMPARED_S.start))
         targets = await ContinuousQueryRun(node, query).targets()
         parts = await targets.bind(range(1))
-        warnings = list(warnings_of(parts))
+        warnings = list(warn_or_refuse(warnings_of(parts), is_guarded=self._session.is_guarded))
         has_targets = any(part.copies for part in parts)
         for error in targets.left_out.values():
             if isinstance(error, SharedTarget):

@@ -45,12 +45,12 @@ class DatabaseStatements:
         """The databases that this object has created. SET TTL does not warn that they have no device yet."""
 
     async def create(self, statement: sql.CreateDatabase) -> None:
+        self._check_attributes(statement.unknown_attributes)
         await self._create(statement.database, statement.groups)
-        self._warn_of_attributes(statement.unknown_attributes)
 
     async def alter(self, statement: sql.AlterDatabase) -> None:
+        self._check_attributes(statement.unknown_attributes)
         await self._spread(statement.database, statement.groups)
-        self._warn_of_attributes(statement.unknown_attributes)
 
     async def _create(self, path: str, groups: int | None) -> None:
         if self._rules.refuses_existing:
@@ -91,10 +91,10 @@ class DatabaseStatements:
                 "but pullSnapshot of that slot fails from now on. Other clients need no change"
             )
 
-    def _warn_of_attributes(self, unknown: Sequence[str]) -> None:
+    def _check_attributes(self, unknown: Sequence[str]) -> None:
         for name in unknown:
-            self._update.warn(
-                f"{name[:60]} is no attribute of a database, and was ignored. "
+            self._update.doubt(
+                f"{name[:60]} is no attribute of a database, so correct or remove it. "
                 "Only TTL and DATA_REGION_GROUP_NUM have an effect"
             )
 
@@ -110,9 +110,9 @@ class DatabaseStatements:
             found = [path for path in known if any(each.matches(path) for each in wanted)]
             if not found:
                 raise PathNotFound(f"Path [{', '.join(patterns)}] does not exist")
-            self._update.warn_of_unmatched(
-                [each.path for each in wanted if not any(map(each.matches, found))], "database"
-            )
+            for missing in [each for each in wanted if not any(map(each.matches, found))]:
+                tell = self._update.warn if missing.has_wildcard else self._update.doubt
+                tell(f"{self._rules.pattern_text(missing.path)} matches no database; SHOW DATABASES lists them")
         else:
             found = list(dict.fromkeys(patterns))
             for path in found:

@@ -3,9 +3,11 @@
 from collections.abc import Mapping, Sequence
 
 from iotdb_cluster.errors import PathNotFound
+from iotdb_cluster.server.query.selection import Unmatched
 from iotdb_cluster.server.requests.statements.clock import check_now_for_delete
 from iotdb_cluster.server.requests.statements.delete_targets import DeleteTargets
 from iotdb_cluster.server.requests.statements.schema_probe import SchemaProbe
+from iotdb_cluster.server.requests.statements.unmatched_paths import UnmatchedPaths
 from iotdb_cluster.server.requests.statements.update_context import UpdateContext
 from iotdb_cluster.sql import statements as sql
 from iotdb_cluster.storage.timeseries.schema.listing import Kind, Listing
@@ -23,25 +25,30 @@ class DeleteStatements:
     async def delete_points(self, statement: sql.DeleteData) -> None:
         if statement.uses_now:
             check_now_for_delete(self._node, statement)
+        # Equal bounds, as in `time > 5 AND time < 5`, are an ordinary empty range.
+        if statement.first - 1 > statement.last + 1:
+            self._update.doubt(
+                "no time fulfils the condition, because its range ends before it begins: swap the bounds"
+            )
+            return
         if statement.first > statement.last:
             self._update.warn("no time fulfils the condition, so nothing was deleted")
             return
         by_pattern = {pattern: await self._targets.of(pattern) for pattern in statement.patterns}
         targets = [target for each in by_pattern.values() for target in each]
+        if not targets and self._rules.needs_match:
+            raise PathNotFound(f"{statement.patterns[0]} matches no time series")
+        await self._check_unmatched(await self._unmatched(by_pattern))
         if targets:
             first, last = statement.first, statement.last
             self._update.affected += targets
             sent = self._targets.to_send(by_pattern)
             await self._writes.delete_points(sent, last, self._deadline, first=first, series=self._targets.series)
-        elif self._rules.needs_match:
-            raise PathNotFound(f"{statement.patterns[0]} matches no time series")
-        self._update.warn_of_unmatched(await self._unmatched(by_pattern), "series")
 
     async def delete_up_to(self, patterns: tuple[str, ...], last: int) -> None:
         """Delete the points up to the time `last`.
 
-        The patterns have the meaning of the 2020 dialect, in which a path also matches all series below it, whatever
-        the session's dialect is.
+        The patterns have the meaning of the 2020 dialect, in which a path also matches all series below it.
         """
         await self._targets.note_spread_series(patterns)
         self._update.affected += patterns
@@ -62,12 +69,22 @@ class DeleteStatements:
             raise PathNotFound(
                 f"Timeseries [{', '.join(patterns)}] does not exist or is represented by device template"
             )
+        await self._check_unmatched([pattern for pattern in targets if not targets[pattern]])
         self._update.affected += distinct
         await self._writes.delete_series(self._targets.to_send(targets), self._deadline, self._targets.series)
-        self._update.warn_of_unmatched([pattern for pattern in targets if not targets[pattern]], "series")
+
+    async def _check_unmatched(self, patterns: Sequence[str]) -> None:
+        """Warn of the patterns that match no series. For a guarded session, refuse those that are doubtful."""
+        update = self._update
+        if not patterns or not update.session.is_guarded:
+            update.warn_of_unmatched(patterns, "series")
+            return
+        paths = UnmatchedPaths(self._node, update.session, update.finder)
+        for warning in await paths.check([Unmatched.of_name(pattern) for pattern in patterns]):
+            update.warn(warning)
 
     async def _unmatched(self, targets: Mapping[str, Sequence[str]]) -> list[str]:
-        """The patterns of a successful DELETE that match no series."""
+        """Return the patterns of a DELETE that match no series."""
         unmatched = [pattern for pattern, own in targets.items() if not own]
         if self._rules.matches_below and len(targets) > 1:
             # Such patterns go to the data groups as they are, and those only refuse a DELETE without any match.

@@ -10,12 +10,16 @@ from typing import NamedTuple
 import structlog
 
 from iotdb_cluster.cluster.replication.waiting import Outcome
-from iotdb_cluster.errors import RequestError, SlotMoving, SqlTreeRefused, StatusCode, TypeChanged
+from iotdb_cluster.errors import RequestError, SlotMoving, SqlError, SqlTreeRefused, StatusCode, TypeChanged
 from iotdb_cluster.server.query.answer import Answer, table_answer
 from iotdb_cluster.server.query.context import CONSISTENCY_STRONG, QueryContext
 from iotdb_cluster.server.query.cursors import OpenQueries, OpenQuery
+from iotdb_cluster.server.query.doubts import warn_or_refuse
 from iotdb_cluster.server.query.node_parts import NodeParts
 from iotdb_cluster.server.query.plan.planner import QueryPlanner
+from iotdb_cluster.server.query.plan.query_doubts import doubts_about
+from iotdb_cluster.server.query.plan.scope_binder import PathUnmatched
+from iotdb_cluster.server.query.plan.scopes import BoundQuery
 from iotdb_cluster.server.query.rows import Rows
 from iotdb_cluster.server.query.scan.catalog import CatalogReader
 from iotdb_cluster.server.query.show.schema import SchemaListing
@@ -31,13 +35,14 @@ from iotdb_cluster.server.requests.sessions import Session, Sessions
 from iotdb_cluster.server.requests.statements.accounts import AccountStatements
 from iotdb_cluster.server.requests.statements.continuous_queries import show_continuous_queries, show_losses
 from iotdb_cluster.server.requests.statements.dependants import effects_of
-from iotdb_cluster.server.requests.statements.dialect_warnings import DialectComparison, dialect_warnings
 from iotdb_cluster.server.requests.statements.heavy_statements import HeavyStatements, value_count_of
 from iotdb_cluster.server.requests.statements.running_queries import RunningQueries
+from iotdb_cluster.server.requests.statements.unmatched_paths import UnmatchedPaths
 from iotdb_cluster.server.requests.statements.updates import UpdateExecutor
 from iotdb_cluster.server.requests.writes import Writes
 from iotdb_cluster.sql import statements as sql
 from iotdb_cluster.sql.account_statements import AccountQuery
+from iotdb_cluster.sql.other_dialect import advice_on_dialect
 from iotdb_cluster.sql.parser.statements import parse
 from iotdb_cluster.sql.tree import ExplainQuery, Query
 from iotdb_cluster.types.dates.time_zones import zone_of
@@ -97,12 +102,14 @@ class Statements:
             raise
 
     def _parsed(self, text: str, session: Session, tree_code: StatusCode | None = None) -> sql.Statement:
+        node = self._node
+        parse_with = partial(parse, text, zone=zone_of(session.time_zone), now=node.now(), precision=node.precision)
         try:
-            zone, node = zone_of(session.time_zone), self._node
-            return parse(text, session.rules, zone=zone, now=node.now(), precision=node.precision)
-        except SqlTreeRefused as refusal:
-            if tree_code is not None:
+            return parse_with(session.rules)
+        except SqlError as refusal:
+            if tree_code is not None and isinstance(refusal, SqlTreeRefused):
                 refusal.code = tree_code
+            _extend(refusal, advice_on_dialect(parse_with, session.rules, is_guarded=session.is_guarded))
             raise
 
     def new_context(self, session: Session, timeout_ms: int | None = None, *, is_change: bool = False) -> QueryContext:
@@ -149,11 +156,7 @@ class Statements:
         async def begin() -> tuple[int, Answer, Sequence[Rows]]:
             if query.answer is not None:
                 query.answer.close()
-            differences = await DialectComparison(self._node, session).of_statement(statement, text)
-            answer = await self._answer(statement, text, context, session, differences)
-            if differences:
-                answer = replace(answer, warnings=[*answer.warnings, *dialect_warnings(differences)])
-            query.answer = answer
+            answer = query.answer = await self._answer(statement, text, context, session)
             first_page = await query.page(fetch_size or 0, self._node.result_page_bytes)
             return query.id, _with_assumptions(answer, context, session), first_page
 
@@ -200,15 +203,10 @@ class Statements:
             self.queries.end(query, "it came to its end")
         return _with_assumptions(answer, query.context, session), pages
 
-    async def _answer(
-        self, statement: sql.Statement, text: str, context: QueryContext, session: Session, differences: list[str]
-    ) -> Answer:
-        """Plan or execute a query of any kind, and return its `Answer`.
-
-        A SELECT appends to `differences`, the list of differences between the dialects, once it knows its series.
-        """
+    async def _answer(self, statement: sql.Statement, text: str, context: QueryContext, session: Session) -> Answer:
+        """Plan or execute a query of any kind, and return its `Answer`."""
         if isinstance(statement, Query | ExplainQuery):
-            return await self._select(statement, text, context, session, differences)
+            return await self._select(statement, text, context, session)
         permissions = Permissions(self._node, session)
         if isinstance(statement, AccountQuery):
             permissions.check_list(statement)
@@ -245,28 +243,16 @@ class Statements:
         return await show_server(statement.what, self._node, session.rules.columns_of, session.user)
 
     async def _select(
-        self,
-        statement: Query | ExplainQuery,
-        text: str,
-        context: QueryContext,
-        session: Session,
-        differences: list[str],
+        self, statement: Query | ExplainQuery, text: str, context: QueryContext, session: Session
     ) -> Answer:
-        permissions, rules = Permissions(self._node, session), session.rules
-        planner = QueryPlanner(self._node, context, rules)
-        query = statement.query if isinstance(statement, ExplainQuery) else statement
-        hides = rules.hides_unreadable and not permissions.is_unlimited
-        # A refusal names a series, so series that the user may not see are left out in every dialect.
-        found = permissions.on_paths(READ_TIMESERIES) if hides else permissions.visible()
-        bound = await planner.bound(
-            query,
-            found,
-            (lambda paths: None) if rules.hides_unreadable else partial(permissions.require, READ_TIMESERIES),
-            grants=None if permissions.is_unlimited else frozenset(permissions.places(READ_TIMESERIES)),
-            needs_all_series=isinstance(statement, ExplainQuery) or bool(query.into),
-        )
-        series = (known for scope in bound.scopes for known in scope.series)
-        differences += DialectComparison(self._node, session).of_series(query, series)
+        permissions = Permissions(self._node, session)
+        planner = QueryPlanner(self._node, context, session.rules)
+        bound = await self._bound(statement, planner, session)
+        query, warnings = bound.query, []
+        if bound.unmatched and session.is_guarded:
+            warnings += await UnmatchedPaths(self._node, session, planner.catalog).check(bound.unmatched)
+        warnings += warn_or_refuse(doubts_about(bound), is_guarded=session.is_guarded)
+        context.assumptions.check = partial(_check_assumptions, context, session)
         if isinstance(statement, ExplainQuery) and statement.counts_changes:
             answer = await IntoChanges(planner, context, permissions).answer(bound)
         elif isinstance(statement, ExplainQuery):
@@ -277,23 +263,32 @@ class Statements:
                 answer = await into.answer(planner, bound, permissions)
         else:
             answer = planner.answer(bound)
-        if not bound.warnings and not bound.unmatched:
-            return answer
-        return replace(answer, warnings=[*bound.warnings, *answer.warnings], unmatched=bound.unmatched)
+        return replace(answer, warnings=[*warnings, *answer.warnings]) if warnings else answer
+
+    async def _bound(self, statement: Query | ExplainQuery, planner: QueryPlanner, session: Session) -> BoundQuery:
+        """Bind a query to the series that the user may read."""
+        permissions, rules = Permissions(self._node, session), session.rules
+        query = statement.query if isinstance(statement, ExplainQuery) else statement
+        hides = rules.hides_unreadable and not permissions.is_unlimited
+        # A refusal names a series, so series that the user may not see are left out in every dialect.
+        found = permissions.on_paths(READ_TIMESERIES) if hides else permissions.visible()
+        try:
+            return await planner.bound(
+                query,
+                found,
+                (lambda paths: None) if rules.hides_unreadable else partial(permissions.require, READ_TIMESERIES),
+                grants=None if permissions.is_unlimited else frozenset(permissions.places(READ_TIMESERIES)),
+                needs_all_series=isinstance(statement, ExplainQuery) or bool(query.into),
+            )
+        except PathUnmatched as refusal:
+            if session.is_guarded:
+                _extend(refusal, await UnmatchedPaths(self._node, session, planner.catalog).advice(refusal.pattern))
+            raise
 
     def change(self, session: Session, text: str = "") -> UpdateExecutor:
         """The executor for one statement that is not a query. `text` is its SQL, if it was sent as SQL."""
         context = self.new_context(session, is_change=True)
         return UpdateExecutor(self._node, self._writes, context, session, self._running, text)
-
-    async def change_for(self, statement: sql.Statement, text: str, session: Session) -> UpdateExecutor:
-        """Create the executor for a statement that a user wrote, like `change`, with the warning about its dialect if
-        any.
-        """
-        differences = await DialectComparison(self._node, session).of_statement(statement, text)
-        change = self.change(session, text)
-        change.warnings += dialect_warnings(differences)
-        return change
 
     async def batch(self, texts: Sequence[str], session: Session) -> BatchResult:
         """Run statements in order, and return the outcome of each.
@@ -319,7 +314,7 @@ class Statements:
                 if statement.is_query:
                     raise QueryInBatch("a query cannot stand in a batch")
                 await self._insert(inserts, result, session)
-                change = await self.change_for(statement, text, session)
+                change = self.change(session, text)
                 await change.carry_out(statement)
                 result.warnings.extend(f"statement {number}: {warning}" for warning in change.warnings)
             except RequestError as error:
@@ -339,7 +334,6 @@ class Statements:
         if not inserts:
             return
         statements = list(inserts.values())
-        result.warnings.extend(dialect_warnings(await DialectComparison(self._node, session).of_inserts(statements)))
         try:
             outcomes = await self.change(session).insert(statements)
         except RequestError as error:
@@ -359,11 +353,21 @@ def _plans_change(statement: sql.Statement) -> bool:
     return isinstance(statement, sql.ExplainEffects) or (isinstance(statement, Query) and bool(statement.into))
 
 
+def _extend(error: RequestError, advice: str) -> None:
+    error.message += advice
+    error.args = (error.message,)
+
+
 def _without_frames(error: RequestError) -> RequestError:
     """Drop the tracebacks of an error. Their frames would keep all tokens and rows until the batch ends."""
     error.__cause__ = None
     error.__context__ = None
     return error.with_traceback(None)
+
+
+def _check_assumptions(context: QueryContext, session: Session) -> None:
+    doubts = context.assumptions.doubts(session.rules, context.zone, context.precision)
+    warn_or_refuse(doubts, is_guarded=session.is_guarded)
 
 
 def _with_assumptions(answer: Answer, context: QueryContext, session: Session) -> Answer:

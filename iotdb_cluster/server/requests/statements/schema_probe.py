@@ -1,6 +1,7 @@
-"""Looks up paths in the schema in order to decide whether a statement needs a warning."""
+"""Looks up paths in the schema for the warnings and the suggestions of a statement."""
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator
+from itertools import islice
 
 import structlog
 
@@ -29,24 +30,18 @@ class SchemaProbe:
         self._catalog = CatalogReader(node, context)
 
     async def first(self, listing: Listing, accepts: Callable[[str], bool] | None = None) -> str | None:
-        """Return the first path of a listing that `accepts` allows, "" if there is none, or None if the
-        lookup fails.
-        """
+        """Return the first path of a listing that `accepts` allows, "" if there is none, or None after a failure."""
+        found = await self.paths(listing, accepts, 1)
+        return None if found is None else "".join(found)
 
-        def take(rows: Iterator[Listed]) -> str:
-            return next(filter(accepts, (row.path for row in rows)), "")
+    async def paths(self, listing: Listing, accepts: Callable[[str], bool] | None, count: int) -> list[str] | None:
+        """Return the first `count` paths of a listing that `accepts` allows, or None if the lookup fails."""
+
+        def take(rows: Iterator[Listed]) -> list[str]:
+            return list(islice(filter(accepts, (row.path for row in rows)), count))
 
         try:
             return await self._catalog.listings.listed(listing, take)
         except RequestError as error:
             log.debug("warning_not_checked", reason=error.message)
             return None
-
-    async def missing(self, paths: Sequence[str]) -> list[str] | None:
-        """Return the paths that are not existing series, or None if the lookup fails."""
-        try:
-            found = await self._catalog.find(paths, frozenset(paths))
-        except RequestError as error:
-            log.debug("warning_not_checked", reason=error.message)
-            return None
-        return [path for path in paths if not found[path]]

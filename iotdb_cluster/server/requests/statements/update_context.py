@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 import structlog
 
 from iotdb_cluster.clock import Deadline
+from iotdb_cluster.server.query.doubts import warn_or_refuse
 from iotdb_cluster.server.query.node_parts import NodeParts
 from iotdb_cluster.server.query.scan.catalog import CatalogReader
 from iotdb_cluster.server.requests.permissions import Permissions
@@ -41,6 +42,14 @@ class UpdateContext:
         if text:
             self.warnings.append(text)
             log.warning("statement_warning", warning=text, user=self.session.user)
+
+    def doubt(self, text: str) -> None:
+        """Add a warning that the statement is probably a mistake, or refuse it if the session is guarded.
+
+        Call this before the statement changes anything. An empty text does nothing.
+        """
+        for warning in warn_or_refuse([text] if text else [], is_guarded=self.session.is_guarded):
+            self.warn(warning)
 
     @asynccontextmanager
     async def warning_of_dependants(self, statement: SeriesChange) -> AsyncIterator[None]:

@@ -147,8 +147,11 @@ class UpdateExecutor:
                 raise
 
     async def delete_up_to(self, patterns: tuple[str, ...], last: int) -> None:
-        """Execute `deleteData` of the 2020 interface. Its patterns have their 2020 meaning in every dialect."""
+        """Execute `deleteData` of the 2020 interface. Its patterns have their meaning in the session's dialect."""
         statement = sql.DeleteData(patterns, last=last)
+        if not self._session.rules.matches_below:
+            await self.carry_out(statement)
+            return
         with self._audit(statement):
             self._permissions.check(statement)
             await DeleteStatements(self._update).delete_up_to(patterns, last)

@@ -349,7 +349,7 @@ class ClientService(ClientCalls[structs.TSStatus]):
         return self._success
 
     async def delete_data(self, request: structs.TSDeleteDataReq, session: Session) -> structs.TSStatus:
-        """Delete the points up to and including a time. Patterns without a match are ignored if others have one."""
+        """Delete the points up to and including a time, as DELETE FROM does in the session's dialect."""
         await self._statements.change(session).delete_up_to(stored(request.paths), request.timestamp)
         return self._done
 
@@ -386,7 +386,6 @@ class ClientService(ClientCalls[structs.TSStatus]):
             answer=first_reply(query_id, answer, pages),
             isAll=self._statements.queries.end_finished(session.id, query_id),
             types=[column.type_name for column in answer.columns] if has_logical_types else None,
-            unmatched=[list(paths) for paths in answer.unmatched] or None,
         )
 
     async def execute_update_statement(
@@ -432,7 +431,7 @@ class ClientService(ClientCalls[structs.TSStatus]):
         The response has a query id even if the execution fails (docs/internals/wire/client-2020.md). It has none for an
         admin command, or if the statement is refused before its execution begins.
         """
-        change = await self._statements.change_for(statement, text, session)
+        change = self._statements.change(session, text)
         query_id = None if statement.is_admin else change.id
         try:
             await change.carry_out(statement)

@@ -1,0 +1,32 @@
+"""Finds the names and paths of a SELECT that match no series. `statements/unmatched_paths.py` judges them."""
+
+from iotdb_cluster.server.query.plan.scope_binder import patterns_below
+from iotdb_cluster.server.query.selection import Catalog, Unmatched
+from iotdb_cluster.sql.expressions import Path, paths_in
+from iotdb_cluster.sql.tree import Query
+from iotdb_cluster.types.paths import node_of, series_path
+
+MOST_UNMATCHED = 10
+"""The most names and paths of one statement that are looked up in the schema."""
+
+
+def unmatched_in(query: Query, catalog: Catalog) -> tuple[Unmatched, ...]:
+    """Find the names in any clause that match below no path of FROM, and the paths of FROM that give no column.
+
+    A single pattern without a match does not count, because devices may well differ in their measurements.
+    At most `MOST_UNMATCHED` are returned, beginning with the names.
+    """
+    aliases = {node_of(item.alias) for item in query.items if item.alias is not None}
+    selected = paths_in(
+        *[item.expression for item in query.items if not (query.by_device and item.expression == Path("device"))]
+    )
+    # The keys of SELECT LAST are the columns of its result.
+    keys = [] if query.last else [path for path in paths_in(*query.sort_expressions) if path not in aliases]
+    names = dict.fromkeys([*selected, *paths_in(query.where, query.having, query.control), *keys])
+    patterns_of = {name: patterns_below(name, query.prefixes) for name in names}
+    missing = [name for name in names if not any(catalog[pattern] for pattern in patterns_of[name])]
+    found = [Unmatched.of_name(*patterns_of[name])._replace(is_alias=name in aliases) for name in missing]
+    if matching := [name for name in selected if name not in missing]:
+        of_prefixes = [tuple([series_path(prefix, name) for name in matching]) for prefix in query.prefixes]
+        found += [Unmatched(own, is_series_name=False) for own in of_prefixes if not any(map(catalog.get, own))]
+    return tuple(sorted(found, key=lambda each: not each.is_series_name)[:MOST_UNMATCHED])
