@@ -628,7 +628,7 @@ struct PipeAnswer {
   2: optional binary body
   /** with an error: the pipe cannot go on until a person has decided something */
   3: optional bool isFinal
-  /** from format 7 on, with a view: the part that senders of release 0.5.0 cannot read */
+  /** with a view: the notes and the losses of the pipe */
   4: optional binary notes
   /** from format 9 on, with a view: what the pending DELETEs have named, and the series that were dropped */
   5: optional binary deletes
@@ -706,7 +706,7 @@ service ClientExtension extends rpc.TSIService {
    * docs/internals/wire/payloads.md has the bytes.
    */
   PipeAnswer pipeView(1: i64 sessionId, 2: string database, 3: string name, 4: bool creates)
-  /** readsNotes is absent for a sender of release 0.5.0. */
+  /** readsNotes is always true. Only nodes of 0.12.0 look at it. */
   PipeAnswer pipeStep(1: i64 sessionId, 2: binary step, 3: bool readsNotes)
   PipeAnswer pipeSchema(1: i64 sessionId, 2: binary database, 3: binary knownDigest)
   PipeAnswer pipeTallies(1: i64 sessionId, 2: binary request)

@@ -8,6 +8,7 @@ from iotdb_cluster.apps.backup import sources
 from iotdb_cluster.apps.backup.sources import state_of
 from iotdb_cluster.apps.line_protocol.writer import LineWriter
 from iotdb_cluster.client.connections import logins
+from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.errors import RemoteError, RequestError, Unsupported
@@ -38,6 +39,17 @@ def test_a_node_that_would_ignore_the_version_of_the_tag_keys_gets_no_rows(node,
             for time in (1, 2):  # The second write knows the keys, and names their version.
                 writer.write(internal(session), "too_old", b"press,line=a bar=1.5 %d" % time)
         assert [(1,)] == list(session.query("SELECT count(bar) FROM root.too_old.press.a"))
+
+
+def test_a_session_notices_that_its_node_has_been_upgraded(node, monkeypatch):
+    writer, line = LineWriter(), b"press,line=a bar=1.5 1"
+    monkeypatch.setattr(logins, "_format_of", lambda answer: None)
+    with InternalSession([node.client_address]) as session:
+        writer.write(session, "upgraded", line)
+        with pytest.raises(RequestError, match=REMEDY):
+            writer.write(session, "upgraded", line)
+        monkeypatch.undo()
+        assert {} == writer.write(session, "upgraded", line).refused
 
 
 def test_no_backup_or_restore_runs_on_a_cluster_of_an_old_format(monkeypatch):

@@ -10,7 +10,7 @@ import numpy as np
 from iotdb_cluster.apps.pipe.pace import Pace
 from iotdb_cluster.client.connections.failover import Address
 from iotdb_cluster.client.connections.logins import Login
-from iotdb_cluster.client.connections.statuses import check
+from iotdb_cluster.client.connections.statuses import check, node_too_old
 from iotdb_cluster.client.internal_session import InternalSession, Route
 from iotdb_cluster.cluster.metagroup.derived.pipe import PipeView
 from iotdb_cluster.cluster.metagroup.derived.pipe_steps import PipeStep
@@ -18,6 +18,7 @@ from iotdb_cluster.errors import OutcomeUnknown, RequestError
 from iotdb_cluster.protocol.payloads import pipes as codec
 from iotdb_cluster.protocol.payloads.reader import PayloadReader, read_all
 from iotdb_cluster.storage.columns.blocks import ENDS, DeviceRows
+from iotdb_cluster.types.formats import MINIMUM_FORMAT
 from iotdb_cluster.types.patterns import BELOW
 from iotdb_cluster.types.pipes import (
     SCOPES_MAX,
@@ -97,7 +98,7 @@ class PipeClient(InternalSession):
         return self._seen(self._ask("pipeView", self.database.path, name, creates))
 
     def step(self, step: PipeStep) -> PipeView:
-        reads_notes = True
+        reads_notes = True  # A node of 0.12.0 asks for this. Delete when the minimum format is 13.
         return self._seen(self._ask("pipeStep", step.encode(), reads_notes))
 
     # -- reading -------------------------------------------------------------------------------------------------------
@@ -206,9 +207,11 @@ class PipeClient(InternalSession):
         return codec.encode_sender(Sender(self.database, fencing_token))
 
     def _seen(self, response: _Response) -> PipeView:
+        if not response.notes:
+            with self._labelled():
+                raise node_too_old("the cluster stores no notes for pipes")
         view = read_all(PipeView.read, "view of a pipe", response.body)
-        if response.notes:
-            view = read_all(view.with_notes, "the notes of a pipe", response.notes)
+        view = read_all(view.with_notes, "the notes of a pipe", response.notes)
         if response.deletes:
             view = read_all(view.with_deletes, "the deletes of a pipe", response.deletes)
         self.database = view.database
@@ -228,6 +231,8 @@ class PipeClient(InternalSession):
 
     def _ask_once(self, failover: Route, method: str, arguments: Sequence[str | bytes | bool]) -> _Response:
         def attempt(login: Login, timeout_ms: int) -> _Response:
+            if (login.node_format or 0) < MINIMUM_FORMAT:
+                raise node_too_old(f"the node at {login.client.name} runs an earlier release")
             if login is not self._last_logins.get(failover):
                 self._last_logins[failover] = login
                 self.login_count += 1

@@ -107,7 +107,7 @@ class Copier:
         Some points stay, and are reported as losses, such as protected ones and those whose deletion is in doubt. A
         DELETE statement itself is never repeated. A time range in `spans` may be merged from several statements, and so
         cover more than they did. `deletes` says what the statements named. It is None if the edge cannot tell, because
-        it lacks format 9.
+        they are from before format 9.
         """
         if self._conflicts.protects_all:
             link = link._replace(protected_ranges=(ALL_TIMES,))

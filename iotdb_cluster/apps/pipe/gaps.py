@@ -25,7 +25,7 @@ class Gaps:
     """Detects events that may have left gaps in the centre's data, and schedules comparisons of those time ranges.
 
     Each method stores the request for a comparison at the edge (source) before the evidence of the gap disappears. So
-    nothing is missed if the sender dies at any moment, unless the edge has cluster format 6, which stores no notes.
+    nothing is missed if the sender dies at any moment.
     """
 
     def __init__(self, edge: PipeClient, centre: PipeClient, lease: PipeLease, keep_alive: Callable[[], None]) -> None:

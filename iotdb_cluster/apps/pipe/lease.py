@@ -3,7 +3,7 @@
 Each *step* is one entry in the edge's meta log, which also renews the lease.
 """
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Iterable, Sequence
 
 from iotdb_cluster.apps.pipe.agenda import Finished
 from iotdb_cluster.apps.pipe.client import PipeClient
@@ -26,19 +26,13 @@ class PipeLease:
     """A sender's exclusive right to run a pipe, together with the state that the sender stores at the edge.
 
     Other objects change `finished` and `notes`, and the next `advance` stores both in one log entry. `finished` is the
-    progress, and `notes` is what the sender has learned about the centre (target), such as its TTL cutoffs. An edge
-    (source) with cluster format 6 stores no notes, and no losses with a cause that is newer than that format. The notes
-    then stay only in this process, and the next `open` resets their `protection`. `on_unlisted` is called with each
-    loss that cannot be stored.
+    progress, and `notes` is what the sender has learned about the centre (target), such as its TTL cutoffs.
     """
 
-    def __init__(
-        self, edge: PipeClient, options: PipeOptions, lease_id: bytes, on_unlisted: Callable[[Loss], None]
-    ) -> None:
+    def __init__(self, edge: PipeClient, options: PipeOptions, lease_id: bytes) -> None:
         self._edge = edge
         self._options = options
         self._lease_id = lease_id
-        self._on_unlisted = on_unlisted
         self._now_s = edge.pace.timer.now_s
         self._view: PipeView | None = None
         self._stepped_at_s = self._now_s()
@@ -47,7 +41,6 @@ class PipeLease:
         self.notes = PipeNotes()
         self.fresh: list[MarkedSpan] = []
         """The changed time ranges that were most recently taken from the edge's backlog, and are not sent yet."""
-        self.unlisted_losses: list[Loss] = []
 
     @property
     def was_opened(self) -> bool:
@@ -93,6 +86,8 @@ class PipeLease:
     ) -> None:
         finished = self.finished
         pipe = self.pipe
+        # A new sentence about the left-out series ends their stored list.
+        stored = pipe.notes if left_out is None else pipe.notes._replace(left_out=None)
         step = PipeAdvanced(
             self._next_step_id(),
             sent=tuple(finished.sent),
@@ -103,11 +98,9 @@ class PipeLease:
             sweep=sweep or pipe.sweep,
             takes=takes,
             releases=releases,
+            notes=self.notes.changes_since(stored),
+            withdrawn=tuple(finished.withdrawn),
         )
-        if self.view.stores_notes:
-            # A new sentence about the left-out series ends their stored list.
-            stored = pipe.notes if left_out is None else pipe.notes._replace(left_out=None)
-            step = step._replace(notes=self.notes.changes_since(stored), withdrawn=tuple(finished.withdrawn))
         self._step(step)
         known = subtracted(pipe.changes.taken, finished.sent)
         self.fresh = subtracted(self.pipe.changes.taken, known) if takes else subtracted(self.fresh, finished.sent)
@@ -131,8 +124,7 @@ class PipeLease:
         """Add time ranges to those that the pipe must compare again. They delay expiry at the edge meanwhile.
 
         There is no request for this. So the ranges are first recorded as finished, and then everything since the last
-        checkpoint is declared unconfirmed, which makes it pending again. An edge (source) of any release supports these
-        two steps.
+        checkpoint is declared unconfirmed, which makes it pending again.
         """
         if spans and self.finished.checked:
             self.advance()
@@ -142,17 +134,12 @@ class PipeLease:
             self.link(Resync.SINCE_CHECKPOINT, self.pipe.link.target_id, self.pipe.link.checkpoint)
 
     def list_losses(self, losses: Iterable[Loss]) -> None:
-        for loss in joined_losses(sorted(losses)):
-            if self.view.stores_notes or loss.cause.is_of_format_6:
-                self.finished.losses.append(loss)
-            else:
-                self.unlisted_losses = joined_losses(sorted([*self.unlisted_losses, loss]))
-                self._on_unlisted(loss)
+        self.finished.losses += joined_losses(sorted(losses))
 
     def withdraw_losses(self, cause: LossCause, times: MarkedSpan) -> None:
         """Withdraw the pipe's records of unreplicated data (losses) with this cause that lie wholly within `times`.
 
-        The next `advance` removes them, unless the edge (source) has cluster format 6.
+        The next `advance` removes them.
         """
         for loss in self.pipe.losses:
             if loss.cause is cause and times.first <= loss.first and loss.last <= times.last:

@@ -83,7 +83,7 @@ class PipeSender:
         self._random_bytes = random_bytes
         self._timer = centre.pace.timer
         self._is_repair_due = repairs or saved is not None
-        self._lease = PipeLease(edge, options, random_bytes(8), self._note_drop)
+        self._lease = PipeLease(edge, options, random_bytes(8))
         self._conflicts = Conflicts(self._lease, saved, protects_all=once and may_adopt, renews=self._is_repair_due)
         self._gaps = Gaps(edge, centre, self._lease, self._keep_alive)
         self._schemas = SchemaCopy(edge, centre, self._conflicts, self._gaps)
@@ -116,12 +116,8 @@ class PipeSender:
 
     @property
     def losses(self) -> list[Loss]:
-        """The records of time ranges that the pipe could not replicate.
-
-        They are those that the edge (source) stores, and those of this run that an edge with cluster format 6 cannot
-        store.
-        """
-        return [*self.pipe.losses, *self._lease.unlisted_losses]
+        """The records of time ranges that the pipe could not replicate, as the edge (source) stores them."""
+        return list(self.pipe.losses)
 
     def run(self) -> None:
         """Replicate until stopped, or with `once` until the pending work is done, and start anew after errors.

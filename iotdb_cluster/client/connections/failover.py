@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Sequence
 from math import inf
 from typing import Generic, Protocol, TypeVar
 
-from iotdb_cluster.client.connections.statuses import had_no_effect, is_over_time_limit, node_too_old, typed
+from iotdb_cluster.client.connections.statuses import NodeTooOld, had_no_effect, is_over_time_limit, node_too_old, typed
 from iotdb_cluster.errors import OutcomeUnknown, Overloaded, RemoteError, RequestError, StatusCode, Unreachable
 from iotdb_cluster.protocol.wire.codec import ApplicationError
 from iotdb_cluster.types.identity import address_text
@@ -239,13 +239,14 @@ class Failover(Generic[C]):
     def _choose_next(self, error: RequestError) -> None:
         """Choose the node for the next attempt.
 
-        It is the same node after a lost login, and the next one if this node cannot serve.
+        It is the same node after a lost login, and the next one if this node cannot serve. A node that is too old
+        is left, too, because only a new login shows that it has been upgraded.
         """
         if isinstance(error, Overloaded) and len(self._addresses) == 1:
             return  # A new login would add to the load, and end the open queries of the session.
         if error.code == StatusCode.NOT_LOGIN_ERROR:
             self.close()
-        elif isinstance(error, OutcomeUnknown | Unreachable) or had_no_effect(error):
+        elif isinstance(error, OutcomeUnknown | Unreachable | NodeTooOld) or had_no_effect(error):
             self.close()
             self._at += 1
 

@@ -27,6 +27,17 @@ _KINDS: dict[int, type[RequestError]] = {
 }
 
 
+class NodeTooOld(Unsupported):
+    """A node lacks something that all supported releases have."""
+
+
+def node_too_old(evidence: str) -> NodeTooOld:
+    """Return the error for a node of an unsupported release. `evidence` says how its age has shown."""
+    return NodeTooOld(
+        f"{evidence}. This client needs nodes of release {FIRST_RELEASES[MINIMUM_FORMAT]} or later: upgrade the cluster"
+    )
+
+
 def is_over_time_limit(error: RequestError) -> bool:
     """Tell whether a node has ended a query because of the query's time limit.
 
@@ -102,13 +113,6 @@ def typed(error: RemoteError) -> RequestError:
     """
     kind = _class_of(error.code, error.message)
     return error if kind is None else kind(error.message)
-
-
-def node_too_old(evidence: str) -> Unsupported:
-    """Return the error for a node that lacks something which all supported releases have. `evidence` says what."""
-    return Unsupported(
-        f"{evidence}. This client needs nodes of release {FIRST_RELEASES[MINIMUM_FORMAT]} or later: upgrade the cluster"
-    )
 
 
 def had_no_effect(error: RequestError) -> bool:

@@ -37,7 +37,7 @@ class PipeService:
         self._writes = clients.writes
 
     async def view(self, session_id: int, path: str, name: str, creates: bool, session: Session) -> structs.PipeAnswer:
-        call = PipeCall(self._node, session)
+        call = self._call(session)
         state = await call.fresh_state()
         check_database(path)
         call.permissions.require(READ_TIMESERIES, [path])
@@ -55,10 +55,10 @@ class PipeService:
     async def step(
         self, session_id: int, body: bytes, reads_notes: bool | None, session: Session
     ) -> structs.PipeAnswer:
-        call = PipeCall(self._node, session)
+        call = self._call(session)
         match step := read_all(read_pipe_step, "step of a pipe", body):
             case PipeOpened():
-                view = await edge.open_pipe(call, step, reads_notes=bool(reads_notes))
+                view = await edge.open_pipe(call, step)
             case PipeAdvanced() | PipeLinked():
                 view = await edge.advance_pipe(call, step)
             case PipeAccepted():
@@ -68,27 +68,36 @@ class PipeService:
         return _view_answer(view)
 
     async def schema(self, session_id: int, database: bytes, known: bytes, session: Session) -> structs.PipeAnswer:
-        call = PipeCall(self._node, session)
+        call = self._call(session)
         schema = await contents.schema_of(call, read_all(codec.read_database, "database", database))
         return _answer(b"" if codec.schema_digest(schema) == known else codec.encode_schema(schema))
 
     async def digests(self, session_id: int, request: bytes, session: Session) -> structs.PipeAnswer:
         asked = read_all(codec.read_digest_request, "request for digests", request)
-        return _answer(codec.encode_digests(await contents.digests(PipeCall(self._node, session), asked)))
+        return _answer(codec.encode_digests(await contents.digests(self._call(session), asked)))
 
     async def series(self, session_id: int, sender: bytes, schema: bytes, session: Session) -> structs.PipeAnswer:
         wanted = read_all(codec.read_schema, "schema", schema)
-        await centre.write_schema(PipeCall(self._node, session), self._writes, _sender(sender), wanted)
+        await centre.write_schema(self._call(session), self._writes, _sender(sender), wanted)
         return _answer(b"")
 
     async def rows(self, session_id: int, sender: bytes, rows: bytes, session: Session) -> structs.PipeAnswer:
-        call = PipeCall(self._node, session)
+        call = self._call(session)
         return _answer(i64(await centre.write_rows(call, self._writes, _sender(sender), unpack_rows(rows))))
 
     async def removals(self, session_id: int, sender: bytes, removals: bytes, session: Session) -> structs.PipeAnswer:
         wanted = read_all(codec.read_removals, "removals", removals)
-        await centre.remove_points(PipeCall(self._node, session), _sender(sender), wanted)
+        await centre.remove_points(self._call(session), _sender(sender), wanted)
         return _answer(b"")
+
+    def _call(self, session: Session) -> PipeCall:
+        """Begin a call. A sender that is too old is refused before anything changes, so its pipe loses nothing."""
+        if session.is_before_0_8:
+            raise PipeRefused(
+                "this sender runs a release before 0.8.0, which could delete or overwrite points that only the centre "
+                "has. Upgrade iotdb-cluster on the sender's machine, and start it again: it continues where it stopped"
+            )
+        return PipeCall(self._node, session)
 
 
 def pipe_refusal(error: RequestError) -> structs.PipeAnswer:

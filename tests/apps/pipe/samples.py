@@ -134,6 +134,6 @@ _NOTED = OUTGOING._replace(notes=NOTES, losses=(_LOSS, _NEWER_LOSS))
 NOTED_PIPES = Pipes(
     (_NOTED,), (INCOMING,), (Loss("kiel", LossCause.SOURCE_DROPPED, "root.gone", 47, 48),), frozenset({"root.standby"})
 )
-NOTED_VIEW = VIEW._replace(outgoing=_NOTED, stores_notes=True, is_former_target=True)
+NOTED_VIEW = VIEW._replace(outgoing=_NOTED, is_former_target=True)
 NOTED_STEP = STEPS[1]._replace(losses=(_NEWER_LOSS,), notes=NOTES, withdrawn=(_LOSS,))
 DAMAGE_STEP = steps.SourceDamaged(OPTIONS.database, FileLoss(b"digest", (MarkedSpan(49, 50),)))

@@ -14,11 +14,10 @@ from iotdb_cluster.apps.pipe.pace import Pace, Timer
 from iotdb_cluster.apps.pipe.sender import PipeSender
 from iotdb_cluster.apps.standard_sql.engine import Engine, parse
 from iotdb_cluster.cli.main import app
-from iotdb_cluster.client.admin.health.checks import find_problems
-from iotdb_cluster.client.admin.health.survey import HealthSurvey
 from iotdb_cluster.client.internal_session import InternalSession
-from iotdb_cluster.cluster.metagroup.derived.pipe import PipeOptions
+from iotdb_cluster.cluster.metagroup.derived.pipe import PipeOptions, PipeView
 from iotdb_cluster.demo.link import Link
+from iotdb_cluster.types.formats import MINIMUM_FORMAT
 from tests.apps.backup.conftest import command
 from tests.apps.gateway.rig import gateway, metrics
 from tests.apps.pipe.rig import EIGHT, SOURCE, TARGET, Command, pipe_line, sending, site
@@ -140,16 +139,26 @@ class TestOnNodes:
                 assert ("pipe_failing", True) == (problem["kind"], "pipe ulm leaves out series" in str(problem))
                 assert 1 == metrics(http)["iotdb_problems", "warning"]
 
-    def test_the_edge_warns_of_an_old_sender_with_deletes_until_a_new_one_runs(self, edge, centre, run, monkeypatch):
-        def warns_after(flags):
-            run(edge, centre, f"--once {flags}", 0)
-            return "pipe_sender_outdated" in [problem.kind for problem in find_problems(HealthSurvey([edge.report()]))]
-
+    def test_a_sender_that_is_too_old_is_refused_and_loses_nothing(self, edge, centre, run, monkeypatch):
+        run(edge, centre, "--once --deletes", 0)
+        before = centre.content()
+        edge.delete("press.bar", EIGHT, EIGHT)
+        edge.put("press.bar", [7])
         with monkeypatch.context() as old:
             old.setattr("iotdb_cluster.server.requests.clients.PROGRESS_NOTES", "no client sends this")
-            assert not warns_after("")
-            assert warns_after("--deletes")
-        assert not warns_after("--deletes")
+            assert "Upgrade iotdb-cluster on the sender's machine" in run(edge, centre, "--once --deletes", 2)
+        assert before == centre.content() != edge.content()
+        run(edge, centre, "--once --deletes", 0)
+        assert (edge.content(), []) == (centre.content(), edge.rows("SHOW PIPE LOSSES"))
+
+    def test_a_node_of_an_earlier_release_is_refused(self, edge, centre, run, monkeypatch):
+        monkeypatch.setattr("iotdb_cluster.server.services.v2020.client.NEWEST_FORMAT", MINIMUM_FORMAT - 1)
+        assert "runs an earlier release. This client needs nodes of release 0.12.0" in run(edge, centre, "--once", 1)
+
+    def test_a_cluster_that_stores_no_notes_is_named_as_too_old(self, edge, centre, run, monkeypatch):
+        monkeypatch.setattr(PipeView, "encode_notes", lambda view: None)
+        said = run(edge, centre, "--once", 1)
+        assert "at the edge: the cluster stores no notes for pipes. This client needs nodes of release 0.12.0" in said
 
     def test_a_sender_on_a_dead_link_says_so_and_stops_at_a_signal(self, edge, centre, tmp_path):
         with Link(centre.addresses[0]) as link:

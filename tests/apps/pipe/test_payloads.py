@@ -139,9 +139,8 @@ def test_a_lost_file_takes_effect_once_even_across_a_snapshot():
     assert pipes == decode_state(encode_state(replace(Story(1).state, pipes=pipes))).pipes.after(step)
 
 
-def test_the_body_of_a_view_has_nothing_that_a_sender_of_format_6_cannot_read():
+def test_the_notes_complete_a_view():
     view = read_all(PipeView.read, "view", samples.NOTED_VIEW.encode())
-    assert [True, True] == [loss.cause.is_of_format_6 for loss in view.outgoing.losses]
     assert samples.NOTED_VIEW == read_all(view.with_notes, "notes", samples.NOTED_VIEW.encode_notes())
 
 

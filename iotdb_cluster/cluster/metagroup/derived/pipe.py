@@ -12,7 +12,7 @@ another type there.
 from collections.abc import Collection, Sequence
 from typing import NamedTuple
 
-from iotdb_cluster.cluster.metagroup.derived.losses import Loss, LossCause, read_losses
+from iotdb_cluster.cluster.metagroup.derived.losses import Loss, read_losses
 from iotdb_cluster.cluster.metagroup.derived.pipe_deletes import PipeDeletes, still_needed
 from iotdb_cluster.cluster.metagroup.derived.pipe_notes import LEFT_OUT_MAX, PipeNotes, Protection
 from iotdb_cluster.errors import MalformedInput
@@ -337,14 +337,12 @@ class PipeView(NamedTuple):
     """The pipe with the requested name, if it reads this database."""
     incoming: IncomingPipe | None
     """The pipe that writes to this database, whatever its name is."""
-    stores_notes: bool = False
-    """True if the cluster that responds has `Feature.PIPE_NOTES`."""
     is_former_target: bool = False
-    """True if the pipe that wrote to this database was dropped. Recording that needs `Feature.PIPE_NOTES`."""
+    """True if the pipe that wrote to this database was dropped."""
 
     def encode(self) -> bytes:
-        """Encode the part of the view that senders of every release can read."""
-        outgoing = each([_in_format_6(self.outgoing)] if self.outgoing else [], Pipe.encode)
+        """Encode the view without the parts that `encode_notes` and `encode_deletes` add."""
+        outgoing = each([self.outgoing] if self.outgoing else [], Pipe.encode)
         incoming = each([self.incoming] if self.incoming else [], IncomingPipe.encode)
         return encode_database(self.database) + i64(self.now_ms) + outgoing + incoming
 
@@ -356,46 +354,23 @@ class PipeView(NamedTuple):
         incoming = reader.each(lambda: IncomingPipe.read(reader), 1)
         return cls(database, now_ms, next(iter(outgoing), None), next(iter(incoming), None))
 
-    def encode_notes(self) -> bytes | None:
-        """Encode the fields that format 7 adds: the pipe's `notes`, its newer loss causes, and `is_former_target`.
-
-        Return None if the cluster lacks `Feature.PIPE_NOTES`. A sender of release 0.5.0 ignores these fields.
-        """
-        if not self.stores_notes:
-            return None
+    def encode_notes(self) -> bytes:
+        """Encode the pipe's `notes`, its losses once more, and `is_former_target`."""
         pipe = self.outgoing
-        of_pipe = b"" if pipe is None else pipe.notes.encode() + each(_losses_in_format_7(pipe), Loss.encode)
+        of_pipe = b"" if pipe is None else pipe.notes.encode() + each(pipe.losses, Loss.encode)
         return of_pipe + bytes((self.is_former_target,))
 
     def with_notes(self, reader: PayloadReader) -> "PipeView":
         pipe = self.outgoing
         if pipe is not None:
             pipe = pipe._replace(notes=PipeNotes.read(reader), losses=read_losses(reader))
-        return self._replace(outgoing=pipe, stores_notes=True, is_former_target=reader.boolean())
+        return self._replace(outgoing=pipe, is_former_target=reader.boolean())
 
     def encode_deletes(self) -> bytes | None:
-        """Encode the pending deletes, which format 9 adds, or return None. Senders of earlier releases ignore them."""
+        """Encode the pending deletes, or return None if the pipe has no record of them."""
         record = None if self.outgoing is None else self.outgoing.deletes_record()
         return None if record is None else encode_record(record)
 
     def with_deletes(self, reader: PayloadReader) -> "PipeView":
         record = read_record(PipeDeletes, reader)
         return self._replace(outgoing=self.outgoing and self.outgoing.with_deletes_record(record))
-
-
-def _losses_in_format_7(pipe: Pipe) -> list[Loss]:
-    """Return a pipe's losses, with the causes of format 9 replaced by an older one.
-
-    Senders of 0.6.0 and 0.7.0 fail on a cause that they do not know.
-    """
-    known = LossCause.DELETE_NOT_CARRIED
-    return [loss._replace(cause=known) if loss.cause.is_of_exact_deletes else loss for loss in pipe.losses]
-
-
-def _in_format_6(pipe: Pipe) -> Pipe:
-    """Return the pipe with all loss causes that are newer than format 6 replaced by an older one.
-
-    A sender of release 0.5.0 only counts the losses, but it fails on a cause that it does not know.
-    """
-    losses = [loss if loss.cause.is_of_format_6 else loss._replace(cause=LossCause.LEFT_OUT) for loss in pipe.losses]
-    return pipe._replace(losses=tuple(losses))

@@ -72,7 +72,6 @@ class PipeCall:
             now_ms=self.now_ms,
             outgoing=outgoing,
             incoming=state.pipes.writer_of(path),
-            stores_notes=True,
             is_former_target=path in state.pipes.former_targets,
         )
 

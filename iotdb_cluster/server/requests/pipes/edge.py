@@ -5,7 +5,7 @@ The sender opens the pipe, fetches the time ranges that have changed, and report
 
 from functools import partial
 
-from iotdb_cluster.cluster.metagroup.derived.pipe import Pipe, PipeOptions, PipeView
+from iotdb_cluster.cluster.metagroup.derived.pipe import PipeOptions, PipeView
 from iotdb_cluster.cluster.metagroup.derived.pipe_steps import PipeAdvanced, PipeLinked, PipeOpened
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.errors import PathNotFound, ValueRefused
@@ -16,14 +16,14 @@ from iotdb_cluster.server.requests.permissions import READ_TIMESERIES
 from iotdb_cluster.server.requests.pipes.call import USE_PIPE, PipeCall, check_inside, check_namesake, database_in
 from iotdb_cluster.types.helpers.sizes import CALL_BYTES
 from iotdb_cluster.types.paths import ROOT
-from iotdb_cluster.types.pipes import PipeRefused, check_pipe_name
+from iotdb_cluster.types.pipes import check_pipe_name
 from iotdb_cluster.types.status.jobs import safe_text
 
 _SPANS_MAX = 4_096
 _ID_MAX_BYTES = 16
 
 
-async def open_pipe(call: PipeCall, step: PipeOpened, *, reads_notes: bool) -> PipeView:
+async def open_pipe(call: PipeCall, step: PipeOpened) -> PipeView:
     node = call.node
     options = _checked(step.options)
     check_id(step.lease_id)
@@ -42,10 +42,7 @@ async def open_pipe(call: PipeCall, step: PipeOpened, *, reads_notes: bool) -> P
         is_after_error = not step.may_create
         if ends_deletes or is_after_error:
             await node.group_client.retry_while_moving(partial(_collect, call, options.database), call.deadline)
-        if not reads_notes:
-            _check_nothing_protected((await call.fresh_state()).pipes.named(options.name))
         state = await call.enter(state, step)
-    _note_sender(call, state, options.name)
     await GuardedExpiries(node.context, node.cluster, node.group_client).guard(options.database, call.deadline)
     return call.view(state, options.database, options.name)
 
@@ -64,19 +61,7 @@ async def advance_pipe(call: PipeCall, step: PipeAdvanced | PipeLinked) -> PipeV
         if step.takes:
             await call.node.group_client.retry_while_moving(partial(_collect, call, database), call.deadline)
     state = await call.enter(state, step)
-    _note_sender(call, state, step.id.name)
     return call.view(state, database, step.id.name)
-
-
-def _note_sender(call: PipeCall, state: MetaState, name: str) -> None:
-    """Remember that a pipe's sender is older than release 0.8.0, if it is.
-
-    Such a sender does not read which series and time ranges each DELETE has named, so `status` warns of it.
-    """
-    if call.session.is_before_0_8 and (pipe := state.pipes.find(name)) is not None:
-        context = call.node.context
-        known = {other: at_ms for other, at_ms in context.old_sender_steps.items() if state.pipes.find(other)}
-        context.old_sender_steps = known | {name: pipe.stepped_at_ms}
 
 
 def check_id(identifier: bytes) -> None:
@@ -96,19 +81,6 @@ async def _permitted_state(call: PipeCall, path: str, *, is_first: bool) -> Meta
         # This error does not count as temporary, so it ends a sender with --once.
         raise PathNotFound(f"there is no database {path}; SHOW DATABASES lists those that exist")
     return await call.state_with(database_in(state, path))
-
-
-def _check_nothing_protected(pipe: Pipe) -> None:
-    """Raise `PipeRefused` if the receiving cluster has values, tags or aliases that the pipe must not overwrite.
-
-    The check is for a sender of release 0.5.0, which cannot read the pipe's record of them, and would overwrite them.
-    """
-    protection = pipe.notes.protection
-    if protection is not None and (protection.uncompared or protection.values or protection.labels):
-        raise PipeRefused(
-            f"the pipe {pipe.name} protects values or labels at its centre, which a sender of release 0.5.0 would "
-            "overwrite without a copy: upgrade the sender"
-        )
 
 
 def _checked(options: PipeOptions) -> PipeOptions:

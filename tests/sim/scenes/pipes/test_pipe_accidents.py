@@ -1,12 +1,10 @@
 """A pipe after an accident: it overwrites nothing unasked, mends or lists each gap, and proves what it compared."""
 
 from contextlib import nullcontext
-from unittest.mock import patch
 
 import pytest
 
 from iotdb_cluster.apps.pipe import gaps, sweep
-from iotdb_cluster.apps.pipe.client import PipeClient
 from iotdb_cluster.cluster.metagroup.derived import pipe as stored_pipe
 from iotdb_cluster.cluster.metagroup.derived.losses import LossCause
 from iotdb_cluster.cluster.metagroup.derived.pipe_notes import LeftOutSeries
@@ -88,23 +86,6 @@ def test_deleted_and_future_points_and_other_devices_are_no_sign_of_a_failover(s
     sites.edge.delete(BAR, now - HOUR_MS, now + 1_000 * HOUR_MS)
     sites.centre.restore(sites.centre.content() | {("kiln.heat", now + HOUR_MS): 1.5})
     assert [] == sites.once().losses
-
-
-def test_a_sender_that_reads_no_notes_is_refused_until_the_conflicts_are_decided(sites, tmp_path):
-    def send_as_release_0_5():
-        with patch.object(
-            PipeClient, "step", lambda self, step: self._seen(self._ask("pipeStep", step.encode(), None))
-        ):
-            sites.once()
-
-    send_as_release_0_5()
-    for correct in (lambda: sites.centre.put(BAR, [20], 20.5), lambda: sites.centre.tag(BAR, "bar")):
-        correct()
-        sites.once(may_adopt=True)
-        with pytest.raises(PipeRefused, match="upgrade the sender"):
-            send_as_release_0_5()
-        sites.once(overwrite=tmp_path)
-        send_as_release_0_5()
 
 
 def test_pending_changes_do_not_undo_a_correction_at_the_standby(sites):
