@@ -144,11 +144,11 @@ def _metrics(text: str) -> Iterator[str]:
 
 def _python_names() -> Iterator[str]:
     exported = ", ".join(f"`{name}`" for name in iotdb_cluster.__all__)
-    yield "These names are public, and later releases keep them working:\n"
+    yield "These names are public, and the next release keeps them unless its changelog says otherwise:\n"
     yield f"- In `iotdb_cluster`: {exported}."
-    yield "- The methods and attributes of these classes, unless their names begin with an underscore."
+    yield "- The methods and attributes of these classes that PEP 249 or this manual shows."
     yield "  The same holds for what they return, such as the result of a query and its pages."
-    yield "- All classes in `iotdb_cluster.errors`. Catch `RequestError` for any request that failed."
+    yield "- The classes in `iotdb_cluster.errors` that this manual shows. Catch `RequestError` for any failed request."
     yield "- `DataType` in `iotdb_cluster.types.schema`."
     yield "- `thrift_directory` in `iotdb_cluster.protocol.wire.idl`.\n"
     yield "All other modules and names are internal, and may change in any release."

@@ -24,7 +24,6 @@ QUOTED_BY_RELEASES = {
     "guide/change-nodes.md": ["Replace a dead machine"],
     "import.md": ["Parquet"],
     "nodes.md": ["If a change runs out of room"],
-    "older-releases.md": ["Dropping a database"],
     "operate.md": ["A full disk", "If a change runs out of room", "Too many series"],
     "pipes.md": ["A series is left out", "No loss is silent", "Other tag keys"],
     "platforms.md": ["Processors"],
@@ -38,6 +37,7 @@ QUOTED_BY_RELEASES = {
     "security.md": ["Switching a running cluster"],
     "sql.md": ["Long queries", "Time-weighted aggregates"],
     "thrift.md": ["The secret and TLS"],
+    "upgrade.md": ["Dropping a database", "Upgrade from an older format", "Upgrade node by node"],
 }
 """The headings that released messages quote. A user of an earlier release may read today's manual."""
 

@@ -82,5 +82,5 @@ def check_install(store: GroupStore, state: MetaState, content: MoveContent) -> 
 def _move_waits(leftover: Leftover) -> Busy:
     return Busy(
         f"the move would lose the rows of {', '.join(leftover.living)} that are stored in the dropped database "
-        f"{leftover.path}: see 'Dropping a database' in docs/older-releases.md"
+        f"{leftover.path}: see 'Dropping a database' in docs/upgrade.md"
     )

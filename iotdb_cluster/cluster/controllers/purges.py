@@ -126,7 +126,7 @@ class PurgeController:
                 group=group,
                 dropped=leftover.path,
                 living=list(leftover.living),
-                way_out='backups lack the rows in it: see "Dropping a database" in docs/older-releases.md',
+                way_out='backups lack the rows in it: see "Dropping a database" in docs/upgrade.md',
             )
 
     def _led_groups(self) -> list[DataGroupMember]:
