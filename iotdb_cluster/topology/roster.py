@@ -58,6 +58,11 @@ class Roster:
         """All nodes, including joining ones, sorted by identifier."""
         return tuple(sorted((*self.table.nodes, *self.joining), key=lambda node: node.identifier))
 
+    @property
+    def identifiers(self) -> frozenset[NodeId]:
+        """The identifiers of all nodes, including those that join or leave."""
+        return frozenset(node.identifier for node in self.nodes)
+
     def node(self, identifier: NodeId) -> Node | None:
         return self._by_identifier.get(identifier)
 

@@ -15,7 +15,7 @@ from typing import NamedTuple
 
 from iotdb_cluster.cluster.controllers.members.membership import next_group_membership, next_meta_membership
 from iotdb_cluster.cluster.metagroup.membership.majorities import MajorityMissing, checked_change, checked_takeover
-from iotdb_cluster.cluster.metagroup.membership.takeovers import Successions, Takeover
+from iotdb_cluster.cluster.metagroup.membership.takeovers import Takeover
 from iotdb_cluster.errors import ChangeRunning, MetadataRefused
 from iotdb_cluster.protocol.payloads.reader import read_all
 from iotdb_cluster.protocol.payloads.roster import read_removal, remove_node_payload, replicas_payload
@@ -24,6 +24,7 @@ from iotdb_cluster.topology.roster import Roster
 from iotdb_cluster.topology.table import PartitionTable
 from iotdb_cluster.types.identity import Node
 from iotdb_cluster.types.membership import Membership
+from iotdb_cluster.types.replacements import Replacements
 
 RULES = {
     "fewer_replicas_overtake": "a lower number of replicas does not wait for a removal",
@@ -135,10 +136,10 @@ class Model:
         elif roster.node(self.successor) is None:
             yield "the successor is added", state.with_roster(roster.after_adding(_node(self.successor)))
         elif self.takes_over:
-            successions = self.successions
+            replacements = self.replacements
             with suppress(*REFUSALS):
-                takeover = checked_takeover(Takeover(self.successor), successions, roster, MoveBook(), state.live)
-                yield "the successor takes over", state.with_roster(successions.roster_after(takeover, roster, INDEX))
+                takeover = checked_takeover(Takeover(self.successor), replacements, roster, MoveBook(), state.live)
+                yield "the successor takes over", state.with_roster(takeover.roster_after(roster, replacements, INDEX))
         elif self.successor in roster.staying:
             with suppress(*REFUSALS):
                 checked_change(remove_node_payload(_node(self.full)), roster, MoveBook(), state.live)
@@ -157,12 +158,12 @@ class Model:
                 yield f"the slots of {source} move", state.with_roster(moved)
 
     @property
-    def successions(self):
-        return Successions().after_arrival(self.successor, frozenset({self.full}))
+    def replacements(self):
+        return Replacements().after_arrival(self.successor, frozenset({self.full}), takes_over=True)
 
     def due_membership(self, state, sources):
         relieving = frozenset() if self.without == "successor_overtakes" else frozenset({self.successor})
-        roster, successions = state.roster, self.successions if self.takes_over else Successions()
+        roster, replacements = state.roster, self.replacements if self.takes_over else Replacements()
         return next_meta_membership(
             roster,
             roster.membership,
@@ -170,7 +171,7 @@ class Model:
             sources,
             state.dead,
             relieving,
-            successions=successions,
+            replacements=replacements,
         )
 
     def group_leaders(self, state):

@@ -17,15 +17,16 @@ from types import SimpleNamespace
 from typing import NamedTuple
 
 from iotdb_cluster.cluster.controllers.members.membership import next_group_membership, next_meta_membership
+from iotdb_cluster.cluster.metagroup.membership.arrivals import arrival_of, named_by
 from iotdb_cluster.cluster.metagroup.membership.majorities import checked_takeover
-from iotdb_cluster.cluster.metagroup.membership.takeovers import Successions, Takeover
-from iotdb_cluster.cluster.metagroup.membership.zones import arrival_of, named_by
+from iotdb_cluster.cluster.metagroup.membership.takeovers import Takeover
 from iotdb_cluster.cluster.raft.changes import first_step, last_step
 from iotdb_cluster.topology.moves import MoveBook
 from iotdb_cluster.topology.roster import Roster
 from iotdb_cluster.topology.table import PartitionTable
 from iotdb_cluster.types.identity import Node
 from iotdb_cluster.types.membership import Membership
+from iotdb_cluster.types.replacements import Replacements
 from tests.models.removals import INDEX, REFUSALS
 
 RULES = {
@@ -41,9 +42,9 @@ OLD = 10
 FAULT = "fault"
 
 
-def without_swaps(successions):
+def without_swaps(replacements):
     """Return records that lead to the steps of format 11, in which the old node loses its vote first."""
-    return SimpleNamespace(successors=successions.successors, predecessors_of=lambda successor: frozenset())
+    return SimpleNamespace(taking_over=replacements.taking_over, taken_over_by=lambda successor: frozenset())
 
 
 class State(NamedTuple):
@@ -53,7 +54,7 @@ class State(NamedTuple):
     slow_wanted: frozenset[int] | None
     """The members that the slow group should have, as far as its leader knows."""
     stopped: frozenset[int]
-    successions: Successions = Successions()
+    replacements: Replacements = Replacements()
     started: int = 0
     """The number of successors so far."""
     swaps_votes: bool = True
@@ -68,7 +69,9 @@ class State(NamedTuple):
         known = dict(self.groups)
         initial = {record.header.identifier: Membership(record.initial_members) for record in roster.groups}
         groups = frozenset((header, known.get(header, initial[header])) for header in initial)
-        return self._replace(roster=roster, groups=groups, successions=self.successions.limited_to(roster))
+        return self._replace(
+            roster=roster, groups=groups, replacements=self.replacements.limited_to(roster.identifiers, roster.leaving)
+        )
 
     def with_group(self, header, membership):
         return self._replace(groups=frozenset((dict(self.groups) | {header: membership}).items()))
@@ -161,13 +164,14 @@ class Model:
                 new = SimpleNamespace(
                     node=_node(identifier, machine), zone="", replaces=named.identifier, removes_replaced=True
                 )
-                replaced = arrival_of(new, roster, state.successions).replaced
+                replaced = arrival_of(new, roster, state.replacements).replaced
                 if not (replaced - named_by(new, roster) - roster.leaving).isdisjoint(state.live):
                     continue  # `addNode` refuses to replace a running node that nobody has named.
                 if self.without == "inheritance":
                     replaced = named_by(new, roster)
                 after = state._replace(
-                    started=state.started + 1, successions=state.successions.after_arrival(identifier, replaced)
+                    started=state.started + 1,
+                    replacements=state.replacements.after_arrival(identifier, replaced, takes_over=True),
                 )
                 yield f"{new.node} replaces {named}", after.with_roster(roster.after_adding(new.node))
 
@@ -176,12 +180,12 @@ class Model:
         return [None] if named.identifier in state.live else [None, named.ip.rpartition(".")[2]]
 
     def newest_successor(self, state):
-        for successor in state.successions.successors & state.live:
+        for successor in state.replacements.taking_over & state.live:
             with suppress(*REFUSALS):
                 takeover = checked_takeover(
-                    Takeover(successor), state.successions, state.roster, MoveBook(), state.live
+                    Takeover(successor), state.replacements, state.roster, MoveBook(), state.live
                 )
-                roster = state.successions.roster_after(takeover, state.roster, INDEX)
+                roster = takeover.roster_after(state.roster, state.replacements, INDEX)
                 if self.without == "group_skips_predecessors" and roster is not state.roster:
                     members = frozenset(node.identifier for node in roster.table.group_of(successor))
                     roster = _with_record(roster, successor, initial_members=members, members=members)
@@ -207,14 +211,14 @@ class Model:
         on_ring = current.learners.intersection(roster.staying, state.live)
         if self.without == "no_vote_beside" and on_ring:
             return Membership(current.voters | on_ring, current.learners - on_ring)
-        successions = Successions() if self.without == "successor_waits" else state.successions
+        replacements = Replacements() if self.without == "successor_waits" else state.replacements
         due = next_meta_membership(
             roster,
             current,
             state.live,
             sources,
             state.stopped,
-            successions=successions if state.swaps_votes else without_swaps(successions),
+            replacements=replacements if state.swaps_votes else without_swaps(replacements),
         )
         return due and first_step(current, due, state.live)
 

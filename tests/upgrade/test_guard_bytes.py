@@ -18,13 +18,14 @@ from iotdb_cluster.cluster.metagroup.derived.pipe import Pipe
 from iotdb_cluster.cluster.metagroup.derived.pipes import Pipes
 from iotdb_cluster.cluster.metagroup.derived.waiting_results import WaitingResults
 from iotdb_cluster.cluster.metagroup.entries import decode_change
-from iotdb_cluster.cluster.metagroup.membership.replacements import Replacement, ReplacementStep
+from iotdb_cluster.cluster.metagroup.membership.replacements import ReplacementStep
 from iotdb_cluster.cluster.metagroup.snapshot import decode_state, encode_state
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.protocol.payloads.plans import decode_plan, encode_plan
 from iotdb_cluster.protocol.payloads.reader import PayloadReader, blob, text
 from iotdb_cluster.types.entries import EntryKind, Payload
 from iotdb_cluster.types.plans import DeletePlan, DeleteTimeseriesPlan, NamedSeries
+from iotdb_cluster.types.replacements import AutomaticReplacement
 from iotdb_cluster.types.spans import MarkedSpan, SpanKind
 from tests.apps.pipe.samples import OPTIONS
 
@@ -106,8 +107,8 @@ def test_tag_key_changes():
 
 def test_replacements():
     record = "0b0001 00000001 61 0a0002 0000000000000002 0a0003 0000000000000003 00"
-    replacement = Replacement("a", 2, 3)
-    assert (replacement,) == with_section(MetaState(), "replacements", f"00000001 {record}").replacements
+    replacement = AutomaticReplacement("a", 2, 3)
+    assert (replacement,) == with_section(MetaState(), "replacements", f"00000001 {record}").replacements.unconfirmed
     data = bytes.fromhex(f"0f0001 0c 00000001 {record} 0f0002 0c 00000001 {record} 00")
     step = ReplacementStep((replacement,), (replacement,))
     assert (step, Payload(43, data)) == (decode_change(43, data), step.payload())

@@ -37,7 +37,7 @@ def check_purpose(
     recorded = report.predecessors_of(node.identifier)
     cancel = cancellation(record, node)
     if replaces is None:
-        takes_over = any(succession.successor == node.identifier for succession in report.successions)
+        takes_over = node.identifier in report.replacements.taking_over
         if not takes_over or cancel is None or set(recorded) & set(record.others_at(node)):
             return
     elif replaces not in {member.identifier for member in report.members}:

@@ -181,9 +181,9 @@ class ControlLoop:
             caught_up=self._caught_up(meta.raft, now_ms),
             moving=self._planner.moving_headers(meta, roster),
             silent=silent,
-            relieving=frozenset(new for old, new in state.zones.successors.items() if old in silent),
+            relieving=frozenset(new for old, new in state.replacements.successors.items() if old in silent),
             stalled=self._context.stalled_nodes,
-            successions=state.successions,
+            replacements=state.replacements,
         )
         if due is not None:
             _change_membership(meta, due)

@@ -17,10 +17,11 @@ from iotdb_cluster.cluster.metagroup.derived.continuous_query_steps import (
 )
 from iotdb_cluster.cluster.metagroup.derived.pipe_steps import PipeStep, read_pipe_step
 from iotdb_cluster.cluster.metagroup.jobs import JobStep, read_job_step
+from iotdb_cluster.cluster.metagroup.membership.arrivals import NodeAddition
 from iotdb_cluster.cluster.metagroup.membership.bootstrap import Bootstrap
 from iotdb_cluster.cluster.metagroup.membership.replacements import ReplacementStep
 from iotdb_cluster.cluster.metagroup.membership.takeovers import Takeover
-from iotdb_cluster.cluster.metagroup.membership.zones import NodeAddition, NodeZone
+from iotdb_cluster.cluster.metagroup.membership.zones import NodeZone
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.protocol.payloads.generations import named_generations
 from iotdb_cluster.protocol.payloads.moves import Intent, Progress, read_meta_step

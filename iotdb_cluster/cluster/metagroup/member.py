@@ -172,7 +172,7 @@ class MetaGroupMember(RaftMember):
         live.add(self.raft.me)
         facts = (self.state.roster, self.state.moves, frozenset(live), self.context.stalled_nodes)
         if isinstance(change, Takeover):
-            return checked_takeover(change, self.state.successions, *facts).payload()
+            return checked_takeover(change, self.state.replacements, *facts).payload()
         return checked_change(payload, *facts)
 
     async def catch_up(self, deadline: Deadline) -> None:

@@ -23,21 +23,20 @@ from iotdb_cluster.cluster.metagroup.derived.pipes import Pipes
 from iotdb_cluster.cluster.metagroup.entries import HistoryOrder
 from iotdb_cluster.cluster.metagroup.jobs import Jobs
 from iotdb_cluster.cluster.metagroup.membership.bootstrap import Bootstrap, read_precision
-from iotdb_cluster.cluster.metagroup.membership.replacements import Replacement
-from iotdb_cluster.cluster.metagroup.membership.takeovers import Successions
 from iotdb_cluster.cluster.metagroup.membership.zones import Zones
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.errors import MalformedInput, UnknownVersion
 from iotdb_cluster.protocol.payloads.moves import encode_book, encode_slots, read_book, read_slots
-from iotdb_cluster.protocol.payloads.reader import PayloadReader, blob, each, i32, i64, read_all, text
+from iotdb_cluster.protocol.payloads.reader import PayloadReader, blob, each, i32, i64, pairs, read_all, text
 from iotdb_cluster.protocol.payloads.records import encode_record, read_record, read_records
 from iotdb_cluster.protocol.payloads.roster import encode_roster, read_roster, read_start, started_payload
 from iotdb_cluster.protocol.payloads.snapshots import decode_meta_snapshot, encode_meta_snapshot
 from iotdb_cluster.topology.placement import Placement
 from iotdb_cluster.types.formats import FORMAT_2, NEWEST_FORMAT
-from iotdb_cluster.types.identity import EntryId
+from iotdb_cluster.types.identity import EntryId, NodeId
 from iotdb_cluster.types.membership import Membership
 from iotdb_cluster.types.precision import Precision
+from iotdb_cluster.types.replacements import AutomaticReplacement, Succession
 from iotdb_cluster.types.snapshots import MetaSnapshot
 
 T = TypeVar("T")
@@ -103,6 +102,7 @@ def decode_image(data: bytes) -> MetaImage:
 
 def encode_state(state: MetaState) -> bytes:
     """Encode the whole state. Equal states give equal bytes. Empty sections are left out."""
+    replacements = state.replacements
     sections = {
         FORMAT_SECTION: state.format != FORMAT_2 and i32(state.format),
         BACKUPS_SECTION: state.backups != Backups() and state.backups.encode(),
@@ -122,9 +122,9 @@ def encode_state(state: MetaState) -> bytes:
         LOST_FILES_SECTION: bool(state.pipes.known_losses) and state.pipes.encode_known_losses(),
         NAMED_DELETES_SECTION: state.pipes.encode_deletes(),
         TIME_BASE_SECTION: state.time_base is not None and state.time_base.encode(),
-        ZONES_SECTION: state.zones != Zones() and state.zones.encode(),
-        SUCCESSIONS_SECTION: bool(state.successions.records) and state.successions.encode(),
-        REPLACEMENTS_SECTION: bool(state.replacements) and each(state.replacements, encode_record),
+        ZONES_SECTION: _encode_zones(state),
+        SUCCESSIONS_SECTION: bool(replacements.successions) and each(replacements.successions, encode_record),
+        REPLACEMENTS_SECTION: bool(replacements.unconfirmed) and each(replacements.unconfirmed, encode_record),
         HISTORY_ORDER_SECTION: state.orders_earlier_history and encode_record(HistoryOrder(is_wanted=True)),
         UNKNOWN_DATABASES_SECTION: state.unknown_databases != UnknownDatabases() and state.unknown_databases.encode(),
         MOVED_BUCKETS_SECTION: bool(state.moved_buckets) and encode_slots(state.moved_buckets),
@@ -140,6 +140,18 @@ def encode_state(state: MetaState) -> bytes:
         encode_book(state.moves),
     ]
     return b"".join(parts + [text(name) + blob(data) for name, data in sections.items() if data])
+
+
+def _encode_zones(state: MetaState) -> bytes:
+    """Encode the zones, and then the successors as `(i32 old | i32 new)[]`. The result is empty if there are none."""
+    successors = sorted(state.replacements.successors.items())
+    return state.zones.encode() + pairs(successors) if state.zones.names or successors else b""
+
+
+def _with_zones(state: MetaState, reader: PayloadReader) -> MetaState:
+    zones = Zones.read(reader)
+    successors = {NodeId(old): NodeId(new) for old, new in reader.pairs()}
+    return replace(state, zones=zones, replacements=replace(state.replacements, successors=successors))
 
 
 def decode_state(data: bytes) -> MetaState:
@@ -188,11 +200,13 @@ def _with_section(state: MetaState, name: str, data: bytes) -> MetaState:
         table, placement = read_all(partial(read_placement, table=state.roster.table), name, data)
         return replace(state, roster=replace(state.roster, table=table), placement=placement)
     if name == ZONES_SECTION:
-        return replace(state, zones=read_all(Zones.read, name, data))
+        return read_all(partial(_with_zones, state), name, data)
     if name == SUCCESSIONS_SECTION:
-        return replace(state, successions=read_all(Successions.read, name, data))
+        successions = read_all(partial(read_records, Succession), name, data)
+        return replace(state, replacements=replace(state.replacements, successions=successions))
     if name == REPLACEMENTS_SECTION:
-        return replace(state, replacements=read_all(partial(read_records, Replacement), name, data))
+        unconfirmed = read_all(partial(read_records, AutomaticReplacement), name, data)
+        return replace(state, replacements=replace(state.replacements, unconfirmed=unconfirmed))
     if name == HISTORY_ORDER_SECTION:
         return replace(state, orders_earlier_history=read_all(partial(read_record, HistoryOrder), name, data).is_wanted)
     if name == TAG_KEYS_SECTION:

@@ -70,11 +70,12 @@ from iotdb_cluster.cluster.metagroup.entries import (
     decode_change,
 )
 from iotdb_cluster.cluster.metagroup.jobs import JobDropped, JobReported, Jobs, JobStep
+from iotdb_cluster.cluster.metagroup.membership.arrivals import NodeAddition
 from iotdb_cluster.cluster.metagroup.membership.bootstrap import Bootstrap
 from iotdb_cluster.cluster.metagroup.membership.moves import after_intent, after_progress
-from iotdb_cluster.cluster.metagroup.membership.replacements import Replacement, ReplacementStep, after_replacement_step
-from iotdb_cluster.cluster.metagroup.membership.takeovers import Successions, Takeover
-from iotdb_cluster.cluster.metagroup.membership.zones import NodeAddition, NodeZone, Zones
+from iotdb_cluster.cluster.metagroup.membership.replacements import ReplacementStep
+from iotdb_cluster.cluster.metagroup.membership.takeovers import Takeover, is_awaiting_takeover
+from iotdb_cluster.cluster.metagroup.membership.zones import NodeZone, Zones
 from iotdb_cluster.errors import (
     ChangeRunning,
     MalformedInput,
@@ -112,6 +113,7 @@ from iotdb_cluster.types.patterns import BELOW
 from iotdb_cluster.types.pipes import PIPE_JOB
 from iotdb_cluster.types.plans import DeleteStorageGroupPlan, Plan, SetStorageGroupPlan, SetTtlPlan
 from iotdb_cluster.types.precision import Precision
+from iotdb_cluster.types.replacements import Replacements
 
 Outcome = RequestError | None
 """The result of applying an entry: None for a success, or else the error that every replica reports."""
@@ -146,9 +148,7 @@ class MetaState:
     jobs: Jobs = field(default_factory=Jobs)
     pipes: Pipes = field(default_factory=Pipes)
     zones: Zones = field(default_factory=Zones)
-    successions: Successions = field(default_factory=Successions)
-    replacements: tuple[Replacement, ...] = ()
-    """The automatic replacement of a node that nobody has confirmed yet, if there is one."""
+    replacements: Replacements = field(default_factory=Replacements)
     orders_earlier_history: bool = False
     """True after ORDER HISTORY. The nodes then also sort the files from before format 10 by series."""
     time_base: TimeBase | None = None
@@ -228,7 +228,7 @@ class MetaState:
 
     def is_awaiting_takeover(self, identifier: NodeId) -> bool:
         """Return True if the node has joined in order to replace members, and has not taken their place yet."""
-        return self.roster is not None and self.successions.is_awaiting_takeover(identifier, self.roster)
+        return self.roster is not None and is_awaiting_takeover(identifier, self.roster, self.replacements)
 
     def members_of(self, header: NodeId) -> tuple[Node, ...]:
         """The nodes of a data group, in the order in which to ask them: header, other members, future members.
@@ -341,8 +341,8 @@ class MetaState:
         if self.roster and state.roster and self.roster.staying != state.roster.staying:
             state = replace(state, placement=state.placement.after_ring_change())
         if state.roster is not None and state.roster is not self.roster:
-            zones = state.zones.limited_to(state.roster)
-            state = replace(state, zones=zones, successions=state.successions.limited_to(state.roster))
+            replacements = state.replacements.limited_to(state.roster.identifiers, state.roster.leaving)
+            state = replace(state, zones=state.zones.limited_to(state.roster), replacements=replacements)
         return replace(state, applied=entry.index), outcome
 
     def _after(self, change: MetaChange, index: LogIndex) -> "MetaState":
@@ -402,14 +402,14 @@ class MetaState:
                 return replace(self, roster=roster.after_removing(node, is_urgent=is_urgent, moving=self._moving))
             case Takeover():
                 self.require(Feature.TAKEOVERS)
-                return replace(self, roster=self.successions.roster_after(change, roster, index, self._moving))
+                return replace(self, roster=change.roster_after(roster, self.replacements, index, self._moving))
             case ReplicaCount(count):
                 may_relieve = supports(self.format, Feature.FEWER_REPLICAS_IN_REMOVALS)
                 roster = roster.after_replicas(count, index, moving=self._moving, may_relieve=may_relieve)
                 return replace(self, roster=roster)
             case ReplacementStep():
                 self.require(Feature.CONFIRMED_REPLACEMENTS)
-                return replace(self, replacements=after_replacement_step(self.replacements, change))
+                return replace(self, replacements=self.replacements.after_step(change.begun, change.confirmed))
             case GroupMembers():
                 return replace(self, roster=roster.after_report(*change))
 
@@ -534,14 +534,18 @@ class MetaState:
         if arrival is None:
             return replace(self, roster=after)
         self.require(Feature.ZONES)
-        state = replace(self, roster=after, zones=self.zones.after_arrival(node.identifier, arrival, roster, after))
-        if not arrival.takes_over or after is roster:
-            return state
-        self.require(Feature.TAKEOVERS)
+        if roster.node(node.identifier) is not None:
+            return replace(self, roster=after)
+        arrival.check_known(roster)
+        if arrival.takes_over:
+            self.require(Feature.TAKEOVERS)
         if arrival.is_ordered:
             self.require(Feature.ORDERED_REPLACEMENTS)
-        successions = self.successions.after_arrival(node.identifier, arrival.replaced, is_ordered=arrival.is_ordered)
-        return replace(state, successions=successions)
+        replacements = self.replacements.after_arrival(
+            node.identifier, arrival.replaced, takes_over=arrival.takes_over, is_ordered=arrival.is_ordered
+        )
+        zones = self.zones.after_zone(NodeZone(node.identifier, arrival.zone), after)
+        return replace(self, roster=after, zones=zones, replacements=replacements)
 
     def _after_progress(self, progress: Progress, roster: Roster, index: LogIndex) -> "MetaState":
         self._check_progress(progress)

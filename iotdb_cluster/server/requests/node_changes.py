@@ -9,8 +9,8 @@ import structlog
 from iotdb_cluster.clock import Deadline
 from iotdb_cluster.cluster.controllers.leaders.reachability import Reachability
 from iotdb_cluster.cluster.metagroup.member import plan_of
+from iotdb_cluster.cluster.metagroup.membership.arrivals import Arrival, arrival_of, named_by
 from iotdb_cluster.cluster.metagroup.membership.takeovers import Takeover
-from iotdb_cluster.cluster.metagroup.membership.zones import Arrival, arrival_of, named_by
 from iotdb_cluster.cluster.metagroup.peers.introductions import Introductions
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.cluster.metagroup.view import ClusterView
@@ -113,7 +113,7 @@ class NodeChanges:
         state = self._cluster.ready_state()
         assert state.roster is not None, "a cluster with a table has a roster"
         roster, arrival = state.roster, _arrival(state, state.roster, new)
-        ring = state.zones.planned_ring(roster, arrival.replaced)
+        ring = _planned_ring(state, roster, arrival)
         return best_range(ring, zone_of(new.zone, new.node.ip), roster.table.replica_num, arrival.predecessor(roster))
 
     async def remove(self, ip: str, meta_port: int, identifier: NodeId, address: str) -> int:
@@ -180,10 +180,12 @@ class NodeChanges:
         """
         state, me = self._cluster.state, self._context.me
         assert state.roster is not None, "a successor knows its cluster"
-        replaced = state.successions.predecessors_of(me.identifier)
+        replaced = state.replacements.taken_over_by(me.identifier)
         predecessors = [node for node in state.nodes if node.identifier in replaced]
         try:
-            after = state.successions.roster_after(Takeover(me.identifier, is_urgent=True), state.roster, state.applied)
+            after = Takeover(me.identifier, is_urgent=True).roster_after(
+                state.roster, state.replacements, state.applied
+            )
             for node in predecessors:
                 await check_room(self._context, self._reachability, state, node, after)
             names = ", ".join(map(str, predecessors))
@@ -279,13 +281,17 @@ def _addition(state: MetaState, new: Introduction) -> Payload | None:
     if roster is None:
         return add_node_payload(node)
     arrival = _arrival(state, roster, new)
-    ring, place = state.zones.planned_ring(roster, arrival.replaced), Place(node.identifier, zone_of(new.zone, node.ip))
+    ring, place = _planned_ring(state, roster, arrival), Place(node.identifier, zone_of(new.zone, node.ip))
     is_best = is_best_place(ring, place, roster.table.replica_num, arrival.predecessor(roster))
     return arrival.payload(node) if is_best else None
 
 
+def _planned_ring(state: MetaState, roster: Roster, arrival: Arrival) -> list[Place]:
+    return state.zones.planned_ring(roster, arrival.replaced.union(state.replacements.successors))
+
+
 def _arrival(state: MetaState, roster: Roster, new: Introduction) -> Arrival:
-    arrival = arrival_of(new, roster, state.successions)
+    arrival = arrival_of(new, roster, state.replacements)
     # A node with `--auto` names no predecessor. It only replaces the members at its address.
     return arrival._replace(is_ordered=arrival.takes_over and new.replaces is not None)
 

@@ -16,6 +16,7 @@ from iotdb_cluster.types.buckets import bucket_of
 from iotdb_cluster.types.disk import DirectorySize, WaitingSpace
 from iotdb_cluster.types.formats import FORMAT_1, FORMAT_2
 from iotdb_cluster.types.identity import GroupId, LogIndex, Node, NodeId, Term
+from iotdb_cluster.types.replacements import AutomaticReplacement, Replacements, Succession
 
 NO_ANSWER_YET = "no answer yet"
 CERTIFICATE_DAYS = "certificate_expiry_days"
@@ -662,10 +663,20 @@ class Report:
         """True if the node says that a certificate should be renewed. Nodes before 0.6 never do."""
         return any(each.name == RENEWAL_DAYS and each.value <= 0 for each in self.samples)
 
+    @property
+    def replacements(self) -> Replacements:
+        """The meta log's records of replacements. A report does not say which of them a person has ordered."""
+        return Replacements(
+            self.successors,
+            tuple(Succession(record.successor, record.predecessors) for record in self.successions),
+            tuple(
+                AutomaticReplacement(one.address, one.replaced, one.time_ms) for one in self.unconfirmed_replacements
+            ),
+        )
+
     def predecessors_of(self, node: NodeId) -> list[Node]:
         """Return the members in whose place a node has joined, according to the meta log."""
-        replaced = {old for old, new in self.successors.items() if new == node}
-        replaced.update(*(record.predecessors for record in self.successions if record.successor == node))
+        replaced = self.replacements.predecessors_of(node)
         return [member for member in self.members if member.identifier in replaced]
 
     def snapshot_of(self, header: NodeId | None) -> SnapshotReport | None:

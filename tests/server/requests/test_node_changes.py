@@ -85,7 +85,7 @@ class Asked:
             roster=self.roster,
             node=state.node,
             zones=state.zones,
-            successions=state.successions,
+            replacements=state.replacements,
             is_awaiting_takeover=state.is_awaiting_takeover,
             format=self.format,
             is_being_set_up=False,

@@ -54,7 +54,7 @@ class MetaWatch:
         if node in self._seen_joining or state.roster is None or not state.roster.is_joining(node):
             return
         self._seen_joining.add(node)
-        is_plain_addition = node in self._started_without_order and node not in state.successions.successors
+        is_plain_addition = node in self._started_without_order and node not in state.replacements.taking_over
         if not is_plain_addition:
             self._replacing.add(node)
 
@@ -84,7 +84,7 @@ class MetaWatch:
         The exception is the only voter of a meta group in format 11, which cannot give up its vote first.
         """
         roster = state.roster
-        for old, new in state.zones.successors.items():
+        for old, new in state.replacements.successors.items():
             if new not in self._replacing:
                 continue
             if {old, new} < roster.membership.voters or {old, new} < roster.membership.outgoing:
@@ -103,12 +103,12 @@ class MetaWatch:
         if roster is None:
             return
         membership = roster.membership
-        for new in state.successions.successors:
+        for new in state.replacements.taking_over:
             noted_at, voters = self._votes_to_swap.get(new, (0, frozenset()))
             if roster.is_joining(new):
                 if index > noted_at:
                     staying = membership.voters.intersection(roster.staying)
-                    self._votes_to_swap[new] = index, state.successions.predecessors_of(new) & staying
+                    self._votes_to_swap[new] = index, state.replacements.taken_over_by(new) & staying
             elif voters and membership.voters.isdisjoint({new, *voters}):
                 self._fault(f"39: {sorted(voters)} have lost their votes, but their successor {new} has none")
 

@@ -259,13 +259,9 @@ def _running_successor(survey: HealthSurvey, member: Node) -> Node | None:
 def _partners(survey: HealthSurvey, named: Collection[Node]) -> list[Node]:
     """Return the other members that are in an unfinished replacement together with one of the `named` ones.
 
-    A new node that replaces the named members inherits these (`Successions.with_inherited`).
+    A new node that replaces the named members inherits these.
     """
-    replaced = {node.identifier for node in named}
-    for record in survey.newest.successions:
-        involved = {record.successor, *record.predecessors}
-        if not involved.isdisjoint(replaced):
-            replaced |= involved
+    replaced = survey.newest.replacements.with_inherited(frozenset(node.identifier for node in named))
     return [member for member in survey.members if member.identifier in replaced and member not in named]
 
 

@@ -6,14 +6,14 @@ core refuses if another change came first.
 
 from collections.abc import Callable
 
-from iotdb_cluster.cluster.metagroup.membership.takeovers import Successions
 from iotdb_cluster.topology.roster import Roster
 from iotdb_cluster.types.identity import Node, NodeId
 from iotdb_cluster.types.membership import Membership, majority_of
+from iotdb_cluster.types.replacements import Replacements
 
 Nodes = frozenset[NodeId]
 
-NO_SUCCESSIONS = Successions()
+NO_REPLACEMENTS = Replacements()
 
 
 def next_meta_membership(
@@ -24,20 +24,20 @@ def next_meta_membership(
     silent: Nodes = frozenset(),
     relieving: Nodes = frozenset(),
     stalled: Nodes = frozenset(),
-    successions: Successions = NO_SUCCESSIONS,
+    replacements: Replacements = NO_REPLACEMENTS,
 ) -> Membership | None:
     """Return the next membership of the meta group, or None if no change is due.
 
     `caught_up` are the members that have caught up, including the leader. `moving` are the headers of groups that take
     part in a move. `silent` are the members that have not answered the leader lately. `relieving` are the joining nodes
-    that replace a silent member. `stalled` are the members that answer, but cannot catch up. `successions` names the
+    that replace a silent member. `stalled` are the members that answer, but cannot catch up. `replacements` names the
     nodes that get their place on the ring by a takeover, and must not vote before it.
 
     A replaced node keeps its vote until its successor gets one in the same change, which is a *swap*. Any other
     leaving node loses its vote before a node gains one, unless it is the only voter. Only a swap changes several votes.
     """
     took_over = sorted(current.learners.intersection(roster.staying))
-    swapped_for = {successor: successions.predecessors_of(successor) & current.voters for successor in took_over}
+    swapped_for = {successor: replacements.taken_over_by(successor) & current.voters for successor in took_over}
     leaving = sorted((current.voters & roster.leaving).difference(*swapped_for.values()))
     if leaving and len(current.voters) > 1:
         return Membership(current.voters - {leaving[0]}, current.learners | {leaving[0]})
@@ -59,7 +59,7 @@ def next_meta_membership(
     is_calm = not moving and roster.change_under_way is None
     for node in roster.joining:
         identifier = node.identifier
-        if identifier not in arriving or identifier not in caught_up or identifier in successions.successors:
+        if identifier not in arriving or identifier not in caught_up or identifier in replacements.taking_over:
             continue
         # A stalled node may count as dead, but it must never hold up the replacement of one that is dead.
         if is_calm or any(_replaces_dead(roster, node, dead, relieving) for dead in (silent, silent | stalled)):

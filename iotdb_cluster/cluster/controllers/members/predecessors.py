@@ -15,13 +15,14 @@ import structlog
 from iotdb_cluster.cluster.controllers.own_node import OwnNode
 from iotdb_cluster.cluster.controllers.startup.options import StartOptions
 from iotdb_cluster.cluster.metagroup.member import plan_of
-from iotdb_cluster.cluster.metagroup.membership.replacements import Replacement, ReplacementStep
+from iotdb_cluster.cluster.metagroup.membership.replacements import ReplacementStep
 from iotdb_cluster.cluster.metagroup.view import ClusterView
 from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.cluster.replication.group_client import GroupClient
 from iotdb_cluster.cluster.replication.peers import CLUSTER_TOO_SMALL
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.types.identity import META_GROUP, Node, NodeId, address_text
+from iotdb_cluster.types.replacements import AutomaticReplacement
 
 log = structlog.get_logger()
 
@@ -95,7 +96,7 @@ class Predecessors:
         roster = state.roster
         if not self._is_current or roster is None or me not in roster.membership.learners:
             return WAIT_MS
-        predecessors = state.successions.predecessors_of(me).intersection(roster.staying)
+        predecessors = state.replacements.taken_over_by(me).intersection(roster.staying)
         try:
             for node in roster.table.nodes:
                 if node.identifier in predecessors:
@@ -138,7 +139,7 @@ class Predecessors:
         me, options = self._context.me, self._options
         if node == me or not (options.is_auto or options.removes_replaced):
             return False
-        is_named = self._cluster.state.zones.successors.get(node.identifier) == me.identifier
+        is_named = self._cluster.state.replacements.successors.get(node.identifier) == me.identifier
         return is_named or node.meta_address == me.meta_address
 
     @property
@@ -148,9 +149,9 @@ class Predecessors:
         An order for another member than the recorded ones does not count.
         """
         state, me, options = self._cluster.state, self._context.me.identifier, self._options
-        recorded = state.successions.predecessors_of(me)
+        recorded = state.replacements.taken_over_by(me)
         is_ordered_now = options.removes_replaced and (not recorded or options.replaces in recorded)
-        return is_ordered_now or state.successions.is_ordered(me)
+        return is_ordered_now or state.replacements.is_ordered(me)
 
     async def _record_if_automatic(self, node: Node) -> None:
         """Record a replacement that no person has ordered, if `confirm_replacements` is set.
@@ -160,7 +161,7 @@ class Predecessors:
         context = self._context
         if self._is_ordered or not context.settings.confirm_replacements or node in self._recorded:
             return
-        replacement = Replacement(
+        replacement = AutomaticReplacement(
             address_text(context.me.meta_address), node.identifier, context.clock.wall_ns() // 1_000_000
         )
         entry = plan_of(ReplacementStep(begun=(replacement,)).payload())

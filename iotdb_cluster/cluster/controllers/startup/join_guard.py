@@ -10,12 +10,12 @@ import structlog
 
 from iotdb_cluster.clock import Deadline
 from iotdb_cluster.cluster.controllers.members.other_clusters import OtherClusters
-from iotdb_cluster.cluster.metagroup.membership.replacements import reason_to_wait
 from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.errors import RequestError, StartRefused
 from iotdb_cluster.pending import pause
 from iotdb_cluster.types.identity import Node, address_text
 from iotdb_cluster.types.introduction import Introduction
+from iotdb_cluster.types.replacements import ConfirmationMissing
 from iotdb_cluster.types.status.needed_members import group_that_needs
 from iotdb_cluster.types.status.report import Report
 
@@ -44,10 +44,11 @@ class JoinGuard:
         lost = [node.identifier for node in at_address if node != me]
         if not lost:
             return None
-        unconfirmed = [replacement.address for replacement in newest.unconfirmed_replacements]
-        reason = reason_to_wait(unconfirmed, address_text(me.meta_address))
-        if reason is not None and self._context.settings.confirm_replacements:
-            return reason
+        if self._context.settings.confirm_replacements:
+            try:
+                newest.replacements.check_automatic(address_text(me.meta_address))
+            except ConfirmationMissing as missing:
+                return missing.message
         reports = [await self._report_of(node) for node in newest.members if node not in at_address]
         group = group_that_needs(lost, newest, filter(None, reports))
         if group is None:

@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass, replace
 
-from iotdb_cluster.cluster.metagroup.membership.zones import NodeAddition
+from iotdb_cluster.cluster.metagroup.membership.arrivals import NodeAddition
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.protocol.payloads.reader import PayloadReader, i32, read_all, text
 from iotdb_cluster.protocol.payloads.roster import encode_owners, read_table

@@ -5,7 +5,7 @@ The leader of the meta group asks this before it logs REMOVE_NODE, TAKEOVER or R
 
 from dataclasses import replace
 
-from iotdb_cluster.cluster.metagroup.membership.takeovers import Successions, Takeover
+from iotdb_cluster.cluster.metagroup.membership.takeovers import Takeover
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.protocol.payloads.reader import read_all
 from iotdb_cluster.protocol.payloads.roster import read_removal, read_replicas, remove_node_payload
@@ -14,6 +14,7 @@ from iotdb_cluster.topology.roster import Roster
 from iotdb_cluster.types.entries import EntryKind, Payload
 from iotdb_cluster.types.identity import GroupId, NodeId
 from iotdb_cluster.types.membership import majority_of
+from iotdb_cluster.types.replacements import Replacements
 
 Nodes = frozenset[NodeId]
 
@@ -56,7 +57,7 @@ def checked_change(
 
 def checked_takeover(
     takeover: Takeover,
-    successions: Successions,
+    replacements: Replacements,
     roster: Roster,
     book: MoveBook,
     live: Nodes,
@@ -65,12 +66,12 @@ def checked_takeover(
     """Check that each affected group keeps a live majority when a new node takes over from the nodes it replaces.
 
     Return the entry to log, which is marked as urgent if a replaced node is dead or cannot catch up. Raises
-    `MajorityMissing`, also if the new node does not answer, or an error of `Successions.roster_after`.
+    `MajorityMissing`, also if the new node does not answer, or an error of `Takeover.roster_after`.
     """
     successor = NodeId(takeover.successor)
-    removed = successions.predecessors_of(successor) & roster.table.identifiers
+    removed = replacements.taken_over_by(successor) & roster.table.identifiers
     takeover = replace(takeover, is_urgent=not removed <= live - stalled)
-    after = successions.roster_after(takeover, roster, roster.table.meta_index)
+    after = takeover.roster_after(roster, replacements, roster.table.meta_index)
     if after is roster:
         return takeover
     if successor not in live:

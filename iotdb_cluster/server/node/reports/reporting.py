@@ -195,13 +195,13 @@ def _with_meta_log(report: Report, state: MetaState, agreed_time_ns: int) -> Rep
         report,
         members=state.nodes,
         zones=dict(state.zones.names),
-        successors=dict(state.zones.successors),
+        successors=dict(state.replacements.successors),
         successions=tuple(
             SuccessionReport(NodeId(record.successor), tuple(map(NodeId, record.predecessors)))
-            for record in state.successions.records
+            for record in state.replacements.successions
         ),
         unconfirmed_replacements=tuple(
-            ReplacementReport(one.address, NodeId(one.replaced), one.time_ms) for one in state.replacements
+            ReplacementReport(one.address, NodeId(one.replaced), one.time_ms) for one in state.replacements.unconfirmed
         ),
         unknown_databases=unknown,
         unknown_database_count=len(unknown),

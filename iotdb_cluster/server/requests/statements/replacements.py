@@ -8,7 +8,7 @@ from iotdb_cluster.types.identity import META_GROUP
 
 async def accept_replacement(update: UpdateContext) -> None:
     """Confirm the automatic replacements of nodes. This ends their warning, and lets the next one go ahead."""
-    unconfirmed = (await update.finder.sync_meta()).replacements
+    unconfirmed = (await update.finder.sync_meta()).replacements.unconfirmed
     if not unconfirmed:
         update.warn("no automatic replacement is unconfirmed, so there is nothing to accept")
         return

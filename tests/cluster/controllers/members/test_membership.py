@@ -3,8 +3,8 @@
 import pytest
 
 from iotdb_cluster.cluster.controllers.members.membership import next_group_membership, next_meta_membership
-from iotdb_cluster.cluster.metagroup.membership.takeovers import Successions
 from iotdb_cluster.types.membership import Membership
+from iotdb_cluster.types.replacements import Replacements
 from tests.topology.rosters import ids, node, roster_of, settled
 
 NOBODY = frozenset()
@@ -154,11 +154,11 @@ def after_takeover(nodes, predecessors):
     """The roster and the records of a cluster in which the learner 9 has taken over from `predecessors`."""
     roster = roster_of(*nodes).after_adding(node(9)).after_membership(of(nodes, [9]), 5)
     taken_over = roster.after_takeover(9, ids(*predecessors), 6, is_urgent=True)
-    return taken_over, Successions().after_arrival(9, ids(*predecessors))
+    return taken_over, Replacements().after_arrival(9, ids(*predecessors), takes_over=True)
 
 
-def due_in_format_12(roster, successions, caught_up):
-    return next_meta_membership(roster, roster.membership, ids(*caught_up), NOBODY, successions=successions)
+def due_in_format_12(roster, replacements, caught_up):
+    return next_meta_membership(roster, roster.membership, ids(*caught_up), NOBODY, replacements=replacements)
 
 
 @pytest.mark.parametrize(
@@ -177,13 +177,17 @@ def test_predecessors_keep_their_votes_until_their_successor_gets_one(nodes, pre
 
 
 def test_a_predecessor_loses_its_vote_alone_once_its_successor_is_removed():
-    roster, successions = after_takeover([1, 2, 3, 4], [4])
+    roster, replacements = after_takeover([1, 2, 3, 4], [4])
     roster = roster.after_removing(node(9), is_urgent=True)
-    assert of([1, 2, 3], [4, 9]) == due_in_format_12(roster, successions.limited_to(roster), [1, 2, 3])
+    assert of([1, 2, 3], [4, 9]) == due_in_format_12(
+        roster, replacements.limited_to(roster.identifiers, roster.leaving), [1, 2, 3]
+    )
 
 
 def test_a_node_that_is_removed_before_the_takeover_does_not_wait_for_its_successor():
     """The takeover waits for that removal."""
     roster = roster_of(1, 2, 3, 4).after_adding(node(9)).after_membership(of([1, 2, 3, 4], [9]), 5)
     roster = roster.after_removing(node(4), is_urgent=False)
-    assert of([1, 2, 3], [4, 9]) == due_in_format_12(roster, Successions().after_arrival(9, ids(4)), [1, 2, 3, 9])
+    assert of([1, 2, 3], [4, 9]) == due_in_format_12(
+        roster, Replacements().after_arrival(9, ids(4), takes_over=True), [1, 2, 3, 9]
+    )

@@ -14,12 +14,11 @@ from iotdb_cluster.cluster.controllers.startup.joining import Joiner
 from iotdb_cluster.cluster.controllers.startup.named_cluster import check_named_cluster
 from iotdb_cluster.cluster.controllers.startup.options import StartOptions
 from iotdb_cluster.cluster.metagroup.entries import decode_change
-from iotdb_cluster.cluster.metagroup.membership.replacements import Replacement, ReplacementStep, after_replacement_step
 from iotdb_cluster.errors import StartRefused
 from iotdb_cluster.pending import Pending, drive
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.types.identity import Node, NodeId
-from iotdb_cluster.types.status.report import ReplacementReport
+from iotdb_cluster.types.replacements import AutomaticReplacement, Replacements
 
 OLD = Node(ip="10.0.0.1", meta_port=9003, identifier=NodeId(1), data_port=40010)
 ME = Node(ip="10.0.0.1", meta_port=9003, identifier=NodeId(7), data_port=40010)
@@ -53,8 +52,8 @@ def context_of(**settings):
 def test_only_the_replacement_of_a_second_member_waits(monkeypatch, members, unconfirmed, settings, waits):
     monkeypatch.setattr(join_guard, "group_that_needs", lambda *_: None)
     context = context_of(**settings)
-    replacements = [ReplacementReport(address, NodeId(9), 0) for address in unconfirmed]
-    context.peers.confirmed_report.return_value = Mock(members=members, unconfirmed_replacements=replacements)
+    replacements = Replacements(unconfirmed=tuple(AutomaticReplacement(address, 9, 0) for address in unconfirmed))
+    context.peers.confirmed_report.return_value = Mock(members=members, replacements=replacements)
     guard = JoinGuard(context, AsyncMock(callers=()))
     obstacle = run(guard.obstacle(Mock(members=members, cluster_id=CLUSTER_ID), seeds=()))
     assert waits == (obstacle is not None and THERE in obstacle)
@@ -64,13 +63,13 @@ class Succession:
     """This node has joined at the address of `OLD`. If it `takes_over`, it is a learner that waits for that."""
 
     def __init__(self, options=AUTO, unconfirmed=(), takes_over=False, is_ordered=False, **settings):
-        self.unconfirmed = unconfirmed
         self.node = Mock()
         self.remove = AsyncMock()
-        state = Mock(nodes=(OLD, OTHER, ME))
+        self.state = state = Mock(nodes=(OLD, OTHER, ME))
         state.is_awaiting_takeover.return_value = takes_over
-        state.successions.predecessors_of.return_value = {OLD.identifier}
-        state.successions.is_ordered.return_value = is_ordered
+        state.replacements = Replacements(unconfirmed=unconfirmed).after_arrival(
+            ME.identifier, frozenset({OLD.identifier}), takes_over=True, is_ordered=is_ordered
+        )
         state.roster.table.nodes = (OLD, OTHER)
         state.roster.staying = {OLD.identifier if takes_over else ME.identifier}
         state.roster.membership.learners = {ME.identifier}
@@ -81,17 +80,18 @@ class Succession:
 
     def step(self):
         run(self.predecessors.remove())
-        return [(one.address, one.replaced) for one in self.unconfirmed], self.remove.await_count
+        return [(one.address, one.replaced) for one in self.state.replacements.unconfirmed], self.remove.await_count
 
     def _apply(self, group, plan, deadline):
-        self.unconfirmed = after_replacement_step(self.unconfirmed, decode_change(plan[1], plan[2:]))
+        step = decode_change(plan[1], plan[2:])
+        self.state.replacements = self.state.replacements.after_step(step.begun, step.confirmed)
 
 
 @pytest.mark.parametrize("takes_over", [False, True])
 def test_an_automatic_replacement_is_recorded_once(takes_over):
     succession = Succession(takes_over=takes_over)
     assert ([(HERE, 1)], 1) == succession.step()
-    succession.unconfirmed = ()
+    succession.state.replacements = replace(succession.state.replacements, unconfirmed=())
     assert ([], 2) == succession.step()
 
 
@@ -116,15 +116,15 @@ def test_an_automatic_replacement_keeps_its_guard_after_a_start_without_an_order
 
 @pytest.mark.parametrize("takes_over", [False, True])
 def test_of_two_nodes_that_have_joined_at_once_the_second_one_leaves_its_predecessor_alone(takes_over):
-    succession = Succession(unconfirmed=(Replacement(THERE, 2, 0),), takes_over=takes_over)
+    succession = Succession(unconfirmed=(AutomaticReplacement(THERE, 2, 0),), takes_over=takes_over)
     assert ([(THERE, 2)], 0) == succession.step()
     assert "ACCEPT REPLACEMENT" in succession.node.set_obstacle.call_args.args[0]
 
 
 def test_a_confirmation_spares_a_replacement_that_has_begun_since():
-    seen = Replacement(HERE, 1, 0)
+    seen = AutomaticReplacement(HERE, 1, 0)
     later = (replace(seen, replaced=7),)
-    assert later == after_replacement_step(later, ReplacementStep(confirmed=(seen,)))
+    assert later == Replacements(unconfirmed=later).after_step(begun=(), confirmed=(seen,)).unconfirmed
 
 
 def test_a_seed_node_that_knows_its_cluster_begins_no_new_one():

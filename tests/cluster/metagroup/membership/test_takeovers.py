@@ -4,9 +4,9 @@ from dataclasses import replace
 
 import pytest
 
+from iotdb_cluster.cluster.metagroup.membership.arrivals import Arrival
 from iotdb_cluster.cluster.metagroup.membership.majorities import MajorityMissing, checked_takeover
 from iotdb_cluster.cluster.metagroup.membership.takeovers import Takeover
-from iotdb_cluster.cluster.metagroup.membership.zones import Arrival
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.errors import ChangeRunning, MetadataRefused, Unsupported
 from iotdb_cluster.protocol.payloads.roster import remove_node_payload, replicas_payload
@@ -42,7 +42,7 @@ def joined(*replaced, members=(10, 20, 30), takes_over=True, is_learner=True):
 
 
 def checked(state, live, stalled=()):
-    return checked_takeover(Takeover(NEW), state.successions, state.roster, state.moves, ids(*live), ids(*stalled))
+    return checked_takeover(Takeover(NEW), state.replacements, state.roster, state.moves, ids(*live), ids(*stalled))
 
 
 def test_one_entry_swaps_the_two_nodes_in_every_data_group():
@@ -88,7 +88,7 @@ def test_a_cluster_of_an_earlier_format_records_no_successor():
 
 def test_a_repeated_addition_records_the_successor_once():
     state = joined(10)
-    assert state.successions == after(state, addition(state, 20)).successions
+    assert state.replacements == after(state, addition(state, 20)).replacements
 
 
 @pytest.mark.parametrize(("live", "stalled"), [((NEW, 20, 30, 40, 50), ()), ((NEW, 10, 20, 30, 40, 50), (10,))])

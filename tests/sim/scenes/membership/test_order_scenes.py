@@ -155,7 +155,7 @@ def test_a_restart_continues_an_ordered_replacement_without_calling_it_automatic
     scene.switch_off(successor)
     scene.start(successor)
     scene.until(lambda: scene.first[2].identifier in scene.roster.leaving)
-    assert () == scene.newest_state().replacements
+    assert () == scene.newest_state().replacements.unconfirmed
 
 
 def test_replace_notices_that_the_new_node_dies_after_its_takeover(monkeypatch):
