@@ -29,7 +29,7 @@ def even_choices(ring: Sequence[NodeId], replica_num: int) -> list[list[NodeId]]
 Linkers = Mapping[NodeId, frozenset[NodeId]]
 """For each group's header, the nodes that can hard-link its files into another group.
 
-These are the group's members, from format 9 on.
+These are the group's members.
 """
 
 NO_LINKERS: Linkers = {}

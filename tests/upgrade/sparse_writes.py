@@ -1,25 +1,12 @@
-"""Rows of devices that report only their changes, and the blocks that these rows become in a node's log."""
+"""Rows of devices that report only their changes."""
 
-from contextlib import closing
-from http.client import HTTPConnection, HTTPException
-from itertools import count
 from random import Random
 from types import SimpleNamespace
 
-from thriftpy2.transport import TTransportException
-
-from iotdb_cluster.cluster.datagroup.entries import RoutedPlan, decode_entry
-from iotdb_cluster.storage.logstore.disk import RealDisk
-from iotdb_cluster.storage.logstore.journal_reader import read_journal
-from iotdb_cluster.types.entries import PLAN_FORMATS
-from iotdb_cluster.types.identity import META_GROUP
-from iotdb_cluster.types.plans import BlockListPlan, BlockPlan
 from tests.nodes.current_client import BOOLEAN, DOUBLE, IDL, INT64, TEXT, connected, open_session, packed_value
-from tests.process.clusters import Writer
 
 FIELDS = 12
 ROWS = 12
-PAUSE_S = 0.2
 
 
 def sparse_rows(first_time):
@@ -57,55 +44,3 @@ def _packed(value):
     if isinstance(value, str):
         return packed_value(TEXT, value.encode())
     return packed_value({float: DOUBLE, int: INT64, bool: BOOLEAN}[type(value)], value)
-
-
-def send_lines(machine, database, rows):
-    """Send rows by line protocol. Returns True if all are acknowledged."""
-    lines = [f"mixer,unit={unit} {','.join(map(_field, fields.items()))} {time}" for unit, time, fields in rows]
-    url = f"/write?db={database.removeprefix('root.')}&precision=ms&u=root&p=root"
-    with closing(HTTPConnection(machine.host, machine.http_port, timeout=60)) as connection:
-        connection.request("POST", url, "\n".join(lines))
-        response = connection.getresponse()
-        assert response.status == 204 or response.status >= 500, f"a collector would drop them: {response.read()}"
-        return response.status == 204
-
-
-def _field(field):
-    name, value = field
-    return f"{name}=" + {float: "{}", int: "{}i", bool: "{}", str: '"{}"'}[type(value)].format(value)
-
-
-class SparseWriter(Writer):
-    """Sends sparse rows to one machine, whichever release runs there. It keeps points by their series and time."""
-
-    def __init__(self, machine, send):
-        self._machine = machine
-        self._send = send
-        super().__init__(SimpleNamespace(nodes=[]), f"root.s0_{send.__name__}_{machine.directory.name}")
-
-    def _run(self):
-        for first_time in count(1, ROWS):
-            rows = sparse_rows(first_time)
-            try:
-                is_acknowledged = self._send(self._machine, self.group, rows)
-            except (OSError, HTTPException, TTransportException):
-                is_acknowledged = False
-            (self.acknowledged if is_acknowledged else self.unknown).update(points_of(rows))
-            if self._end.wait(PAUSE_S):
-                return
-
-
-def logged_blocks(machine):
-    """The database, the format of the entry, and whether it is sparse, for each block in the log of a stopped node."""
-    with closing(RealDisk(machine.data, read_only=True)) as disk:
-        logs = read_journal(disk, "raft").groups
-    entries = [entry for group, log in logs.items() if group != META_GROUP for entry in log.recovered().entries]
-    blocks = set()
-    for entry in entries:
-        change = decode_entry(entry)
-        plan = change.plan if isinstance(change, RoutedPlan) else change
-        if isinstance(plan, BlockPlan | BlockListPlan):
-            for block in plan.blocks:
-                database = ".".join(block.devices[0].split(".")[:2])
-                blocks.add((database, PLAN_FORMATS[entry.kind], block.is_sparse))
-    return blocks

@@ -1,4 +1,4 @@
-"""The bytes of `Feature.DEFERRED_WINDOWS`, which no fixture has, because they need a wrong clock. Never change them."""
+"""The bytes of deferred windows, which no fixture has, because they need a wrong clock. Never change them."""
 
 from dataclasses import replace
 

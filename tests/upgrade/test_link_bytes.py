@@ -1,4 +1,4 @@
-"""The bytes of `Feature.PROGRESS_NOTES`, `Feature.LINK_PROBES` and `Feature.NODE_LOADS`. Never change them."""
+"""The bytes of progress notes, and of the probes of links and loads. Never change them."""
 
 from iotdb_cluster.protocol.rpc.caller import shared_codec
 from iotdb_cluster.protocol.rpc.patience import PROGRESS_NOTE

@@ -1,4 +1,4 @@
-"""The bytes of `Feature.LOST_FILES`, which no fixture has, because only damage writes them. Never change them."""
+"""The bytes of lost files, which no fixture has, because only damage writes them. Never change them."""
 
 from iotdb_cluster.cluster.metagroup.derived.pipe_steps import SourceDamaged, read_pipe_step
 from iotdb_cluster.cluster.metagroup.snapshot import decode_state, encode_state

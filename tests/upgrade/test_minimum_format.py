@@ -100,6 +100,7 @@ def test_status_asks_for_the_upgrade_of_the_other_nodes_and_not_for_a_rescue(kep
 
     problems = find_problems(HealthSurvey([upgraded.node.report()]))
     assert kinds <= {problem.kind for problem in problems if "Upgrade the other nodes" in problem.message}
+    assert all("upgrade it first" in problem.message for problem in problems if problem.kind == "node_silent")
     assert [] == [each.message for each in problems if re.search("rescue|restore|recovery|replace", each.message)]
 
 

@@ -1,4 +1,4 @@
-"""The bytes of `Feature.PERIOD_CHECKSUMS`. Replicas of different releases compare checksums, so they never change."""
+"""The bytes of the checksums of periods. Replicas of different releases compare checksums, so they never change."""
 
 import zlib
 

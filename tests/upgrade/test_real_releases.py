@@ -1,4 +1,4 @@
-"""Upgrades of real processes, from the earlier releases themselves."""
+"""Upgrades of real processes, from the earlier releases themselves. Only the previous one upgrades node by node."""
 
 import json
 import re
@@ -13,7 +13,7 @@ import psycopg
 import pytest
 
 from iotdb_cluster import Session
-from iotdb_cluster.types.formats import FORMAT_6, FORMAT_7, FORMAT_8, FORMAT_9, FORMAT_10, FORMAT_11, NEWEST_FORMAT
+from iotdb_cluster.types.formats import FORMAT_8, MINIMUM_FORMAT, NEWEST_FORMAT
 from iotdb_cluster.version import VERSION
 from tests.apps.backup.conftest import Server
 from tests.apps.pipe.rig import SOURCE, TARGET, Site, pipe_line
@@ -21,14 +21,12 @@ from tests.damage.faults import cut, flip
 from tests.nodes.rig import one_node
 from tests.process.clusters import GROUPS, Writer, all_written
 from tests.process.conftest import wait_for
-from tests.project.followers import Followers, points_below
-from tests.upgrade.content import as_printed_now, content_at
-from tests.upgrade.make_fixtures import flush, running_cluster, write
+from tests.project.followers import Followers
+from tests.upgrade.content import content_at
+from tests.upgrade.make_fixtures import flush, write
 from tests.upgrade.plant import SPREAD, WHOLE, change_plant, create_plant, plant_at, plant_in_replicas_of, replica_of
 from tests.upgrade.releases import (
     PROJECT,
-    RELEASE_0_3_0,
-    RELEASE_0_8_0,
     Machine,
     Release,
     free_ports,
@@ -36,7 +34,7 @@ from tests.upgrade.releases import (
     wait_until_changed,
     wait_until_settled,
 )
-from tests.upgrade.sparse_writes import SparseWriter, logged_blocks, points_of, send_lines, send_records, sparse_rows
+from tests.upgrade.sparse_writes import points_of, send_records, sparse_rows
 
 pytestmark = [pytest.mark.process, pytest.mark.long]
 
@@ -102,59 +100,28 @@ def spread_writers(machines):
     return writers_of(machines, paths.values(), pause_s=0.02)
 
 
-def sparse_writers(machines):
-    return [SparseWriter(machine, send) for machine in machines for send in (send_records, send_lines)]
-
-
-def assert_blocks_are_sparse_from_format_8(machine, writers, newest):
-    """The log of this stopped node has blocks of each writer in the `newest` format, and no earlier one is sparse."""
-    blocks = logged_blocks(machine)
-    assert {(writer.group, newest, newest >= FORMAT_8) for writer in writers} <= blocks
-    assert [] == [database for database, number, is_sparse in blocks if is_sparse and number < FORMAT_8]
-
-
 def assert_nothing_is_lost(machine, writers):
     with Session(machine.address) as session:
         for writer in writers:
-            if isinstance(writer, SparseWriter):
-                found = points_below(session, writer.group)
-            else:
-                found = dict(session.query(f"SELECT v FROM {writer.group}.d"))
+            found = dict(session.query(f"SELECT v FROM {writer.group}.d"))
             assert writer.acknowledged.items() <= found.items() <= (writer.acknowledged | writer.unknown).items()
 
 
-@pytest.mark.parametrize(
-    ("number", "version", "commit"),
-    [
-        (2, "0.1.0", None),
-        (3, "0.2.0", None),
-        (4, "0.3.0", RELEASE_0_3_0),
-        (4, "0.3.2", None),
-        (5, "0.4.0", None),
-        (6, "0.5.0", None),
-        (7, "0.6.0", None),
-        (8, "0.7.0", None),
-        (9, "0.8.0", RELEASE_0_8_0),
-        (10, "0.9.1", None),
-        (11, "0.11.0", None),
-    ],
-)
-def test_a_rolling_upgrade_while_clients_write(machines, tmp_path, number, version, commit):
-    """From format 7, each node also gets sparse rows all the time, by `insertRecords` and by line protocol."""
-    old = Release.unpacked(number, tmp_path, commit)
-    with_sparse_rows = machines if number == FORMAT_7 else []
-    for machine in with_sparse_rows:
-        (machine.http_port,) = free_ports(machine.host, 1)
+@pytest.fixture
+def old(tmp_path):
+    """The previous release."""
+    return Release.unpacked(MINIMUM_FORMAT, tmp_path)
+
+
+def test_a_rolling_upgrade_while_clients_write(machines, tmp_path, old):
+    number, version = old.format, old.version
     first, second, third = machines
-    # The test looks for the sparse rows in the log of the third node.
-    third_log = WHOLE_LOG if with_sparse_rows else SHORT_LOG
     for machine in machines:
-        machine.start(old, machines, log_keep_entries=third_log if machine is third else SHORT_LOG)
+        machine.start(old, machines, log_keep_entries=SHORT_LOG)
     wait_until_settled(machines)
     write(old, machines[0], 1, "files")
     flush(old, machines)
-    sparse = sparse_writers(with_sparse_rows)
-    writers = steady_writers(machines) + sparse
+    writers = steady_writers(machines)
     try:
         wait_for(all_written(writers, 100), "the earlier release takes the writes", 120)
         # The first node also goes back once, which is possible until the upgrade is complete.
@@ -171,10 +138,7 @@ def test_a_rolling_upgrade_while_clients_write(machines, tmp_path, number, versi
         wait_for(lambda: old.python(*asked, stdout=subprocess.DEVNULL).wait(120) == 0, "the old status passes", 120)
         before = without_writers(content_at(third, number))
         assert before == without_writers(content_at(first, number))
-        third.stop()
-        if sparse:
-            assert_blocks_are_sparse_from_format_8(third, sparse, number)
-        restart(third, THIS, machines, third_log)
+        restart(third, THIS, machines)
         wait_for(lambda: (NEWEST_FORMAT, True, [VERSION] * 3) == upgrade_of(first), "the upgrade is complete", 120)
         wait_for(all_written(writers, 100), "writes go on", 120)
     finally:
@@ -185,8 +149,6 @@ def test_a_rolling_upgrade_while_clients_write(machines, tmp_path, number, versi
         assert_nothing_is_lost(machine, writers)
 
     third.stop()
-    if sparse:
-        assert_blocks_are_sparse_from_format_8(third, sparse, NEWEST_FORMAT)
     third.start(old, machines)
     assert 2 == third.process.wait(120)
     assert f"has format {NEWEST_FORMAT}" in third.log()
@@ -197,10 +159,8 @@ def test_a_rolling_upgrade_while_clients_write(machines, tmp_path, number, versi
     assert f"install release {VERSION} or later" in newcomer.log()
 
 
-@pytest.mark.parametrize("number", [FORMAT_6, FORMAT_7, FORMAT_8, FORMAT_9, FORMAT_10, FORMAT_11])
-def test_a_pipe_a_continuous_query_and_standard_sql_go_on_through_a_rolling_upgrade(machines, tmp_path, number):
+def test_a_pipe_a_continuous_query_and_standard_sql_go_on_through_a_rolling_upgrade(machines, tmp_path, old):
     """The centre and the sender keep the earlier release. The first node also goes back to it once."""
-    old = Release.unpacked(number, tmp_path)
     headquarters = Machine(tmp_path / "centre", "127.0.0.1")
     with ExitStack() as stack:
         stack.callback(kill_all, [headquarters])
@@ -261,12 +221,9 @@ def test_a_pipe_a_continuous_query_and_standard_sql_go_on_through_a_rolling_upgr
 
 
 @pytest.mark.timeout(600)
-@pytest.mark.parametrize(
-    ("number", "version"), [(4, "0.3.2"), (8, "0.7.0"), (9, "0.8.0"), (10, "0.9.1"), (11, "0.11.0")]
-)
-def test_nodes_come_and_go_in_a_half_upgraded_cluster(machines, tmp_path, number, version):
+def test_nodes_come_and_go_in_a_half_upgraded_cluster(machines, tmp_path, old):
     """Both releases offer and pull moves, hand groups over, drop databases and refuse requests for moved slots."""
-    old = Release.unpacked(number, tmp_path)
+    number, version = old.format, old.version
     members = first, second, third = list(machines)
     for machine, release in ((first, THIS), (second, old), (third, old)):
         machine.start(release, members)
@@ -275,8 +232,7 @@ def test_nodes_come_and_go_in_a_half_upgraded_cluster(machines, tmp_path, number
         write(old, machine, turn, "files")
         flush(old, members)
     before = without_writers(content_at(second, number))
-    writers = spread_writers(members) if number >= FORMAT_8 else []
-    writers += steady_writers(members)
+    writers = spread_writers(members) + steady_writers(members)
     newcomer = Machine(tmp_path / "n4", "127.0.0.1")
     machines.append(newcomer)
     try:
@@ -319,10 +275,8 @@ def damage_two_groups(machine, report):
 
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("receiver", ["earlier", "present"])
-@pytest.mark.parametrize("number", [FORMAT_8, FORMAT_9, FORMAT_10, FORMAT_11])
-def test_a_node_gets_snapshots_and_repairs_from_the_other_release(machines, tmp_path, number, receiver):
+def test_a_node_gets_snapshots_and_repairs_from_the_other_release(machines, old, receiver):
     """The third node is the only one of its release, so each of its sources has the other one."""
-    old = Release.unpacked(number, tmp_path)
     own, other = (old, THIS) if receiver == "earlier" else (THIS, old)
     first, second, third = machines
     for machine in machines:
@@ -356,7 +310,7 @@ def test_a_node_gets_snapshots_and_repairs_from_the_other_release(machines, tmp_
         for writer in writers:
             writer.stop()
     wait_until_settled(machines)
-    assert (number, False) == upgrade_of(first)[:2]
+    assert (old.format, False) == upgrade_of(first)[:2]
     for machine in machines:
         assert points == plant_in_replicas_of(machine)
         for writer in writers:
@@ -390,9 +344,8 @@ def test_backups_go_on_in_a_destination_of_release_0_7_0_which_then_changes_noth
     create_plant(upgraded)
     points = {1: change_plant(upgraded, 1, {})}
     assert 0 == old_command("backup", dest, "--node", upgraded.address)[0]
-    # This release makes the second generation before the upgrade, and the third one after it.
     points[2] = change_plant(upgraded, 2, points[1])
-    Server((upgraded.host, upgraded.client_port)).run("backup", dest)
+    assert 0 == old_command("backup", dest, "--node", upgraded.address)[0]
     upgraded.stop()
     old_directory = shutil.copytree(upgraded.data, tmp_path / "old directory")
     upgraded.start(THIS, [upgraded])
@@ -485,29 +438,6 @@ def without_writers(found):
     }
 
 
-def test_from_format_1_a_mixed_cluster_says_so_and_then_opens_whole(tmp_path):
-    old = Release.unpacked(1, tmp_path)
-    with running_cluster(old, "three", "files", tmp_path) as (machines, before):
-        kill_all(machines)
-        first, *others = machines
-        assert "it has format 1. The next start converts it" in command("check", first.data).stdout
-        first.start(THIS, machines)
-        for machine in others:
-            machine.start(old, machines)
-        advice = "Stop all nodes, install the same release everywhere"
-        wait_for(lambda: all(advice in machine.log() for machine in machines), "each node says so", 120)
-        assert advice in status(first)
-        assert "migration_done" in first.log()
-        for machine in others:
-            machine.stop()
-        for machine in others:
-            machine.start(THIS, machines)
-        wait_until_settled(machines)
-        for machine in machines:
-            assert as_printed_now(before, 1) == content_at(machine, 1)
-        wait_for(lambda: (NEWEST_FORMAT, True, [VERSION] * 3) == upgrade_of(first), "the upgrade is complete", 120)
-
-
 def test_the_advice_for_two_names_of_format_1_keeps_both_series(machines, tmp_path):
     old = Release.unpacked(1, tmp_path)
     machine = machines[0]
@@ -547,8 +477,7 @@ def test_the_advice_for_two_names_of_format_1_keeps_both_series(machines, tmp_pa
     followers.check()
 
 
-def test_a_machine_that_lost_its_disk_hears_members_of_the_release_before(machines, tmp_path):
-    old = Release.unpacked(4, tmp_path)
+def test_a_machine_that_lost_its_disk_hears_members_of_the_release_before(machines, old):
     first, *others = machines
     first.start(old, [first])
     for count, machine in enumerate(others, 2):

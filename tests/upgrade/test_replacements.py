@@ -1,10 +1,10 @@
-"""The format of a cluster of 0.11.0 rises while one of its running nodes is being replaced."""
+"""The format of a cluster of the previous release rises while one of its running nodes is being replaced."""
 
 import numpy as np
 import pytest
 
 from iotdb_cluster import Session
-from iotdb_cluster.types.formats import FORMAT_11, NEWEST_FORMAT
+from iotdb_cluster.types.formats import MINIMUM_FORMAT, NEWEST_FORMAT
 from iotdb_cluster.version import VERSION
 from tests.process.clusters import GROUPS, all_written
 from tests.process.conftest import wait_for
@@ -51,9 +51,9 @@ def ballast_in_replica_of(machine):
     ("last", "moment"),
     [("bystander", "it is added"), ("bystander", "it is on the ring"), ("replaced node", "it votes")],
 )
-def test_a_replacement_of_a_running_node_begins_in_format_11_and_ends_in_the_newest(machines, tmp_path, last, moment):
+def test_the_replacement_of_a_running_node_outlasts_the_rise_of_the_format(machines, tmp_path, last, moment):
     """The `last` node is upgraded at this moment of the new node's arrival. Clients write all the time."""
-    old = Release.unpacked(FORMAT_11, tmp_path)
+    old = Release.unpacked(MINIMUM_FORMAT, tmp_path)
     witness, bystander, replaced, successor = machines
     members = [witness, bystander, replaced]
     last_machine = {"bystander": bystander, "replaced node": replaced}[last]
@@ -74,7 +74,7 @@ def test_a_replacement_of_a_running_node_begins_in_format_11_and_ends_in_the_new
         successor.start(THIS, members, joins=True, replaces=identifier, slot_move_mb_per_second=1)
         wait_for(successor.report, "the new node responds")
         wait_for(lambda: MOMENTS[moment](witness.report(), identifier, successor.report().node.identifier), moment)
-        assert FORMAT_11 == witness.report().cluster_format
+        assert MINIMUM_FORMAT == witness.report().cluster_format
 
         last_machine.stop()
         last_machine.start(THIS, members, log_keep_entries=TINY_LOG)

@@ -1,4 +1,4 @@
-"""What the fixtures lack of `Feature.SPARSE_BLOCKS`: lists, and values with properties. Never change these bytes."""
+"""What the fixtures lack of sparse blocks: lists, and values with properties. Never change these bytes."""
 
 import struct
 

@@ -1,4 +1,4 @@
-"""The bytes of `Feature.SUMMARIES`, which no fixture has, because its stores have too few files. Never change them."""
+"""The bytes of summaries, which no fixture has, because its stores have too few files. Never change them."""
 
 import numpy as np
 import pytest

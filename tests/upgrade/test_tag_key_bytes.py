@@ -1,4 +1,4 @@
-"""The numbers of `Feature.CHECKED_TAG_KEYS`, which nodes of different releases must share. Never change them."""
+"""The numbers that check tag keys, which nodes of different releases must share. Never change them."""
 
 from iotdb_cluster.cluster.metagroup.databases.tag_keys import TagKeys
 

@@ -1,4 +1,4 @@
-"""Clusters of release 0.8.0 upgrade node by node while clients write: with broken files, and with an absent node."""
+"""Clusters upgrade with an absent node, and with the files that release 0.8.0 has broken."""
 
 import signal
 from contextlib import contextmanager, suppress
@@ -9,10 +9,10 @@ from iotdb_cluster import Session
 from iotdb_cluster.errors import Corruption
 from iotdb_cluster.storage.logstore.disk import RealDisk
 from iotdb_cluster.storage.timeseries.parquet.reader import index_in
-from iotdb_cluster.types.formats import FORMAT_9, NEWEST_FORMAT
+from iotdb_cluster.types.formats import FORMAT_9, MINIMUM_FORMAT, NEWEST_FORMAT
 from iotdb_cluster.version import VERSION
 from tests.damage.faults import flip
-from tests.process.clusters import GROUPS, all_written
+from tests.process.clusters import all_written
 from tests.process.conftest import wait_for
 from tests.upgrade.make_broken_fixtures import DATABASES
 from tests.upgrade.make_fixtures import flush
@@ -29,15 +29,9 @@ from tests.upgrade.test_real_releases import (
     spread_writers,
     status,
     upgrade_of,
-    writers_of,
 )
 
 pytestmark = [pytest.mark.process, pytest.mark.long, pytest.mark.timeout(600)]
-
-
-@pytest.fixture
-def old(tmp_path):
-    return Release.unpacked(FORMAT_9, tmp_path, RELEASE_0_8_0)
 
 
 @pytest.fixture
@@ -81,7 +75,8 @@ def upgrade(machine, machines, writers, log_keep_entries):
 
 
 @pytest.mark.parametrize("returns_upgraded", [False, True], ids=["returns as it was", "returns upgraded"])
-def test_the_format_waits_for_an_absent_node_which_then_catches_up(machines, old, returns_upgraded):
+def test_the_format_waits_for_an_absent_node_which_then_catches_up(machines, tmp_path, returns_upgraded):
+    old = Release.unpacked(MINIMUM_FORMAT, tmp_path)
     first, second, absent = machines
     start_all(machines, old, TINY_LOG)
     create_plant(first)
@@ -100,7 +95,7 @@ def test_the_format_waits_for_an_absent_node_which_then_catches_up(machines, old
         assert set(first.report().group_members) == groups_with("snapshot_installed", absent)
         assert points == plant_in_replicas_of(absent)
         if not returns_upgraded:
-            assert (FORMAT_9, False) == upgrade_of(first)[:2]
+            assert (MINIMUM_FORMAT, False) == upgrade_of(first)[:2]
             upgrade(absent, machines, writers, TINY_LOG)
     points = change_plant(absent, 4, points)
     for machine in machines:
@@ -159,14 +154,15 @@ def assert_has_turns(machine, turns):
                 assert points == [(row[0], row[at]) for row in rows if row[at] is not None]
 
 
-def test_the_files_that_merges_have_broken_on_all_replicas_give_every_point(machines, old):
+def test_the_files_that_merges_have_broken_on_all_replicas_give_every_point(machines, tmp_path):
+    old = Release.unpacked(FORMAT_9, tmp_path, RELEASE_0_8_0)
     start_all(machines, old, WHOLE_LOG)
     break_files(machines, old)
-    writers = writers_of(machines, GROUPS[:3], pause_s=0.05)
-    with upgrading(machines, writers):
-        for machine in machines:
-            upgrade(machine, machines, writers, WHOLE_LOG)
-            assert_has_turns(machine, BROKEN_TURNS)
+    for machine in machines:
+        machine.stop()
+    start_all(machines, THIS, WHOLE_LOG)
+    for machine in machines:
+        assert_has_turns(machine, BROKEN_TURNS)
     write_turns(machines[0], range(BROKEN_TURNS, 2 * BROKEN_TURNS))
     wait_until_settled(machines)
     for machine in machines:

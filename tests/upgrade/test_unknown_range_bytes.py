@@ -1,4 +1,4 @@
-"""The bytes of `Feature.UNKNOWN_RANGES`."""
+"""The bytes of unknown time ranges."""
 
 from iotdb_cluster.protocol.payloads.periods import OfferHead, decode_message
 from iotdb_cluster.protocol.payloads.records import encode_record

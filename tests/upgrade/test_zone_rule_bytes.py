@@ -1,4 +1,4 @@
-"""The bytes of `Feature.RECORDED_ZONES`. No fixture has them, because they follow `tzdata`. Never change them."""
+"""The bytes of recorded time zones. No fixture has them, because they follow `tzdata`. Never change them."""
 
 import pytest
 

@@ -50,7 +50,6 @@ from iotdb_cluster.storage.logstore.segment import (
 from iotdb_cluster.storage.logstore.settings import JournalSettings
 from iotdb_cluster.types.disk import AppendFile, Disk
 from iotdb_cluster.types.entries import Entry
-from iotdb_cluster.types.formats import MINIMUM_FORMAT
 from iotdb_cluster.types.history import TERM_START_BYTES, CommittedHistory, History
 from iotdb_cluster.types.identity import EntryId, GroupId, HardState, LeftMark, LogIndex
 from iotdb_cluster.types.membership import Membership
@@ -158,7 +157,6 @@ class Journal:
         self._now_ms = 0
         self._begun_ms = 0
         """When the newest segment began."""
-        self.format = MINIMUM_FORMAT
         self._new_commits: set[GroupId] = set()
         self._new_histories: set[GroupId] = set()
         self._notes_sync_at_ms: int | None = None

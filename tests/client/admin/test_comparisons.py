@@ -6,7 +6,7 @@ from rich.console import Console
 
 from iotdb_cluster.cli.status_tables import show_notices
 from iotdb_cluster.client.admin.status import merge_reports
-from iotdb_cluster.types.formats import FORMAT_9, NEWEST_FORMAT
+from iotdb_cluster.types.formats import NEWEST_FORMAT
 from iotdb_cluster.types.status.report import ComparisonReport, DifferenceReport, Report
 from tests.client.reports import healthy
 
@@ -14,8 +14,8 @@ EQUAL = dict.fromkeys((1, 2, 3), ComparisonReport(age_s=30))
 DAY_NS = 86_400 * 10**9
 
 
-def status_with(cluster_format=NEWEST_FORMAT, **of_third):
-    formats = {"cluster_format": cluster_format, "newest_format": cluster_format}
+def status_with(**of_third):
+    formats = {"cluster_format": NEWEST_FORMAT, "newest_format": NEWEST_FORMAT}
     third = Report.from_json(healthy(3, **formats, **of_third).to_json())
     return merge_reports([healthy(1, **formats), healthy(2, **formats), third])
 
@@ -51,10 +51,9 @@ def test_the_fault_names_the_outvoted_node_and_the_command():
     assert "Run 'iotdb-cluster resolve'" in problem.message
 
 
-def test_during_an_upgrade_the_fault_blames_no_node():
-    (problem,) = status_with(FORMAT_9, differences=(difference(is_outvoted=False),)).problems
+def test_without_a_verdict_the_fault_blames_no_node():
+    (problem,) = status_with(differences=(difference(is_outvoted=False),)).problems
     assert "disagrees" not in problem.message
-    assert "Finish the upgrade" in problem.message
 
 
 def test_a_report_names_no_database_that_its_reader_may_not_see():

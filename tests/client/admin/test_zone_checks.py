@@ -14,7 +14,7 @@ from iotdb_cluster.protocol.payloads.roster import remove_node_payload
 from iotdb_cluster.topology.moves import MoveBook
 from iotdb_cluster.topology.roster import Roster
 from iotdb_cluster.topology.table import PartitionTable
-from iotdb_cluster.types.formats import FORMAT_5, FORMAT_6
+from iotdb_cluster.types.formats import NEWEST_FORMAT
 from iotdb_cluster.types.identity import Node
 from iotdb_cluster.types.status.report import DatabaseReport, Report
 from tests.client.reports import group, report
@@ -38,8 +38,8 @@ def reports_of(ring, replica_num=3, dead=(), **changes):
         "group_members": data_groups,
         "storage_groups": {},
         "zones": zones,
-        "cluster_format": FORMAT_6,
-        "newest_format": FORMAT_6,
+        "cluster_format": NEWEST_FORMAT,
+        "newest_format": NEWEST_FORMAT,
     }
 
     def report_of(node):
@@ -147,14 +147,6 @@ def test_the_members_that_groups_have_count_and_not_those_that_they_will_get():
 def test_a_replacement_under_way_asks_for_no_further_nodes():
     message = messages(status_of("aabcabc", successors={1: 2}))["zone_holds_majority"]
     assert message.endswith("That ends when 10.0.0.1:9003 is removed, which a new node replaces.")
-
-
-def test_during_an_upgrade_the_nodes_name_their_zones_and_no_move_is_advised_yet():
-    reports = reports_of("aabbcc", zones={}, cluster_format=FORMAT_5)
-    reports[5] = replace(reports[5], zone=None, newest_format=FORMAT_5)
-    found = messages(merge_reports(reports))
-    assert ["upgrade_incomplete", "zone_holds_majority"] == list(found)
-    assert "First finish the upgrade" in found["zone_holds_majority"]
 
 
 # -- a node that is lost for good

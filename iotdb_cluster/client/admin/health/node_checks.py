@@ -45,7 +45,8 @@ def _remedy_for_silence(survey: HealthSurvey, node: Node) -> str:
         return f"The request has failed: {refusal}"
     if not survey.is_leaving(node) and (refusal := refusal_by_peers(survey, node)):
         return f"It {refusal}"
-    return advice_for(survey, node).text
+    is_outdated = address_text(node.meta_address) in survey.format_conflicts
+    return f"{'Its release is too old, so upgrade it first. ' if is_outdated else ''}{advice_for(survey, node).text}"
 
 
 def of_other_cluster(survey: HealthSurvey) -> Iterator[Finding]:

@@ -5,7 +5,6 @@ from collections.abc import Iterator, Sequence
 from iotdb_cluster.client.admin.health.problem import Finding, about_group, about_node, timestamp_text
 from iotdb_cluster.client.admin.health.survey import HealthSurvey
 from iotdb_cluster.types.disputes import UNDECIDED_DIRECTORY
-from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import NodeId
 from iotdb_cluster.types.status.report import DifferenceReport, Report
 
@@ -46,8 +45,7 @@ def _sides(survey: HealthSurvey, reported: Sequence[tuple[Report, DifferenceRepo
 
 
 def _remedy(survey: HealthSurvey) -> str:
-    run = "Run" if supports(survey.format, Feature.DISPUTE_VERDICTS) else "Finish the upgrade, and run"
     return (
-        f"{run} 'iotdb-cluster resolve', which shows the values that differ. "
+        "Run 'iotdb-cluster resolve', which shows the values that differ. "
         "Then check the memory and disk of the machine that was wrong."
     )

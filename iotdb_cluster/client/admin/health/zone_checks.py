@@ -9,7 +9,6 @@ from iotdb_cluster.client.admin.health.problem import Finding, about_cluster
 from iotdb_cluster.client.admin.health.survey import HealthSurvey
 from iotdb_cluster.client.admin.health.zone_verdict import TO_ACCEPT, ZonePlan, any_of, named_zone, zone_list, zones_in
 from iotdb_cluster.topology.zones import vital_zones
-from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import NodeId
 
 DATABASES_NAMED = 5
@@ -57,8 +56,7 @@ def holds_majority(survey: HealthSurvey) -> Iterator[Finding]:
 
 
 def missing(survey: HealthSurvey) -> Iterator[Finding]:
-    # Before format 6, nobody knows the zone of a node that is silent or has an earlier release.
-    if survey.newest.blind or not supports(survey.format, Feature.ZONES):
+    if survey.newest.blind:
         return
     unnamed = [node.identifier for node in survey.members if not named_zone(survey, node.identifier)]
     if 0 < len(unnamed) < len(survey.members):
@@ -120,6 +118,4 @@ def _remedy(survey: HealthSurvey) -> str:
         if replaced := [node for node in sorted(survey.newest.successors) if survey.state_of(node) != "leaving"]:
             return f"That ends when {survey.addresses_of(replaced)} is removed, which a new node replaces."
         return "That ends with the change of nodes or replicas that is under way."
-    # Before, a new node takes a random place.
-    first = "" if supports(survey.format, Feature.ZONES) else "First finish the upgrade to 0.5. "
-    return f"{first}{plan.remedy()} {TO_ACCEPT}"
+    return f"{plan.remedy()} {TO_ACCEPT}"

@@ -33,7 +33,7 @@ TO_ACCEPT = "To accept the risk instead, give all nodes the same zone."
 def named_zone(survey: HealthSurvey, node: NodeId) -> str:
     """Return a member's `zone` setting, or an empty string.
 
-    The member's own report is preferred, because the meta log records zones only from format 6 on.
+    The member's own report is preferred, because the meta log learns of a changed setting only later.
     """
     own = survey.reports[node].zone if node in survey.reports else None
     return survey.newest.zones.get(node, "") if own is None else own

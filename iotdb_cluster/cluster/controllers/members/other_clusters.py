@@ -4,7 +4,7 @@ See docs/internals/consensus.md, "Bootstrap".
 
 A machine that lost its directory knows nothing of its cluster, but the other members still call it. Their `hello` is
 only a hint, because a caller proves the secret later, and hangs up before that if the wrong node answers. So this node
-calls back, and believes only the response, which has the proof. That works with members of earlier releases, too.
+calls back, and believes only the response, which has the proof.
 
 An old copy of a directory has the right cluster id, but may know none of today's members. It finds them this way,
 too.

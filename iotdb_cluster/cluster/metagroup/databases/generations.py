@@ -1,7 +1,7 @@
 """The generations of databases in the meta log, and the purges of dropped ones: PURGE entries and their state.
 
 A *generation* is the number that distinguishes a database from earlier ones with the same path. A *purge* is the
-deletion of a dropped database's data in its data groups. Both need `Feature.DATABASE_GENERATIONS`.
+deletion of a dropped database's data in its data groups.
 
 A DROP ends a generation and records a purge. Each data group that owns slots of the database deletes its share of the
 data, and reports that. The record is removed when all of these groups have reported. Until then the path cannot be

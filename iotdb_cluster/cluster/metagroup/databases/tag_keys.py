@@ -49,10 +49,7 @@ class KeysRecord:
 
 @dataclass(frozen=True)
 class TagKeyChanges:
-    """The body of a TAG_KEY_CHANGES entry, which adds and removes lists of tag keys.
-
-    It needs `Feature.TAG_KEY_CHANGES`.
-    """
+    """The body of a TAG_KEY_CHANGES entry, which adds and removes lists of tag keys."""
 
     claimed: Annotated[tuple[KeysRecord, ...], 1] = ()
     freed: Annotated[tuple[KeysRecord, ...], 2] = ()

@@ -39,7 +39,7 @@ class Reach(NamedTuple):
     line_gap: int = 0
     """The longest distance between two points that linear interpolation connects. It is 0 without interpolation."""
     rise_gap: int = 0
-    """The longest gap that an `increase` without 'max_gap' bridges. It needs `Feature.METER_QUERIES`.
+    """The longest gap that an `increase` without 'max_gap' bridges.
 
     It is 0 if the query has no such `increase`, and for a query that was created in format 6, which bridges one day.
     """
@@ -93,7 +93,7 @@ class Upkeep(NamedTuple):
     """A continuous query's bookkeeping beside its backlog of time ranges to compute.
 
     It says which of these ranges have new points (`late`), which expired ranges may still be updated (`reopened`), and
-    when the query last caught up. It needs `Feature.QUERY_UPKEEP`.
+    when the query last caught up.
     """
 
     late: Backlog = Backlog()
@@ -131,16 +131,16 @@ class ContinuousQuery(NamedTuple):
     error: str = ""
     upkeep: Upkeep = Upkeep()
     reach: Reach = Reach()
-    """How far a point affects results outside its own windows. It needs `Feature.WEIGHTED_QUERIES`."""
+    """How far a point affects results outside its own windows."""
     rules: RecordedRules | None = None
     """The recorded UTC offsets of `time_zone`, which the query uses for all its windows.
 
-    None for a fixed offset, and before `Feature.RECORDED_ZONES`.
+    None for a fixed offset, and for a query from before format 8 until it adopts rules.
     """
     deferred_from: int = NOTHING_DEFERRED
-    """The time from which empty windows may still lack their results. It needs `Feature.DEFERRED_WINDOWS`."""
+    """The time from which empty windows may still lack their results."""
     waiting: WaitingResults | None = None
-    """The results that the limit on series has refused so far, if any. It needs `Feature.WAITING_RESULTS`."""
+    """The results that the limit on series has refused so far, if any."""
 
     @property
     def first_pending(self) -> int:
@@ -222,10 +222,7 @@ class ContinuousQuery(NamedTuple):
 
 
 class WaitPause(NamedTuple):
-    """How long the cluster was down while the deletion of expired points waited for continuous queries to read them.
-
-    It needs `Feature.EXPIRY_PAUSES`.
-    """
+    """How long the cluster was down while the deletion of expired points waited for continuous queries to read them."""
 
     last_round: int = 0
     """The time of the last round of expiry. It is 0 if nothing waits, or if the time is unknown."""

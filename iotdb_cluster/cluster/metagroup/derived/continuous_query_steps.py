@@ -32,19 +32,19 @@ RULES_ADDED, _DROPPED, _POINTS_CHANGED, _ADVANCED = b"\x10", b"\x11", b"\x12", b
 They differ from those of BACKUP entries, because a restore sends both.
 """
 _ADDED, _ADVANCED_WITH_NOTES, _TAKEN_OVER, _LOSSES_CLEARED = b"\x14", b"\x15", b"\x16", b"\x17"
-"""The first bytes of the entries that need `Feature.QUERY_UPKEEP`."""
+"""The first bytes of the entries that format 5 has added."""
 _EXPIRY_ALLOWED = b"\x18"
-"""The first byte of an `ExpiryAllowed` entry. It needs `Feature.WAITING_EXPIRY`."""
+"""The first byte of an `ExpiryAllowed` entry."""
 _EXPIRY_ALLOWED_WITH_PAUSE = b"\x19"
-"""The first byte of an `ExpiryAllowed` entry with a pause and `pipe_wait`. It needs `Feature.EXPIRY_PAUSES`."""
+"""The first byte of an `ExpiryAllowed` entry with a pause and `pipe_wait`."""
 _ADVANCED_WITH_DEFERRAL = b"\x1a"
-"""The first byte of a `ContinuousQueryAdvanced` entry with `deferred_from`. It needs `Feature.DEFERRED_WINDOWS`."""
+"""The first byte of a `ContinuousQueryAdvanced` entry with `deferred_from`."""
 _ADVANCED_WITH_WAITING = b"\x1b"
-"""The first byte of a `ContinuousQueryAdvanced` entry with `waiting`. It needs `Feature.WAITING_RESULTS`."""
+"""The first byte of a `ContinuousQueryAdvanced` entry with `waiting`."""
 RANGES_CHANGED = b"\x1c"
-"""The first byte of an `IncompleteRangesChanged` entry. It needs `Feature.INCOMPLETE_RANGES`."""
+"""The first byte of an `IncompleteRangesChanged` entry."""
 _ZONE_RULES_ADOPTED = b"\x1f"
-"""The first byte of a `ZoneRulesAdopted` entry. It needs `Feature.RECORDED_ZONES`."""
+"""The first byte of a `ZoneRulesAdopted` entry."""
 
 
 class RulesAdded(NamedTuple):

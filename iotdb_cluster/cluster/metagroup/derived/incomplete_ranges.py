@@ -2,8 +2,7 @@
 
 A stored result of such a time may stem from more points than are left. So no continuous query replaces it. Points go
 missing with a lost file, or when `restore --merge` (a *merge*) adds a backup that lacks some. A range is *mended* once
-a merge has brought its points back (*refilled* it), or a DELETE has emptied it. All of this needs
-`Feature.INCOMPLETE_RANGES`.
+a merge has brought its points back (*refilled* it), or a DELETE has emptied it.
 """
 
 from collections.abc import Iterable, Sequence

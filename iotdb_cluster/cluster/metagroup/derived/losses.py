@@ -42,8 +42,7 @@ class LossCause(IntEnum):
     VALUES_KEPT = 7
     """The centre has kept values that differ from those of a new or adopted pipe's edge, because they may be newer."""
     LABELS_KEPT = 20
-    """The centre has kept its own tags, attributes or aliases. Like the next causes, this needs `Feature.PIPE_NOTES`.
-    """
+    """The centre has kept its own tags, attributes or aliases."""
     TOO_OLD_FOR_CENTRE = 21
     """The centre's time to live has refused newly written points."""
     CENTRE_RESTORED = 22
@@ -60,17 +59,14 @@ class LossCause(IntEnum):
     SOURCE_DROPPED = 26
     """DROP DATABASE has ended the pipe."""
     DELETE_UNCLEAR = 27
-    """A DELETE may not be applied at the centre, because too many were pending to tell what each one named.
-
-    Like the next cause, this needs `Feature.EXACT_DELETES`.
-    """
+    """A DELETE may not be applied at the centre, because too many were pending to tell what each one named."""
     DELETE_OF_ONLY_COPY = 28
     """A DELETE was not applied at the centre, which may have the only copy of the points.
 
     The edge had lost points before the DELETE, for example with a series that was deleted and created again.
     """
     GAP_TOO_LONG = 40
-    """`increase` has left out the rise across a gap. Like the next ones, it needs `Feature.METER_QUERIES`."""
+    """`increase` has left out the rise across a gap."""
     READING_EXPIRED = 41
     """A rise is unknown, because one of its two readings had expired when the other one came."""
     RESTART_ASSUMED = 42
@@ -78,16 +74,13 @@ class LossCause(IntEnum):
     FIRST_READING = 44
     """A counter reading was treated as its series' first, but an earlier one may have expired without a result."""
     NO_RESTART_ASSUMED = 45
-    """A negative total has moved far towards zero, which has counted as a rise. It needs `Feature.NEGATIVE_TOTALS`."""
+    """A negative total has moved far towards zero, which has counted as a rise."""
     OLD_ZONE_RULES = 50
-    """The days of a query followed rules of its time zone that were outdated. It needs `Feature.RECORDED_ZONES`."""
+    """The days of a query followed rules of its time zone that were outdated."""
     POINTS_MISSING = 60
-    """Points have changed in windows that lack other points. It needs `Feature.INCOMPLETE_RANGES`."""
+    """Points have changed in windows that lack other points."""
     DEVICES_MIXED = 70
-    """One path in the query stands for several devices, and the query tests or combines their values.
-
-    It needs `Feature.MIXED_DEVICES`.
-    """
+    """One path in the query stands for several devices, and the query tests or combines their values."""
     MIX_CONFIRMED = 71
     """A user has cleared a `DEVICES_MIXED` loss, and so confirmed the query.
 

@@ -1,8 +1,7 @@
 """What a pipe knows about the deletions at its edge (docs/internals/pipes.md, "Deletes").
 
 A pipe's backlog of changed time ranges only says where to compare, because it joins ranges into wider ones. So the pipe
-also keeps the series and the time range of each DELETE, which say what may be removed at the centre. These records need
-`Feature.EXACT_DELETES`.
+also keeps the series and the time range of each DELETE, which say what may be removed at the centre.
 """
 
 from collections.abc import Iterable, Sequence

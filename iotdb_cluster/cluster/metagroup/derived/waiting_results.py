@@ -1,7 +1,4 @@
-"""The results of a continuous query that cannot be stored yet, because the limit on series refuses their series.
-
-The record needs `Feature.WAITING_RESULTS`.
-"""
+"""The results of a continuous query that cannot be stored yet, because the limit on series refuses their series."""
 
 from collections.abc import Iterable
 from dataclasses import dataclass
