@@ -8,6 +8,7 @@ from iotdb_cluster.cli.local.safe_restart import DECISION_S, TURN_S, RestartWatc
 from iotdb_cluster.client.admin.health.problem import Problem, Severity
 from iotdb_cluster.client.admin.status import ClusterStatus, NodeStatus
 from iotdb_cluster.errors import CommandRefused
+from iotdb_cluster.types.formats import MINIMUM_FORMAT
 
 START_S = 1_800_000_001.0
 
@@ -69,6 +70,15 @@ def test_a_node_that_stays_down_prevents_the_restart():
     machine = Machine(1, lambda _: cluster_of(3, problem("node_silent", 2)))
     with pytest.raises(CommandRefused, match="10.0.0.2:9003 has node_silent; the node was not restarted"):
         machine.stops_at_s()
+
+
+def test_a_cluster_below_the_minimum_format_is_refused_at_once_unless_it_has_one_node():
+    machine = Machine(1, lambda _: cluster_of(3, format=MINIMUM_FORMAT - 1))
+    with pytest.raises(CommandRefused, match="was not restarted. Make a backup, stop all nodes, install"):
+        machine.stops_at_s()
+    assert machine.passed_s < 1
+    assert Machine(1, lambda _: cluster_of(1, format=MINIMUM_FORMAT - 1)).stops_at_s() < 1
+    assert Machine(1, lambda _: cluster_of(3, format=MINIMUM_FORMAT)).stops_at_s() < 60
 
 
 def test_its_own_fault_and_warnings_do_not_hold_a_node_back():

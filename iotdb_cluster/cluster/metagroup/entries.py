@@ -112,7 +112,7 @@ class FormatChange:
 
 @dataclass(frozen=True)
 class HistoryOrder:
-    """The log entry of ORDER HISTORY, which asks the nodes to sort older files by series. It needs `Feature.TILES`."""
+    """The log entry of ORDER HISTORY, which asks the nodes to sort older files by series."""
 
     is_wanted: Annotated[bool, 1]
 

@@ -90,7 +90,7 @@ class MetaGroupMember(RaftMember):
     def step_all(self, events: Sequence[Event], now_ms: int) -> None:
         """Process Raft events, after telling the Raft core whether the data groups need every node for their majority.
 
-        That is so with two replicas. From format 5 on, a node that has lost acknowledged entries is then sent them
+        That is so with two replicas. A node that has lost acknowledged entries is then sent them
         again, and the other replica has its data. With one replica, the writes of such a node are lost, so it must
         stop.
         """

@@ -44,11 +44,8 @@ class GroupReport:
     """From the leader that found them: the voters that have lost entries which they acknowledged, ascending."""
     diverged: tuple[NodeId, ...] = ()
     """From the leader that found them: the members that have committed entries which the group has lost, ascending."""
-    may_lag_by_move: bool | None = None
-    """True if this replica may be behind because it still copies the files of slots that move to its group.
-
-    None before release 0.4.
-    """
+    may_lag_by_move: bool = False
+    """True if this replica may be behind because it still copies the files of slots that move to its group."""
     leaderless_ms: int | None = None
     """The time since the node last found that the group had a leader. None if it has not since its start."""
     is_incomplete: bool = False

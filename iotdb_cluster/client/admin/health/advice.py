@@ -246,7 +246,7 @@ def _purpose(survey: HealthSurvey, member: Node) -> list[str]:
 def _running_successor(survey: HealthSurvey, member: Node) -> Node | None:
     """Return the running member that has joined in the place of this one and is not leaving, or None.
 
-    Before format 6, the meta log records no successors. A member that is being added at the same address counts, too.
+    A member that is being added at the same address counts, too.
     """
     for report in survey.reports.values():
         is_recorded = member in survey.newest.predecessors_of(report.node.identifier)

@@ -1,6 +1,6 @@
 """The *notes* of a pipe: what its sender has found out about the receiving cluster (the centre).
 
-The sender stores nothing itself, so the source cluster (the edge) keeps the notes. They need `Feature.PIPE_NOTES`.
+The sender stores nothing itself, so the source cluster (the edge) keeps the notes.
 """
 
 from collections.abc import Callable
