@@ -5,26 +5,22 @@ from dataclasses import replace
 
 from iotdb_cluster.topology.moves import MoveBook
 from iotdb_cluster.topology.placement import Placement
-from iotdb_cluster.topology.rebalancing import missing_transfers, moves_in_turn
 from iotdb_cluster.topology.roster import Roster
 from iotdb_cluster.types.identity import NodeId, Slot
 
 
-def bytes_needed(
-    roster: Roster, placement: Placement, book: MoveBook, removed: NodeId, *, has_links: bool
-) -> dict[NodeId, int]:
+def bytes_needed(roster: Roster, placement: Placement, book: MoveBook, removed: NodeId) -> dict[NodeId, int]:
     """Return, for each remaining node, the least additional disk space that it needs at the peak of a node's removal.
 
-    First the groups replace the removed member, and then the slots of the removed node's own group move. Without hard
-    links (`has_links`), a node that is in both the source and the target group of a move holds the data twice for a
-    while. The estimate assumes the best case, in which each move ends before the next one needs space.
+    First the groups replace the removed member, and then the slots of the removed node's own group move. A node that is
+    in both the source and the target group of a move links its files, and needs no space for them.
+    The estimate assumes the best case, in which each move ends before the next one needs space.
     """
     after = replace(roster, leaving=roster.leaving | {removed})
     planned = placement.after_ring_change().plan(roster.table, after.staying, book, {})
     with_new_members = Counter[NodeId]()
     at_the_end = Counter[NodeId]()
-    sizes = _sizes_of_slots(placement)
-    for slot, size in sizes.items():
+    for slot, size in _sizes_of_slots(placement).items():
         owner = roster.table.header_of(slot)
         record = roster.group(owner)
         assert record is not None, "each header has a group"
@@ -33,12 +29,7 @@ def bytes_needed(
         with_new_members.update(dict.fromkeys(sources - record.members, size))
         at_the_end.update(dict.fromkeys(targets, size))
         at_the_end.subtract(dict.fromkeys(record.members, size))
-    held_twice = Counter[NodeId]()
-    for move in moves_in_turn(missing_transfers(roster.table, after.staying, book, planned)):
-        if move.source == removed and not has_links:
-            in_both = _members(after, move.source) & _members(after, move.target)
-            held_twice |= Counter(dict.fromkeys(in_both, sum(sizes[slot] for slot in move.slots)))
-    return {node: max(with_new_members[node], at_the_end[node] + held_twice[node]) for node in after.staying}
+    return {node: max(with_new_members[node], at_the_end[node]) for node in after.staying}
 
 
 def _members(roster: Roster, header: NodeId) -> frozenset[NodeId]:

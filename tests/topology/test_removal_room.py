@@ -1,7 +1,6 @@
 """How much disk a removal needs on the nodes that stay."""
 
 import itertools
-import math
 
 import pytest
 
@@ -20,8 +19,8 @@ def table_of(replica_num):
     return PartitionTable.initial(map(node, (1, 2, 3, 4)), replica_num=replica_num, slot_count=SLOT_COUNT)
 
 
-def mb_to_remove_the_fourth(table, placement, has_links=False):
-    needed = bytes_needed(Roster.bootstrapped(table), placement, MoveBook(), 4, has_links=has_links)
+def mb_to_remove_the_fourth(table, placement):
+    needed = bytes_needed(Roster.bootstrapped(table), placement, MoveBook(), 4)
     return [needed[staying] // MIB for staying in (1, 2, 3)]
 
 
@@ -31,7 +30,7 @@ def mb_to_remove_the_fourth(table, placement, has_links=False):
         pytest.param(3, {}, [0, 0, 0], id="no data"),
         pytest.param(3, {1: 100}, [0, 0, 0], id="a group without the node"),
         pytest.param(3, {2: 100}, [100, 0, 0], id="the next node of the ring takes its place"),
-        pytest.param(3, {4: 100}, [100, 100, 200], id="a database that moves is held twice"),
+        pytest.param(3, {4: 100}, [0, 0, 100], id="a database that moves is linked"),
         pytest.param(1, {1: 100, 2: 100, 4: 30}, [30, 0, 30], id="it passes the next node on its way to the emptiest"),
     ],
 )
@@ -45,17 +44,8 @@ def test_the_room_for_whole_databases(replica_num, mb_by_header, expected):
     assert expected == mb_to_remove_the_fourth(table, Placement(sizes=sizes))
 
 
-def test_a_spread_database_needs_the_missing_quarter_and_the_buckets_of_one_move():
-    table = table_of(3).with_spread("root.plant", [1, 2, 3, 4])
-    sizes = {"root.plant": dict.fromkeys(table.slot_map.slots_of("root.plant"), MIB)}
-    quarter = BUCKETS // 4
-    assert [quarter + math.ceil(quarter / 3)] * 3 == mb_to_remove_the_fourth(
-        table, Placement({"root.plant": ALL_GROUPS}, sizes)
-    )
-
-
-def test_with_links_a_node_needs_room_only_for_what_it_lacks():
+def test_a_spread_database_needs_room_only_for_the_missing_quarter():
     table = table_of(3).with_spread("root.plant", [1, 2, 3, 4])
     sizes = {"root.plant": dict.fromkeys(table.slot_map.slots_of("root.plant"), MIB)}
     placement = Placement({"root.plant": ALL_GROUPS}, sizes)
-    assert [BUCKETS // 4] * 3 == mb_to_remove_the_fourth(table, placement, has_links=True)
+    assert [BUCKETS // 4] * 3 == mb_to_remove_the_fourth(table, placement)

@@ -278,7 +278,7 @@ class RunningCluster:
     def _history_of(self, node: int, snapshot: bytes) -> RemoteHistory:
         """Decode a node's offer of files, and remember the request with which `close` withdraws it.
 
-        An offer from before format 9 has no number by which to withdraw it, so it can only expire.
+        An offer that lists all its files has no number by which to withdraw it, so it can only expire.
         """
         history = RemoteHistory.of(snapshot, self._ask)
         if history.number and history.manifest.databases:

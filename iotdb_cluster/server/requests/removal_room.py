@@ -53,7 +53,7 @@ def _missing_mb(
     A node that has not reported its free space lately is left out, and so is one that would get less than 1 MB or has
     room for `CERTAIN_SHARE` of the estimated size. All are assumed to have this node's disk reserve.
     """
-    needed = bytes_needed(roster, state.placement, state.moves, removed.identifier, has_links=True)
+    needed = bytes_needed(roster, state.placement, state.moves, removed.identifier)
     spare = reachability.spare_bytes(needed, context.clock.now_ms())
     floors = DiskFloors.of_mb(context.settings.disk_reserve_mb)
     missing = {}

@@ -55,6 +55,7 @@ class Links:
     A node of 0.12.0 leaves out the fields after `should_lead` until it has applied its meta log.
     """
 
+    # Delete when the minimum format is 13: the None that stands only for such a missing field.
     answering: frozenset[NodeId] = frozenset()
     silent: frozenset[NodeId] = frozenset()
     should_lead: bool = True
