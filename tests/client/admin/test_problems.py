@@ -396,7 +396,7 @@ def test_a_purge_is_stuck_only_if_the_newest_meta_log_still_records_it():
 
 def test_a_kept_leftover_is_one_warning_for_its_group():
     found = problems(*(healthy(me, leftover_groups=(2,)) for me in (1, 2, 3)))
-    assert_only(found, "leftover_kept", "group data 2", "Backups lack", "docs/older-releases.md")
+    assert_only(found, "leftover_kept", "group data 2", "Backups lack", "docs/upgrade.md")
 
 
 # -- moves

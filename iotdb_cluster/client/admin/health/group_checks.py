@@ -56,7 +56,7 @@ def leftover_kept(survey: HealthSurvey) -> Iterator[Finding]:
             "keeps a database that was dropped before the upgrade to 0.4, because it may hold rows of a living "
             "database. Backups lack these rows, and moves that would lose them wait. The line 'leftover_kept' in the "
             "log of the group's leader names the living database. Follow 'Dropping a database' in "
-            "docs/older-releases.md.",
+            "docs/upgrade.md.",
         )
 
 
