@@ -70,12 +70,6 @@ def is_utc(name: str) -> bool:
     return name.removeprefix("Etc/") in ("UTC", "UCT", "Universal", "Zulu")
 
 
-def system_rules_year() -> int | None:
-    """Return the year of the release that the system's files, and so the C library, follow. None if they do not say."""
-    version = _system_version()
-    return int(version[:4]) if version else None
-
-
 def place_names() -> list[str]:
     """Return the names of the zones of all countries, without old spellings."""
     lines = resources.files(tzdata).joinpath("zoneinfo", "zone.tab").read_text(encoding="utf-8").splitlines()

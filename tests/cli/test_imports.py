@@ -122,7 +122,7 @@ def test_a_node_imports_its_write_and_consensus_paths_before_it_serves():
     files = [file for part in ("cluster", "server/requests") for file in (package / part).rglob("*.py")]
     names = (".".join(file.relative_to(package).with_suffix("").parts).removesuffix(".__init__") for file in files)
     assert set() == own(*names) - modules
-    assert "thriftpy2" in modules
+    assert "thriftpy2" not in modules
 
 
 def test_the_help_of_sql_names_the_formats_that_it_can_write():

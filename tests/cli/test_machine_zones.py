@@ -35,14 +35,14 @@ def address(tmp_path_factory):
 
 @pytest.fixture
 def set_tz():
-    """Sets the zone of the C library, on a machine whose settings claim the given names."""
+    """Sets the zone of the C library, on a machine whose settings have the given name."""
     if not hasattr(time, "tzset"):
         pytest.skip("this Python was built without time.tzset")
     with pytest.MonkeyPatch.context() as patch:
 
-        def set_tz(value, claimed=("Etc/UTC",)):
+        def set_tz(value, claimed="Etc/UTC"):
             patch.setenv("TZ", str(value))
-            patch.setattr(local_time, "_claimed_names", lambda: claimed)
+            patch.setattr(local_time, "_configured_name", lambda: claimed)
             time.tzset()
 
         yield set_tz
@@ -60,8 +60,6 @@ def run(*arguments):
         ("Asia/Calcutta", "Asia/Calcutta"),
         (":Etc/UTC", "UTC"),
         ("UTC0", "UTC"),
-        ("GMT-8", "+08:00"),
-        ("IST-5:30", "+05:30"),
         ("+08:00", "+08:00"),
     ],
 )
@@ -70,41 +68,33 @@ def test_the_variable_sets_the_zone(set_tz, variable, zone):
     assert zone == local_time_zone()
 
 
-@pytest.mark.parametrize("zone", ["Europe/Berlin", "Asia/Shanghai", "Africa/Cairo", "Australia/Sydney"])
-def test_a_file_is_recognised_by_its_rules_whatever_the_settings_claim(set_tz, zone):
-    set_tz(f":{ZONE_FILES / zone}", claimed=("Etc/UTC", "Europe/Athens", "no zone"))
+@pytest.mark.parametrize(
+    ("rules", "claimed"),
+    [
+        (f":{ZONE_FILES / 'Europe/Berlin'}", "Etc/UTC"),
+        (f":{ZONE_FILES / 'Europe/London'}", "Etc/UTC"),
+        (f":{ZONE_FILES / 'Africa/Cairo'}", "Europe/Athens"),
+        (f":{ZONE_FILES / 'Asia/Shanghai'}", None),
+        ("GMT-8", "no zone"),
+    ],
+)
+def test_a_name_that_the_clock_does_not_follow_is_not_used(set_tz, rules, claimed):
+    set_tz(rules, claimed)
     before = zones_in_use()
-    assert zone == local_time_zone()
+    zone = local_time.machine_zone()
+    assert not zone.is_known
+    assert datetime.now(UTC).astimezone().utcoffset() == datetime.now(zone_of(zone.zone_id)).utcoffset()
     assert before == zones_in_use()
 
 
-@pytest.mark.parametrize("rules", ["CET-1CEST,M3.5.0,M10.5.0/3", "EST5EDT,M3.2.0,M11.1.0"])
-def test_rules_without_a_name_keep_their_summer_time(set_tz, rules):
-    set_tz(rules)
-    zone = zone_of(local_time_zone())
-    for time_s in range(NOON_MS // 1000 - 365 * 86_400, NOON_MS // 1000, 3_600):
-        assert time.localtime(time_s).tm_gmtoff == datetime.fromtimestamp(time_s, zone).utcoffset().total_seconds()
-
-
-@pytest.mark.parametrize("rules", ["EST5EDT,M3.2.0,M11.1.0", "CST6CDT,M3.2.0,M11.1.0"])
-def test_rules_without_a_name_hold_for_the_recent_years(set_tz, rules):
-    """Grand Turk has the rules of New York, but it had no winter time from 2015 to 2018."""
-    set_tz(rules)
-    zone = zone_of(local_time_zone())
-    for time_s in range(int(datetime(2010, 1, 1, tzinfo=UTC).timestamp()), NOON_MS // 1000, 86_400):
-        assert time.localtime(time_s).tm_gmtoff == datetime.fromtimestamp(time_s, zone).utcoffset().total_seconds()
-
-
-def test_a_name_that_agrees_is_preferred(set_tz):
-    set_tz("CET-1CEST,M3.5.0,M10.5.0/3", claimed=("Etc/UTC", "Europe/Oslo"))
+def test_a_name_that_the_clock_follows_is_used(set_tz):
+    set_tz("CET-1CEST,M3.5.0,M10.5.0/3", claimed="Europe/Oslo")
     assert "Europe/Oslo" == local_time_zone()
 
 
-def test_outdated_files_of_the_system_do_not_move_the_machine_to_another_country(set_tz, monkeypatch):
-    """Almaty went from +06:00 to +05:00 in 2024."""
-    set_tz("ALMT-6", claimed=("Asia/Almaty",))
-    monkeypatch.setattr(local_time, "system_rules_year", lambda: 2023)
-    assert "Asia/Almaty" == local_time_zone()
+def test_a_container_without_zone_files_is_in_utc(set_tz):
+    set_tz("UTC0", claimed=None)
+    assert "UTC" == local_time_zone()
 
 
 def test_without_a_zone_a_session_and_sql_warn_and_take_the_offset(set_tz, address):
@@ -149,6 +139,8 @@ mount --bind "$BERLIN" /usr/share/zoneinfo/Etc/UTC
 mount --bind "$BERLIN" /etc/localtime
 mount -t tmpfs none /usr/share/zoneinfo/Asia
 cli() { "$0" -m iotdb_cluster.cli.main "$@"; }
+cli import in.csv --prefix root.mounted.d 2>&1 | grep -q -e --time-zone
+export TZ=Europe/Berlin
 cli import in.csv in.parquet --prefix root.mounted.d --types seen=TEXT >&2
 cli export root.mounted.d.v out.csv --time-zone UTC >&2
 cli import out.csv >&2

@@ -41,7 +41,7 @@ def imported_libraries() -> set[str]:
 
 def test_every_imported_library_is_declared():
     declared = {canonicalize_name(each.name) for each in REQUIREMENTS}
-    providers = {"tzlocal": ["tzlocal"], **packages_distributions()}  # Only Windows installs that one.
+    providers = packages_distributions()
     libraries = imported_libraries()
     assert "pyarrow" in libraries
     assert set() == {name for name in libraries if not declared & set(map(canonicalize_name, providers[name]))}

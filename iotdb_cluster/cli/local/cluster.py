@@ -537,7 +537,7 @@ def choose_ports(node_count: int, client_port: int | None) -> list[tuple[int, in
 
 def _check_client_port(port: int) -> None:
     """Raise `StartRefused` if a port that the user has chosen is not free."""
-    from iotdb_cluster.protocol.rpc.listener import is_outgoing
+    from iotdb_cluster.system.port_holders import is_outgoing
 
     if not _is_free(port):
         holder = "an outgoing connection has it, for up to a minute" if is_outgoing(port) else "is in use"

@@ -7,6 +7,8 @@ from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 
+import psutil
+
 from iotdb_cluster.errors import CommandRefused
 from iotdb_cluster.server.node.configuration.config import PID_FILE, load
 from iotdb_cluster.storage.logstore.disk import LOCK_FILE, is_in_use
@@ -56,12 +58,10 @@ def holds_directory(pid: int, directory: Path) -> bool:
     The result is also False if the open files of the process cannot be listed, as for another user's process.
     """
     lock = os.path.realpath(directory / LOCK_FILE)
-    with suppress(OSError):
-        for link in Path(f"/proc/{pid}/fd").iterdir():
-            with suppress(FileNotFoundError):  # closed meanwhile
-                if os.readlink(link) == lock:
-                    return True
-    return False
+    try:
+        return any(file.path == lock for file in psutil.Process(pid).open_files())
+    except (psutil.Error, ValueError):  # A damaged pid file may hold a negative number.
+        return False
 
 
 def written_pid(directory: Path) -> int | None:
@@ -81,7 +81,7 @@ def has_exited(pid: int) -> bool:
     thread has exited, so the threads are counted, too.
     """
     try:
-        state = Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()[0]
-        return state in (b"Z", b"X") and len(os.listdir(f"/proc/{pid}/task")) <= 1
-    except (FileNotFoundError, ProcessLookupError):
+        process = psutil.Process(pid)
+        return process.status() in (psutil.STATUS_ZOMBIE, psutil.STATUS_DEAD) and process.num_threads() <= 1
+    except psutil.NoSuchProcess:
         return True

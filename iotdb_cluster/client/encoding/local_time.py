@@ -1,34 +1,21 @@
 """Finds the time zone of this machine.
 
-The names in a machine's settings may be wrong. For example, a container's mount on `/etc/localtime` replaces the rules
-behind that link, but not its name. So the C library decides, because it gives the times that `date` shows.
-Only a zone name or an offset in the environment variable `TZ` is accepted without that check.
+A zone name or an offset in the environment variable `TZ` is the user's choice. Otherwise tzlocal reads the name from
+the machine's settings. That name may be wrong: a container's mount on `/etc/localtime` replaces the rules behind the
+link, but not its name. So the name counts only if its zone gives the times that `date` shows.
 """
 
 import os
-import sys
-import time
 import warnings
-from collections.abc import Iterator
 from contextlib import suppress
-from datetime import UTC, datetime, timedelta, timezone, tzinfo
-from functools import lru_cache
-from pathlib import Path
+from datetime import UTC, datetime, timedelta
 from typing import NamedTuple
 
 from iotdb_cluster.errors import RequestError
-from iotdb_cluster.types.dates.datetimes import datetime_at
 from iotdb_cluster.types.dates.time_zones import normalised
-from iotdb_cluster.zone_rules import is_utc, load_zone, packaged_names, place_names, system_rules_year
+from iotdb_cluster.zone_rules import is_utc, load_zone, packaged_names
 
-NO_ZONE = "no known time zone changes its clocks as this machine does"
-
-_DAY_S = 86_400
-_FIRST_YEAR = 1971 if sys.platform == "win32" else 1900
-"""Zones are told apart by their history since this year. The C library of Windows refuses times before 1970."""
-
-_Samples = tuple[tuple[int, timedelta], ...]
-"""Times in seconds, each with the C library's offset from UTC."""
+NO_ZONE = "the settings of this machine do not name the time zone that its clock follows"
 
 
 class MachineZone(NamedTuple):
@@ -51,9 +38,10 @@ def local_time_zone() -> str:
 
 
 def machine_zone() -> MachineZone:
-    name = _chosen_zone() or next(filter(_agrees, _claimed_names()), None) or _zone_by_rules()
+    """Return the zone of this machine. A machine that names none, but runs on UTC all year, has the zone UTC."""
+    name = _chosen_zone() or next(filter(_is_followed, (_configured_name(), "UTC")), None)
     if name is None:
-        return MachineZone(_offset_id(_system_offset(int(time.time()))), is_known=False)
+        return MachineZone(normalised(f"{datetime.now(UTC).astimezone():%z}"), is_known=False)
     return MachineZone("UTC" if is_utc(name) else name)
 
 
@@ -72,68 +60,20 @@ def _chosen_zone() -> str | None:
     return None
 
 
-def _claimed_names() -> Iterator[str]:
-    """Yield the zone names that the machine's settings state. They may be wrong."""
-    if sys.platform == "win32":
-        import tzlocal
+def _configured_name() -> str | None:
+    """Return the zone name in the machine's settings, or None if they have none or contradict each other."""
+    import tzlocal  # A command starts faster without it, if `TZ` is set.
 
-        with suppress(LookupError, OSError):
-            yield tzlocal.get_localzone_name()
-    else:
-        for path in (os.environ.get("TZ", ""), os.path.realpath("/etc/localtime")):
-            yield path.rpartition("zoneinfo/")[2]
-        with suppress(OSError, ValueError):
-            yield Path("/etc/timezone").read_text(encoding="ascii").strip()
+    try:
+        return tzlocal.get_localzone_name()
+    except (LookupError, OSError):
+        return None
 
 
-def _agrees(name: str) -> bool:
-    """True if the zone has the C library's offset on every day of this year.
-
-    The system's files may be older than a change of the zone. So it is also enough if the zone agrees in the last year
-    that these files fully cover.
-    """
-    if name not in packaged_names():
+def _is_followed(name: str | None) -> bool:
+    """True if the C library has the offset of this zone on each day of the past year."""
+    if name is None or name not in packaged_names():
         return False
-    years = [time.gmtime().tm_year]
-    if (rules_year := system_rules_year()) is not None:
-        years.append(rules_year - 1)
-    zone = load_zone(name)
-    return any(all(_matches(zone, _samples(year, year))) for year in years)
-
-
-def _zone_by_rules() -> str | None:
-    year = time.gmtime().tm_year
-    return _closest_zone(_samples(year, year), _samples(_FIRST_YEAR, year, step_days=30))
-
-
-@lru_cache(1)
-def _closest_zone(this_year: _Samples, history: _Samples) -> str | None:
-    """Return the zone that has the machine's offsets throughout this year, and agrees with them furthest into the past.
-
-    Returns None if no zone fits this year. This reads all zones.
-
-    Most data is recent, so a recent mismatch outweighs any agreement in earlier decades.
-    """
-    _, offset = this_year[0]
-    # The fixed offset comes first, so that it wins a tie.
-    zones: dict[str, tzinfo] = {_offset_id(offset): timezone(offset)}
-    zones |= {name: load_zone(name) for name in place_names()}
-    agreeing = [name for name, zone in zones.items() if all(_matches(zone, this_year))]
-    return max(agreeing, key=lambda name: list(_matches(zones[name], history[::-1])), default=None)
-
-
-def _samples(first_year: int, last_year: int, step_days: int = 1) -> _Samples:
-    first_s, end_s = (int(datetime(year, 1, 1, 12, tzinfo=UTC).timestamp()) for year in (first_year, last_year + 1))
-    return tuple((time_s, _system_offset(time_s)) for time_s in range(first_s, end_s, step_days * _DAY_S))
-
-
-def _matches(zone: tzinfo, samples: _Samples) -> Iterator[bool]:
-    return (datetime_at(time_s, zone).utcoffset() == offset for time_s, offset in samples)
-
-
-def _system_offset(time_s: int) -> timedelta:
-    return timedelta(seconds=time.localtime(time_s).tm_gmtoff)
-
-
-def _offset_id(offset: timedelta) -> str:
-    return normalised(f"{datetime.now(timezone(offset)):%z}") if offset else "UTC"
+    zone, now = load_zone(name), datetime.now(UTC)
+    days = (now - timedelta(days=number) for number in range(365))
+    return all(day.astimezone(zone).utcoffset() == day.astimezone().utcoffset() for day in days)

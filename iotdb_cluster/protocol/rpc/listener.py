@@ -22,7 +22,7 @@ from iotdb_cluster.protocol.rpc.frames import TransportLimits
 from iotdb_cluster.protocol.rpc.stream import Stream
 from iotdb_cluster.protocol.wire.codec import Codec
 from iotdb_cluster.system.admission import Admission
-from iotdb_cluster.system.port_holders import holder_of, sockets_on
+from iotdb_cluster.system.port_holders import holder_of, is_outgoing
 from iotdb_cluster.tls import Tls
 from iotdb_cluster.types.dialect import ClientProtocol
 from iotdb_cluster.types.identity import address_text, caller_ip
@@ -243,12 +243,6 @@ def _bind(listener: socket.socket, where: Any, service: str) -> None:
                 advice=RESERVE.format(port=where[1]),
             )
         time.sleep(PORT_POLL_S)
-
-
-def is_outgoing(port: int) -> bool:
-    """Tell whether only connections use this local port: it has sockets, but none of them listens."""
-    sockets = list(sockets_on(port))
-    return bool(sockets) and not any(each.is_listening for each in sockets)
 
 
 def join_all(threads: list[threading.Thread], ends_at_s: float) -> bool:
