@@ -88,7 +88,7 @@ def import_(
     null: Annotated[Texts, _option("TEXT", "Stands for no value, besides n/a, null, - and the like.")] = None,
     decimal: Annotated[str, _option(".|,", "The decimal mark.")] = "",
     separator: Annotated[str, _option("CHARACTER", "Separates the cells; also 'tab' or 'space'.")] = "",
-    encoding: Annotated[str, _option("NAME", "Such as utf-8, utf-16, cp1252 or gbk.")] = "",
+    encoding: Annotated[str, _option("NAME", "For files that are not UTF-8, such as cp1252 or gbk.")] = "",
     header_line: Annotated[int, _option("NUMBER", "The line with the names of the columns.")] = 0,
     names: Annotated[str, _option("NAME,...", "Names for the columns, instead of those in the file.")] = "",
     skip_lines: Annotated[str, _option("LINES", "A number of lines at the top, or ranges as in 3-4,90-.")] = "",
@@ -100,6 +100,9 @@ def import_(
     guard: Annotated[bool, typer.Option(help="Read '=1+1 as =1+1, the counterpart of export's guard.")] = True,
     keep_last: Annotated[
         bool, typer.Option("--keep-last", help="Let rows of the same time overwrite each other.")
+    ] = False,
+    same_units: Annotated[
+        bool, typer.Option("--same-units", help="Accept another spelling of the unit of a series.")
     ] = False,
     bad_rows: Annotated[Path | None, _option("FILE", "Set rows aside that cannot be read, with the reason.")] = None,
     max_unpacked: Annotated[
@@ -146,6 +149,7 @@ def import_(
             types=parse_types(types),
             no_value=null or [],
             keep_last=keep_last,
+            same_units=same_units,
             guard=guard,
         )
         login = _Login(node, user, password, zone_named(time_zone))

@@ -66,6 +66,8 @@ def _form(layout: Layout) -> Iterator[str]:
         times.append(f"since {layout.start_time}")
     yield "time: " + ", ".join(filter(None, [*times, f"times in {layout.time_zone}" * layout.has_local_times]))
     for label, names in (
+        ("zone", [layout.zone_column]),
+        ("AM or PM", [layout.half_column]),
         ("device", layout.device_columns),
         ("series", [layout.series_column]),
         ("skipped", layout.skip_columns),

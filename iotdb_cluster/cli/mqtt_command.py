@@ -36,6 +36,7 @@ def mqtt(
     prefix: Annotated[str, _option("PATH", "The path above the devices.")],
     skip_topic: Annotated[list[str] | None, _option("FILTER", "Topics to leave out; repeatable.")] = None,
     template: Annotated[str, _option("TEXT", "Chooses the levels of the topic, as in '{2}/{4...}'.")] = "",
+    encoding: Annotated[str, _option("NAME", "The encoding of payloads, such as cp1252.", show_default=True)] = "utf-8",
     device_key: Annotated[list[str] | None, _option("KEY", "Its value is a level of the device; repeatable.")] = None,
     measurement_key: Annotated[str, _option("KEY", "Its value names the measurement.")] = "",
     rows: Annotated[list[str] | None, _option("KEY", "Each object in its list is a row; repeatable.")] = None,
@@ -84,6 +85,7 @@ def mqtt(
     iotdb-cluster mqtt mqtt://127.0.0.1:1883 --topic 'hall/#' --prefix root.plant --dry-run
     """
     # These take most of a second, which other commands need not wait for.
+    from iotdb_cluster.apps.import_export.importer.sources.text_file import encoding_named
     from iotdb_cluster.apps.mqtt.broker import BrokerSettings
     from iotdb_cluster.apps.mqtt.mapping import Mapping
     from iotdb_cluster.apps.mqtt.topics import Template, without_share
@@ -98,9 +100,11 @@ def mqtt(
     mapping = Mapping(
         path,
         Template(template),
+        encoding=encoding_named(encoding),
         time_keys=time_key or None,
         time_format=time_format,
         zone=zone_of(zone_named(time_zone)),
+        is_zone_given=bool(time_zone),
         takes_any_time=any_time,
         device_keys=device_key or (),
         measurement_key=measurement_key,

@@ -145,7 +145,8 @@ CASES = {
         {
             NO_LOCAL_TIMES: CANNOT_SAY,
             "insert_statement": specified("a skipped time keeps the earlier offset", SPRING_SHIFTED),
-            "mqtt import_csv": warned(r"do(es)? not exist.*--time-zone=\+01:00", SPRING_SHIFTED),
+            "mqtt": warned(r"does not exist.*--time-zone=\+01:00", SPRING_SHIFTED),
+            "import_csv": refused(r"do not exist.*--time-zone=\+01:00"),
         },
     ),
     "an autumn night": Case(
@@ -173,6 +174,7 @@ CASES = {
             NO_LOCAL_TIMES: CANNOT_SAY,
             "insert_row insert_statement": specified(FIRST_HOUR, WITH_FALSE_GAP),
             "mqtt": specified(NEARER_HOUR, autumn_with(0.5, None, None, 1.5, 2.5, 3.5)),
+            "import_csv": refused(r"no summer time, pass --time-zone=\+01:00"),
         },
     ),
     "rows that begin in the second of the repeated hours": Case(
@@ -182,6 +184,7 @@ CASES = {
             NO_LOCAL_TIMES: CANNOT_SAY,
             "insert_row insert_statement": specified(FIRST_HOUR, autumn_with(None, 3.5, 4.5, None, None, 5.5)),
             "mqtt": specified(NEARER_HOUR, AUTUMN_RIGHT[3:]),
+            "import_csv": refused("too few to show when the clocks"),
         },
     ),
     "rows that all lie in the repeated hour": Case(
@@ -191,6 +194,7 @@ CASES = {
             NO_LOCAL_TIMES: CANNOT_SAY,
             "insert_row insert_statement": specified(FIRST_HOUR, AUTUMN_RIGHT[1:3]),
             "mqtt": specified(NEARER_HOUR, autumn_with(None, None, None, 1.5, 2.5, None)),
+            "import_csv": refused("too few to show when the clocks"),
         },
     ),
     "rows that end in the first of the repeated hours": Case(

@@ -52,7 +52,7 @@ def rows(run: Run, query: str) -> list[dict[str, Any]]:
 
 def test_a_file_with_the_names_of_a_factory_goes_in_and_out_and_in_again(run: Run) -> None:
     Path("in.csv").write_text("at;machine;" + ";".join(NAMES) + "\n1;press-1;1;2;3;4;5\n1;press 2;6;7;8;9;10\n")
-    names = ("--device-column", "machine", "--prefix", "root.`hall-1`", "--time-column", "at")
+    names = ("--device-column", "machine", "--prefix", "root.`hall-1`", "--time-column", "at", "--time-format", "ms")
     assert "10 points\n" == done(run("import", "in.csv", *names))
     # The types of series that exist are found by the same names.
     assert "10 points\n" == done(run("import", "in.csv", *names, "--types", "p.max=DOUBLE"))
@@ -78,7 +78,7 @@ def test_a_series_is_read_by_its_name_with_and_without_quotes(run: Run, series: 
 
 
 def test_what_an_import_prints_can_be_put_into_a_statement(run: Run) -> None:
-    Path("in.csv").write_text("time,speed km/h\n1,20\n")
+    Path("in.csv").write_text("time,speed km/h\n2024-03-14,20\n")
     words = "import", "in.csv", "--prefix", "root.print.press-1", "--types"
     said = run(*words, "speed km/h=INT32").stderr
     assert "  INT32: root.print.`press-1`.`speed km/h`" in said.splitlines()

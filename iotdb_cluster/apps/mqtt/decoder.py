@@ -62,7 +62,10 @@ class Decoder:
 
     def decode(self, messages: Sequence[Message]) -> Decoded:
         decoded = Decoded()
-        reader = RecordReader(self._mapping, self._precision, self._devices, decoded.remarks, decoded.spellings)
+        arrival_s = messages[0].arrived_ns // 10**9 if messages else 0
+        reader = RecordReader(
+            self._mapping, self._precision, self._devices, decoded.remarks, decoded.spellings, arrival_s
+        )
         for position, message in enumerate(messages):
             reader.read(position, message)
         if reader.records:
@@ -84,7 +87,7 @@ class Decoder:
     ) -> None:
         positions = [each.position for each in records]
         arrivals = self._arrivals_of(messages, positions)
-        stated = StatedTimes(self._mapping.zone, self._precision)
+        stated = StatedTimes(self._mapping.zone, self._precision, is_zone_given=self._mapping.is_zone_given)
         for row, record in enumerate(records):
             if record.time is not None:
                 stated.add(row, record.time_form, record.time)

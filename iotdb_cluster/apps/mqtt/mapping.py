@@ -26,6 +26,7 @@ class Mapping:
     prefix: str
     """The path below which all series are written, with its names spelled as the cluster stores them."""
     template: Template = field(default_factory=Template)
+    encoding: str = "utf-8"
     time_keys: Sequence[str] | None = None
     """The JSON keys that may hold the timestamp.
 
@@ -34,6 +35,7 @@ class Mapping:
     """
     time_format: str = ""
     zone: tzinfo = UTC
+    is_zone_given: bool = False
     takes_any_time: bool = False
     device_keys: Sequence[str] = ()
     """The JSON keys whose values become additional levels of the device's path."""

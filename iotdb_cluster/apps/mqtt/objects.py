@@ -1,15 +1,16 @@
 """Splits a JSON object into rows, and takes their times, devices and measurements from its keys."""
 
 import re
+from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from typing import Any, NamedTuple
 
-from iotdb_cluster.apps.import_export.importer.layout import shown
+from iotdb_cluster.apps.import_export.importer.layout import quoted, shown
 from iotdb_cluster.apps.mqtt.mapping import TIME_KEYS, VALUE_KEYS, Mapping
 from iotdb_cluster.apps.mqtt.message import BadMessage
 from iotdb_cluster.apps.mqtt.payloads import Objects, objects_in
 from iotdb_cluster.apps.mqtt.remarks import About, Remarks
-from iotdb_cluster.apps.mqtt.times import form_of
+from iotdb_cluster.apps.mqtt.times import form_of, is_clearly_time
 from iotdb_cluster.apps.mqtt.values import NUMBER_TYPES
 from iotdb_cluster.types.paths import MAX_PATH_CHARACTERS
 
@@ -39,7 +40,8 @@ class Row(NamedTuple):
 class ObjectReader:
     """Converts the JSON objects of one batch of MQTT messages to rows, and adds errors and hints to `remarks`."""
 
-    def __init__(self, mapping: Mapping, remarks: Remarks) -> None:
+    def __init__(self, mapping: Mapping, remarks: Remarks, arrival_s: int) -> None:
+        self._arrival_s = arrival_s
         self._mapping = mapping
         self._remarks = remarks
         self._time_names = _names_of(TIME_KEYS if mapping.time_keys is None else mapping.time_keys)
@@ -47,7 +49,8 @@ class ObjectReader:
         self._measurement_names = _names_of([mapping.measurement_key])
         self._row_names = frozenset(_names_of(mapping.row_keys))
         self._no_outer_row = Row((None,) * len(mapping.device_keys), None, {})
-        self._examined_names: set[str] = set()
+        self._examined_names: defaultdict[str, set[str]] = defaultdict(set)
+        """The keys of each topic that were checked for times. That is slow, so it is done once in a batch."""
 
     def rows(self, position: int, topic: str, record: dict[str, Any], outer: Row | None = None) -> Iterator[Row]:
         """Yield the row of a JSON object, and then the rows of the objects under the keys of `--rows`.
@@ -66,6 +69,8 @@ class ObjectReader:
         if measurement is not None:
             values = _named_after(measurement, values)
         row = Row(levels, outer.time if time is None else time, values)
+        if row.time is None and not all(map(self._has_time, inner or [{}])):
+            self._note_unused_times(position, topic, values)
         # The keys may be meant for the inner rows only.
         if values and not inner:
             self._note_missing_keys(position, topic, row, measurement)
@@ -140,29 +145,35 @@ class ObjectReader:
 
     def _note_list(self, position: int, name: str, items: list[Any]) -> None:
         kinds = set(map(type, items))
-        options = [f"--rows '{shown(name)}' makes a row of each object"] if dict in kinds else []
+        options = [f"--rows {quoted(name)} makes a row of each object"] if dict in kinds else []
         if len(items) <= LIST_MAX_ITEMS and (dict in kinds or kinds & NUMBER_TYPES):
             options.append("--split-lists makes series of each item")
         if options:
             text = f"the list '{shown(name)}' is stored as one string; {', and '.join(options)}"
             self._remarks.note(position, About.LIST, name, text)
 
-    def _note_unused_times(self, position: int, values: dict[str, Any]) -> None:
-        self._examined_names.update(values)
-        for name, value in values.items():
-            if _NAME_OF_TIME.search(name) and form_of(value) is not None:
-                text = f"the message gets the time of its arrival; --time-key '{shown(name)}' takes that key instead"
+    def _has_time(self, record: dict[str, Any]) -> bool:
+        return any(record.get(name) is not None for name in self._time_names)
+
+    def _note_unused_times(self, position: int, topic: str, values: dict[str, Any]) -> None:
+        """Name each value that could replace the arrival time, unless the user has asked for that time."""
+        examined = self._examined_names[topic]
+        if not self._time_names or examined.issuperset(values):
+            return
+        for name, value in [each for each in values.items() if each[0] not in examined]:
+            examined.add(name)
+            if (_NAME_OF_TIME.search(name) and form_of(value)) or is_clearly_time(value, self._arrival_s):
+                option = f"--time-key {quoted(name)}{'' if form_of(value) else ' with its --time-format'}"
+                text = f"the message gets the time of its arrival; {option} takes that key instead"
                 self._remarks.note(position, About.UNUSED_TIME, name, text)
 
     def _note_missing_keys(self, position: int, topic: str, row: Row, measurement: str | None) -> None:
         mapping = self._mapping
 
         def note(option: str, key: str, effect: str) -> None:
-            text = f"the message lacks the key of {option} '{key}', so {effect}"
+            text = f"the message lacks the key of {option} {quoted(key)}, so {effect}"
             self._remarks.note(position, About.MISSING_KEY, f"{topic} {key}", text)
 
-        if row.time is None and mapping.time_keys is None and not self._examined_names.issuperset(row.values):
-            self._note_unused_times(position, row.values)
         if row.time is None and mapping.time_keys and self._time_names:
             note("--time-key", mapping.time_keys[0], "it gets the time of its arrival")
         for key, level in zip(mapping.device_keys, row.levels, strict=True):

@@ -2,6 +2,7 @@
 
 import json
 import re
+from difflib import get_close_matches
 from typing import Any, NamedTuple
 
 from iotdb_cluster.apps.import_export.importer.layout import shown
@@ -25,6 +26,8 @@ _TIME_AND_VALUES = re.compile(r"[0-9]{10}(?:\.[0-9]+)?(?::(?:-?[0-9][-+.0-9e]*|-
 """Matches a payload of collectd, which has the form `TIME:VALUE:VALUE`."""
 
 _STRING_OR_SLIP = re.compile(r'"(?:[^"\\]|\\.)*+"?|(?<![\w.])(?:-?nan\b|inf\b|[0-9]++\.(?![0-9]))', re.DOTALL)
+_UNDECODED = re.compile("[\udc80-\udcff]")
+_IOTDB_KEYS, _IOTDB_TIMES = {"device", "measurements", "values"}, {"timestamp", "timestamps"}
 _MENDED = {"nan": "NaN", "-nan": "NaN", "inf": "Infinity"}
 
 
@@ -88,19 +91,29 @@ _JSON = json.JSONDecoder(parse_constant=_constant_of, strict=False)
 _JSON_WITH_UNIQUE_KEYS = json.JSONDecoder(parse_constant=_constant_of, strict=False, object_pairs_hook=_object_of)
 
 
-def parse_payload(payload: bytes, *, reads_line_protocol: bool = True) -> Objects | Bare | Lines:
-    """Parse a payload as JSON objects, a single value or line protocol. Raises `BadMessage` if it cannot be read."""
+def parse_payload(
+    payload: bytes, encoding: str = "utf-8", *, reads_line_protocol: bool = True
+) -> Objects | Bare | Lines:
+    """Parse a payload as JSON objects, a single value or line protocol. Raises `BadMessage` if it cannot be read.
+
+    Bytes that are invalid in `encoding` become surrogates, so that only their key, string or line is lost.
+    """
     if len(payload) > PAYLOAD_MAX_BYTES:
         raise BadMessage(f"the payload has more than {PAYLOAD_MAX_BYTES:,} bytes")
-    # Programs in C often send the zero byte that ends their string.
-    text = _text_of(payload).lstrip("\ufeff").rstrip("\0").strip()
+    try:
+        # Programs in C often send the zero byte that ends their string.
+        text = payload.decode(encoding, "surrogateescape").lstrip("\ufeff").rstrip("\0").strip()
+    except UnicodeError:
+        raise _not_text(encoding) from None
     try:
         found, fault = _json_in(text)
     except (ValueError, RecursionError) as error:
+        if reads_line_protocol and not text.startswith(("{", "[")) and _LINE.match(text):
+            return Lines(text.encode(errors="surrogateescape"))
+        if _UNDECODED.search(text):
+            raise _not_text(encoding) from None
         if text.startswith(("{", "[")):
             raise BadMessage(f"'{shown(text)}' is not JSON: {error}") from None
-        if reads_line_protocol and _LINE.match(text):
-            return Lines(text.encode())
         return Bare(Untyped(text) if text else None)
     if type(found) is dict:
         return Objects([found], fault)
@@ -112,16 +125,11 @@ def parse_payload(payload: bytes, *, reads_line_protocol: bool = True) -> Object
     return Objects(records, f"'{shown(text)}' has other things beside its objects") if records else Bare(found)
 
 
-def _text_of(payload: bytes) -> str:
-    try:
-        return payload.decode()
-    except UnicodeDecodeError:
-        pass
-    # Old devices write the ° of a unit in Latin-1. Only JSON shows that such bytes are text at all.
-    text = payload.decode("latin-1")
-    if not (text.startswith(("{", "[")) and text.rstrip("\0 \r\n").endswith(("}", "]"))):
-        raise BadMessage("the payload is not UTF-8; binary formats are not read, and --skip-topic leaves them out")
-    return text
+def _not_text(encoding: str) -> BadMessage:
+    return BadMessage(
+        f"the payload is not {encoding.upper()}. If it is text, pass its --encoding, such as cp1252; binary formats "
+        "are not read, and --skip-topic leaves them out"
+    )
 
 
 def _json_in(text: str) -> tuple[Any, str]:
@@ -161,7 +169,7 @@ def objects_in(text: str, time_key: str) -> Objects | None:
     """
     if text.startswith(("{", "[")):
         try:
-            found = parse_payload(text.encode())
+            found = parse_payload(text.encode(errors="surrogateescape"))
         except (BadMessage, UnicodeEncodeError):
             return None
         return found if isinstance(found, Objects) and found.records else None
@@ -182,7 +190,17 @@ def objects_in(text: str, time_key: str) -> Objects | None:
 
 
 def is_of_iotdb(record: dict[str, Any]) -> bool:
-    return "measurements" in record and "device" in record and "values" in record
+    """Tell whether an object has the format of Apache IoTDB. Raises `BadMessage` if one of its keys is misspelt."""
+    if len(_IOTDB_KEYS & record.keys()) < 2:
+        return False
+    has_lists = sum(type(value) is list for value in record.values()) > 1
+    has_path = any(type(value) is str and value.startswith("root.") for value in record.values())
+    if (has_lists and has_path) or record.keys() >= _IOTDB_KEYS:
+        missing = (_IOTDB_KEYS - record.keys()) | (set() if _IOTDB_TIMES & record.keys() else _IOTDB_TIMES)
+        for key in sorted(record.keys() - _IOTDB_KEYS) if missing else ():
+            if meant := get_close_matches(key.lower(), missing, 1):
+                raise BadMessage(f"it has the format of IoTDB, but the key '{shown(key)}' instead of '{meant[0]}'")
+    return record.keys() >= _IOTDB_KEYS
 
 
 def iotdb_records(record: dict[str, Any]) -> list[IotdbRecord]:

@@ -1,5 +1,6 @@
 """Reads the payloads of a batch as records: the values of one device at one time."""
 
+import json
 from collections.abc import Sequence
 from functools import lru_cache
 from typing import Any, NamedTuple
@@ -65,7 +66,13 @@ class RecordReader:
     """
 
     def __init__(
-        self, mapping: Mapping, precision: Precision, devices: Devices, remarks: Remarks, spellings: Spellings
+        self,
+        mapping: Mapping,
+        precision: Precision,
+        devices: Devices,
+        remarks: Remarks,
+        spellings: Spellings,
+        arrival_s: int,
     ) -> None:
         self.records: list[Record] = []
         self.lines: list[tuple[int, bytes]] = []
@@ -75,14 +82,15 @@ class RecordReader:
         self._devices = devices
         self._remarks = remarks
         self._spellings = spellings
-        self._objects = ObjectReader(mapping, remarks)
+        self._objects = ObjectReader(mapping, remarks, arrival_s)
         self._strings = StringReader(mapping, remarks, spellings)
 
     def read(self, position: int, message: Message) -> None:
         if message.is_repeat or self._devices.is_skipped(message.topic):
             return
+        mapping = self._mapping
         try:
-            match parse_payload(message.payload, reads_line_protocol=self._mapping.reads_line_protocol):
+            match parse_payload(message.payload, mapping.encoding, reads_line_protocol=mapping.reads_line_protocol):
                 case Objects() as objects:
                     self._read_objects(position, message.topic, objects)
                 case Bare() as bare:
@@ -159,7 +167,7 @@ class RecordReader:
         good = {}
         for name, value in values.items():
             try:
-                f"{name}{value}".encode()
+                json.dumps([name, value], ensure_ascii=False).encode()
                 check_measurement(node_of(name))
             except (PathIllegal, UnicodeEncodeError) as error:
                 self._remarks.refuse(position, _reason_of(error))
@@ -173,6 +181,9 @@ def _reason_of(error: Exception) -> str:
     match error:
         case PathIllegal():
             return error.message
+        case UnicodeEncodeError() if "\udc80" <= error.object[error.start] <= "\udcff":
+            text = shown(error.object[max(0, error.start - 20) :])
+            return f"'{text}' has bytes of another encoding; pass that of the device as --encoding, such as cp1252"
         case UnicodeEncodeError():
             return "a string has half of a surrogate pair, which is no character"
         case RecursionError():

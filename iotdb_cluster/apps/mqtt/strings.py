@@ -1,9 +1,10 @@
 """Decides whether each string of a message is a number, a mark for a missing value, or just a string."""
 
+import glob
 from fnmatch import fnmatchcase
 from typing import Any
 
-from iotdb_cluster.apps.import_export.importer.layout import shown
+from iotdb_cluster.apps.import_export.importer.layout import quoted, shown
 from iotdb_cluster.apps.mqtt.mapping import Mapping
 from iotdb_cluster.apps.mqtt.remarks import About, Remarks
 from iotdb_cluster.apps.mqtt.values import Spellings, Untyped, Value, is_gap, parse_string, value_of_text
@@ -58,6 +59,7 @@ class StringReader:
         if name not in self._checked_names:
             self._checked_names.add(name)
             if parse_string(text) is not None:
-                hint = f"'{shown(text)}' is stored as a string; to store what it means, pass --numeric '{shown(name)}'"
+                option = f"--numeric {quoted(glob.escape(name))}"
+                hint = f"'{shown(text)}' is stored as a string; to store what it means, pass {option}"
                 self._remarks.note(position, About.NUMBER_IN_STRING, series_path(device, node_of(name)), hint)
         return text

@@ -3,7 +3,7 @@
 import re
 from collections import defaultdict
 from collections.abc import Hashable, Iterable, Iterator, Sequence
-from datetime import UTC, datetime, timedelta, timezone, tzinfo
+from datetime import UTC, datetime, timedelta, tzinfo
 
 import numpy as np
 import pyarrow as pa
@@ -12,6 +12,7 @@ from iotdb_cluster.apps.import_export.importer.cells.dates import ORDERS
 from iotdb_cluster.apps.import_export.importer.cells.time_patterns import strptime_pattern
 from iotdb_cluster.apps.import_export.importer.cells.times import EXCEL, UNITS, TimeReader, is_pattern
 from iotdb_cluster.apps.import_export.importer.layout import shown
+from iotdb_cluster.apps.import_export.importer.time_columns import Content, content_of
 from iotdb_cluster.apps.mqtt.message import Message
 from iotdb_cluster.apps.mqtt.remarks import About, Remarks
 from iotdb_cluster.client.encoding.time_texts import format_timestamp
@@ -31,6 +32,11 @@ A smaller one is before 1974 in any unit, and is probably the sensor's uptime.
 """
 _NUMBER = re.compile(r"\d{1,19}(\.\d{1,20})?")
 _ISO_DATE = re.compile(r"\d{4}-\d\d-\d\d|\d{8}T\d{4}")
+_CLEAR_DATE = re.compile(r"\d{4}([./_: ])\d\d?\1\d|\d\d?\. ?\d\d?\. ?\d{4}|\d\d?[-./ ][A-Za-z]{3,9}[-./ ]\d\d")
+"""Matches the other dates whose order is certain from a single one, such as `14.03.2024` and `14-Mar-24`."""
+_MAY_BE_MOMENT = re.compile(r".{6,30}\d[:._-]\d\d.{0,40}")
+_RECENT_S = 366 * 86_400
+"""How far a number since 1970 may be from the arrival of its message to count as a time under any key."""
 _FIRST_LIKELY_S = int(datetime(2001, 1, 1, tzinfo=UTC).timestamp())
 """The earliest plausible timestamp, in seconds. A clock that was never set starts in 1970, 1980 or 2000."""
 _AHEAD_S = 60
@@ -45,7 +51,6 @@ _BRIDGED_STEP_S = 10
 After a larger step, they go back with the clock.
 """
 _GETS_ARRIVAL = "so the values get the time of their arrival"
-_OTHER_ZONE = timezone(timedelta(hours=1))
 _ANY_MOMENT = datetime(2001, 2, 3, 4, 5, 6, tzinfo=UTC)
 _NAIVE_1970 = datetime(1970, 1, 1)  # noqa: DTZ001 - local times have no zone
 
@@ -73,6 +78,8 @@ def form_of(time: object) -> str | None:
     if isinstance(time, str):
         if _ISO_DATE.match(time):
             return "ymd"
+        if _CLEAR_DATE.match(time):
+            return "ymd" if time[:4].isdecimal() else "dmy"
         # A float would round the last digits of a date with milliseconds, and could make 60 of its 59 seconds.
         time = int(time.partition(".")[0]) if _NUMBER.fullmatch(time) else time
     if (type(time) is int or type(time) is float) and time >= _LEAST_EPOCH:
@@ -82,11 +89,26 @@ def form_of(time: object) -> str | None:
     return None
 
 
+def is_clearly_time(value: object, arrival_s: int) -> bool:
+    """True for a date with a time of day, and for a number since 1970 that is close to the arrival of its message."""
+    form = form_of(value)
+    if form in UNITS:
+        return abs(float(str(value)) / UNITS[form] - arrival_s) < _RECENT_S
+    return (form is not None or isinstance(value, str)) and _is_moment(str(value))
+
+
+def _is_moment(text: str) -> bool:
+    if not (text.isascii() and (text.isdecimal() or _ISO_DATE.match(text) or _MAY_BE_MOMENT.fullmatch(text))):
+        return False
+    return content_of(pa.array([text]), "") is Content.MOMENT
+
+
 class StatedTimes:
     """Collects the timestamps that messages state, and parses all those of one format at once."""
 
-    def __init__(self, zone: tzinfo, precision: Precision) -> None:
+    def __init__(self, zone: tzinfo, precision: Precision, *, is_zone_given: bool) -> None:
         self._zone = zone
+        self._is_zone_given = is_zone_given
         self._precision = precision
         self._by_form: defaultdict[str | None, dict[int, str]] = defaultdict(dict)
 
@@ -113,7 +135,8 @@ class StatedTimes:
                     )
             for row in rows[~is_read[rows]].tolist():
                 notices[row] = (
-                    f"'{shown(texts[row])}' cannot be read as a time, {_GETS_ARRIVAL}; see --time-format and --time-key"
+                    f"'{shown(texts[row])}' cannot be read as a time, {_GETS_ARRIVAL}; see --time-format, --time-zone "
+                    "and --time-key"
                 )
         return times, is_read, notices
 
@@ -123,16 +146,12 @@ class StatedTimes:
         The third result lists the local times that do not exist because summer time begins, by position. Each has the
         UTC offset of winter time, for a hint to the user.
         """
-        column = pa.array(texts, pa.string())
-        reader = TimeReader(UTC, form, self._precision)
-        times, is_bad = reader.read(column)
-        if not reader.is_local or self._zone is UTC:
+        reader = TimeReader(self._zone, form, self._precision, is_zone_given=self._is_zone_given)
+        times, is_bad, is_local = reader.read_local([pa.array(texts, pa.string())])
+        if self._zone is UTC:
             return times, is_bad, {}
-        times = times.copy()
-        # The times without an offset are those that depend on the zone.
-        elsewhere, _ = TimeReader(_OTHER_ZONE, form, self._precision).read(column)
-        skipped = {}
-        for row in np.flatnonzero((times != elsewhere) & ~is_bad).tolist():
+        times, skipped = times.copy(), {}
+        for row in np.flatnonzero(is_local).tolist():
             moment = _NAIVE_1970 + timedelta(seconds=int(times[row]) // self._precision.per_second)
             if is_skipped(moment, self._zone):
                 skipped[row] = offset_before_gap(round(moment.replace(tzinfo=self._zone).timestamp()), self._zone)

@@ -69,7 +69,7 @@ class Parsed(NamedTuple):
 
 def is_gap(text: str) -> bool:
     """Return True if the text is a mark for a missing value, such as `n/a` or `unavailable`."""
-    return text.strip().lower() in kind.NO_VALUE or (text[:1] == "#" and value_of_text(text) is None)
+    return kind.is_placeholder(text.strip()) or (text[:1] == "#" and value_of_text(text) is None)
 
 
 def parse_string(text: str) -> Parsed | None:

@@ -1015,6 +1015,8 @@ def test_a_file_is_previewed_corrected_and_imported(
     page = visit(http, "/#import", timezone_id="Europe/Berlin")
     page.locator("input[type=file]").set_input_files(file)
     start = page.get_by_role("button", name="Import", exact=True)
+    expect(page.get_by_role("alert")).to_contain_text("is not UTF-8")
+    page.get_by_role("button", name="Encoding: Windows, western").click()
     expect(page.get_by_role("alert")).to_contain_text("whether the day or the month comes first")
     expect(start).to_be_disabled()
     page.get_by_role("button", name="Time format: day, month, year").click()

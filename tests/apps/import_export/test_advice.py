@@ -30,7 +30,7 @@ REFUSED_SAMPLES = [
      {"WSPD": [12, 4.5], "PRES": [1012, 1012.5], "WTMP": [10.5, 9.5]}),
     ("hash_header.dat", "", NAMES.format(5, 6), "n,time,temp,depth,salt", THREE,
      {"n": [1, 2, 3], "temp": [7.25, 7.5, 7.75], "depth": [3.5, 3.75, 4], "salt": [30.5, 30.5, 30.75]}),
-    ("hour_24_minute_60.epw", "", NAMES.format(12, 9), EPW, steps("2024-03-14 22:00", 3, 60),
+    ("hour_24_minute_60.epw", "--time-zone UTC", NAMES.format(12, 9), EPW, steps("2024-03-14 22:00", 3, 60),
      {"minute": [60] * 3, "flags": ["A7A7"] * 3, "temp": [5.5, 5, 4.5], "dew": [2.5, 2, 1.5], "rh": [81, 82, 83],
       "pressure": [100400, 100350, 100300], "direct": [0] * 3, "normal": [1415] * 3}),
     ("iotdb_by_device.csv", "", r"2 of 4 rows would be overwritten, .* pass (--device-column '\w+')", "", TWO,
@@ -41,7 +41,7 @@ REFUSED_SAMPLES = [
     ("narrow_by_tag.csv", "--device-column ''", "2 of 4 rows would be overwritten, .* pass (--device-column)", "Tag",
      TWO, {"FIC101.PV.Value": [61.5, 62], "TI205.PV.Value": [18.25, 18.5]}),
     ("no_header.csv", "", NAMES.format(3, 1), "time,temp,rh", THREE, {"temp": [20.5, 20.75, 21], "rh": [44, 45, 46]}),
-    ("seconds_since_start.lvm", "", "no column has times.* pass (--start-time '.*')", "",
+    ("seconds_since_start.lvm", "", "no column has times.* pass (--start-time '.*')", "--time-format s --time-column 1",
      ms("2024-03-14 10:00:00.250", "2024-03-14 10:00:00.750", "2024-03-14 10:00:01.250"),
      {"Pressure": [1.5, 1.75, 2], "Temperature": [20.5, 20.75, 21]}),
     ("sections.mon", "--bad-rows bad.csv", NAMES.format(5, 14), "date,time,pressure,temp,salt", THREE,
@@ -111,10 +111,13 @@ OFFERS = {
     "a unit that cannot be converted": (
         csv("Time (m),x", "0,1", "10,2"), f"--start-time '{A}'", {"--time-format": ("min", points("x", A, B))}),
     "an uptime that looks like a timestamp": (
-        csv("Time (ms),x", "1728000000,1"), "", {"--start-time": ("'2024-02-23 10:00'", points("x", A))}),
+        csv("Time (ms),x", "1728000000,1"), "",
+        {"--start-time": ("'2024-02-23 10:00'", points("x", A)),
+         "--time-format 's'": ("", points("x", "2024-10-04 00:00"))}),
     "standard time all year": (
         csv("Time (Eastern Standard Time),x", "2024-07-14 10:00,1"), "",
-        {"--time-zone=-05:00": ("", points("x", "2024-07-14 15:00"))}),
+        {"--time-zone=-05:00": ("", points("x", "2024-07-14 15:00")),
+         "--time-zone=America/New_York": ("", points("x", "2024-07-14 14:00"))}),
     "a zone above the table": (
         csv("Time Zone: (UTC+01:00) Amsterdam\ntime,x", "2024-07-14 10:00,1"), "",
         {"--time-zone": (BERLIN, points("x", "2024-07-14 08:00")),
@@ -122,9 +125,10 @@ OFFERS = {
     "a zone in a skipped line": (
         csv("Times in UTC-8\ntime,x", f"{A},1"), "--skip-lines 1",
         {"--time-zone": ("-08:00", points("x", "2024-03-14 18:00")),
-         "--time-zone=-08:00": ("", points("x", "2024-03-14 18:00"))}),
+         "--time-zone=-08:00": ("", points("x", "2024-03-14 18:00")), "--time-zone=UTC": ("", points("x", A))}),
     "an unknown zone": (
-        csv("Time (SGT),x", f"{A},1"), "", {"--time-zone": ("Asia/Singapore", points("x", "2024-03-14 02:00"))}),
+        csv("Time (SGT),x", f"{A},1"), "",
+        {"--time-zone": ("Asia/Singapore", points("x", "2024-03-14 02:00")), "--time-zone=UTC": ("", points("x", A))}),
     "a column of absolute times": (
         csv("time,unix time,x", f"2024-03-14 11:00,{TWO[0] // 1000},1"), "",
         {"--time-column 'unix time'": ("", points("x", A)), "--time-zone": (BERLIN, points("x", A))}),
@@ -135,15 +139,25 @@ OFFERS = {
          "--keep-last": ("", {"x": dict(zip(ms("2020-07-01 17:00", "2020-11-01 08:30"), [1, 3], strict=True))})}),
     "no summer time, in autumn": (
         csv("Timezone: Europe/Berlin\ntime,x", *(f"2024-10-27 {clock},{n}" for n, clock in enumerate(NIGHT, 1))), "",
-        {"--time-zone=+01:00": ("", points("x", *(f"2024-10-27 {clock}+01:00" for clock in NIGHT)))}),
-    "milliseconds that stay a series": (
+        {"--time-zone=+01:00": ("", points("x", *(f"2024-10-27 {clock}+01:00" for clock in NIGHT))),
+         f"--time-zone={BERLIN}": (
+            "", points("x", *(f"2024-10-27 {clock}+0{2 if clock < '03' else 1}:00" for clock in NIGHT)))}),
+    "milliseconds that may be measured": (
         csv("time,ms,x", f"{A}:00,0,1", f"{A}:01,50,2"), "",
-        {"--time-column 'time' --time-column 'ms'": ("", points("x", A, f"{A}:01.050"))}),
+        {"--time-column 'time' --time-column 'ms'": ("", points("x", A, f"{A}:01.050")),
+         "--time-column 'time'": ("", points("x", A, f"{A}:01"))}),
     "milliseconds beside a named time": (
         MILLISECONDS, "--time-column 1",
         {"--time-column 'time' --time-column 'ms'": ("", JOINED), "--keep-last": ("", {"x": {TWO[0]: 2}})}),
-    "milliseconds that have joined the time": (
-        MILLISECONDS, "", {"--time-column 'time'": ("--keep-last", {"x": {TWO[0]: 2}})}),
+    "two columns of times": (
+        csv("x,from,to", f"1,{A},{B}", f"2,{B},{C}"), "",
+        {"--time-column 'from'": ("", points("x", A, B)), "--time-column 'to'": ("", points("x", B, C))}),
+    "no summer time, in spring": (
+        csv("Timezone: Europe/Berlin\ntime,x", "2024-03-31 02:30,1", "2024-03-31 04:00,2"), "",
+        {"--time-zone=+01:00": ("", points("x", "2024-03-31 01:30", "2024-03-31 03:00")),
+         f"--time-zone={BERLIN}": ("", points("x", "2024-03-31 01:30", "2024-03-31 02:00"))}),
+    "lines with the same time": (
+        f"m x=1 {TWO[0]}\nm x=2 {TWO[0]}\n", "", {"--keep-last": ("", {"m.x": {TWO[0]: 2}})}),
     "a fraction without a unit": (
         MILLISECONDS.replace("ms", "part"), "--time-column 1 --time-column 2 --time-format '%Y-%m-%d %H:%M:%S %f'",
         {"--names": ("time,ms,x", JOINED), "--time-column": ("time --time-column ms --names time,ms,x", JOINED)}),
@@ -269,3 +283,25 @@ def test_each_sample_has_a_test():
     tested = {case[0] for case in [*RIGHT, *REFUSED_SAMPLES]}
     # Line protocol needs a node, so `test_import.py` has that sample.
     assert {".gitattributes", "README.md", "influx_export.lp"} == {each.name for each in SAMPLES.iterdir()} - tested
+
+
+@pytest.mark.parametrize("heading", ["Operator's no", "a'$(touch made)'", "a long heading " * 5 + "end"])
+@pytest.mark.parametrize(("cells", "types"), [(["007"], {}), (["n/a"], {}), (["1", "x"], {}), ([2**53 + 1], "DOUBLE")])
+def test_advice_on_types_can_be_pasted_into_a_shell(read, heading, cells, types):
+    text = f"time,{heading}\n" + "".join(f"2024-03-1{day},{cell}\n" for day, cell in enumerate(cells))
+    try:
+        advice = read(text, store=Store(types={heading: types} if types else {})).notes
+    except ValueRefused as refusal:
+        advice = refusal.message
+    words = shlex.shlex(advice[advice.index("--types") :], posix=True)
+    words.whitespace_split = True
+    assert ["--types", heading] == [next(words), next(words).rpartition("=")[0]]
+
+
+@pytest.mark.parametrize("cells", [("00:59", "01:59"), ("1:59 AM", "2:59 PM"), ("$0.13", "$0.21"), ("1 kWh", "2 kWh")])
+def test_times_and_prices_are_never_taken_for_devices(read, cells):
+    rows = [f"2024-03-{day} 10:00,{cells[day % 2]},{day}\n" for day in range(10, 30)]
+    assert "--device-column" not in read("time,other,usage\n" + "".join(rows)).notes
+    with pytest.raises(ValueRefused, match="would be overwritten") as refusal:
+        read("time,other,usage\n" + "".join(f"2024-03-{n // 2} 10:00,{cells[n % 2]},{n}\n" for n in range(20, 40)))
+    assert "--device-column '" not in refusal.value.message

@@ -1,6 +1,9 @@
 """Workbooks, archives and Parquet files that are unusual, or stand for far more than their size."""
 
 import lzma
+import resource
+import struct
+import sys
 import zipfile
 from datetime import datetime, timedelta
 
@@ -9,9 +12,9 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
 from openpyxl.utils.datetime import MAC_EPOCH
+from openpyxl.xml.constants import SHEET_MAIN_NS
 
-from iotdb_cluster.apps.import_export.importer.sources import containers, decompression, parquet_batches
-from iotdb_cluster.apps.import_export.importer.sources import workbook as reader
+from iotdb_cluster.apps.import_export.importer.sources import containers, memory_limit, parquet_batches
 from iotdb_cluster.errors import MalformedInput, ValueRefused
 from tests.apps.import_export.containers import changed, workbook, zipped
 from tests.apps.import_export.rig import imported, ms, steps
@@ -20,15 +23,18 @@ CSV = b"time,temp\n2024-03-14 10:00,20.5\n2024-03-14 10:10,20.75\n"
 TEMP = {"temp": [20.5, 20.75]}
 BOOK = workbook(log=[["time", "temp"], ["2024-03-14 10:00", 20.5], ["2024-03-14 10:10", 20.75]])
 SHEET, STRINGS = "xl/worksheets/sheet2.xml", "xl/sharedStrings.xml"
-SHARED_CELL = '<c t="s"><v>0</v></c>'
+ONLY_LINUX = pytest.mark.skipif(sys.platform != "linux", reason="other systems cannot limit the memory")
 
 
 def with_rows(rows: str, strings: str = "") -> bytes:
     """The workbook with this XML after its last row, and with these shared strings."""
     relation = b'<Relationship Id="s" Type="/sharedStrings" Target="sharedStrings.xml"/>'
+    kind = "application/vnd.openxmlformats-officedocument.spreadsheetml.sharedStrings+xml"
+    part = f'<Override PartName="/{STRINGS}" ContentType="{kind}"/>'.encode()
     parts = {
+        "[Content_Types].xml": lambda old: old.replace(b"</Types>", part + b"</Types>"),
         SHEET: lambda old: old.replace(b"</sheetData>", f"{rows}</sheetData>".encode()),
-        STRINGS: f"<sst>{strings}</sst>",
+        STRINGS: f'<sst xmlns="{SHEET_MAIN_NS}">{strings}</sst>',
         "xl/_rels/workbook.xml.rels": lambda old: old.replace(b"</Rel", relation + b"</Rel"),
     }
     return changed(BOOK, **parts)
@@ -45,8 +51,8 @@ def test_a_message_has_the_row_number_of_excel(read):
 
 
 def test_a_string_has_its_runs_but_not_its_pronunciation(read):
-    strings = "<si/><si><r><t>2024-03-14</t></r><r><t> 10:20</t></r><rPh><t>no</t></rPh></si>"
-    row = '<x:row xmlns:x="x"><x:c t="s"><x:v>1</x:v></x:c><x:c><x:f>A1*2</x:f><x:v>2.1E1</x:v></x:c></x:row>'
+    strings = "<si/><si><r><t>2024-03-14</t></r><r><t> 10:20</t></r><rPh sb='0' eb='1'><t>no</t></rPh></si>"
+    row = '<row><c t="s"><v>1</v></c><c><f>A1*2</f><v>2.1E1</v></c></row>'
     store = read(with_rows(row, strings))
     assert (steps("2024-03-14 10:00", 3), [20.5, 20.75, 21]) == (store.times, store.values["temp"])
 
@@ -63,48 +69,48 @@ def test_a_workbook_may_store_its_dates_in_other_ways(tmp_path, setting):
     assert (ms("2024-03-14 10:00"), {"on": [True], "span": ["24:00:00"]}) == (store.times, store.values)
 
 
-@pytest.mark.parametrize(
-    ("rows", "strings", "limit"),
-    [
-        ('<row r="99999999999999"/>', "", "more than the 1,048,576 rows of Excel"),
-        ('<row><c r="XFE4"/></row>', "", "a cell outside the 16,384 columns of Excel"),
-        ("<a>" * 100_000, "", "more than 64 elements inside each other"),
-        (f"<a b='{'c' * 2**21}'/>", "", "a tag or a string of more than 1 MB"),
-        ("".join(f"<a{number}/>" for number in range(15_000)), "", "more than 10,000 names"),
-        (f"<row>{SHARED_CELL * 600}</row>", f"<si><t>{'x' * 30_000}</t></si>", "a row of more than 16 MB"),
-        ("", "<si/>" * 50_000, "more than 1 MB of strings and styles"),
-    ],
-    ids=range(7),
-)
-def test_a_workbook_beyond_a_limit_is_refused_with_that_limit(read, monkeypatch, rows, strings, limit):
-    monkeypatch.setattr(reader, "TABLES_BASE_BYTES", 2**20)
-    with pytest.raises(ValueRefused, match=f"is a workbook that has {limit}"):
-        read(with_rows(rows, strings))
+def test_a_sheet_may_declare_too_small_a_size(read):
+    assert TEMP == read(changed(BOOK, **{SHEET: lambda old: old.replace(b'"A1:B3"', b'"A1:A1"')})).values
 
 
-def test_a_workbook_may_define_no_entities(read):
-    with pytest.raises(ValueRefused, match="has a DOCTYPE"):
-        read(changed(BOOK, **{SHEET: '<!DOCTYPE a [<!ENTITY b "c">]><a>&b;</a>'}))
+def test_a_workbook_with_more_rows_than_excel_is_refused(read):
+    with pytest.raises(MalformedInput, match="more than the 1,048,576 rows of Excel"):
+        read(with_rows('<row r="99999999999999"/>'))
+
+
+@ONLY_LINUX
+def test_a_workbook_may_not_fill_the_memory(read, monkeypatch):
+    monkeypatch.setattr(memory_limit, "UNPACKING_MAX_BYTES", 64 << 20)
+    row = "<row>" + '<c t="s"><v>0</v></c>' * 10_000 + "</row>"
+    with pytest.raises(ValueRefused, match="needs more than 64 MB of memory to unpack; save the sheet as CSV"):
+        read(with_rows(row, f"<si><t>{'x' * 100_000}</t></si>"))
 
 
 @pytest.mark.parametrize("method", [zipfile.ZIP_BZIP2, zipfile.ZIP_LZMA])
-def test_members_in_bzip2_and_lzma_are_unpacked_in_pieces_and_checked(read, monkeypatch, method):
-    monkeypatch.setattr(decompression, "_PIECE_BYTES", 7)
+def test_members_in_bzip2_and_lzma_are_checked(read, method):
     archive = zipped(method, a=CSV)
     assert TEMP == read(archive).values
     checksum = zipfile.crc32(CSV).to_bytes(4, "little")
-    with pytest.raises(MalformedInput, match="wrong size or checksum"):
+    with pytest.raises(MalformedInput, match="Bad CRC"):
         read(archive.replace(checksum, bytes(4)))
 
 
-def test_an_xz_file_may_have_several_streams_but_no_huge_dictionary(read, monkeypatch):
+@ONLY_LINUX
+def test_an_archive_may_not_ask_for_a_huge_dictionary(read):
+    before = resource.getrlimit(resource.RLIMIT_DATA)
+    usual, huge = (struct.pack("<BI", 0x5D, size) for size in (8 << 20, 3 << 30))
+    with pytest.raises(ValueRefused, match="needs more than 512 MB of memory to unpack; unpack it first"):
+        read(zipped(zipfile.ZIP_LZMA, a=CSV).replace(usual, huge))
+    assert before == resource.getrlimit(resource.RLIMIT_DATA)
+
+
+@pytest.mark.parametrize("size", [7, 1_000])
+def test_an_xz_file_may_have_several_streams(read, monkeypatch, size):
+    monkeypatch.setattr(containers, "CHUNK_BYTES", size)
     streams = lzma.compress(CSV[:20], preset=0) + bytes(8) + lzma.compress(CSV[20:], preset=1)
     assert TEMP == read(streams).values
     with pytest.raises(MalformedInput, match="ends early"):
         read(streams[:-5])
-    monkeypatch.setattr(decompression, "DICTIONARY_MAX_BYTES", 0)
-    with pytest.raises(MalformedInput, match="its dictionary is larger than 0 MB"):
-        read(streams)
 
 
 def test_archives_inside_each_other_share_the_limit_on_files(read, monkeypatch):

@@ -8,6 +8,7 @@ import pyarrow.parquet as pq
 import pytest
 
 from iotdb_cluster.apps.import_export.importer import joined_files
+from iotdb_cluster.apps.import_export.importer.layout import parse_types
 from iotdb_cluster.apps.import_export.importer.rounding import are_rounded_by_float
 from iotdb_cluster.apps.import_export.importer.sources import csv_table
 from iotdb_cluster.errors import ValueRefused
@@ -116,22 +117,26 @@ def test_parts_that_cannot_be_read_separately_are_refused(read, monkeypatch):
         read(f"{WINTER}# tz: +01:00\n{SUMMER}")
 
 
-def test_a_later_start_gets_a_note(read):
-    text = "Start: 2024-03-14 10:00\ntime,x\n0.5,1\n1.5,1\nStart: 2024-03-20 08:00\ntime,x\n2.5,2\n"
-    assert "line 5 states the time '2024-03-20 08:00'" in read(text, start_time="2024-03-14 10:00").notes
+def test_a_later_start_is_a_doubt(read):
+    text = "Start: 2024-03-14 10:00\ntime (s),x\n0.5,1\n1.5,1\nStart: 2024-03-20 08:00\ntime (s),x\n2.5,2\n"
+    with pytest.raises(ValueRefused, match="line 5 states the time '2024-03-20 08:00'.* --skip-lines '5-'"):
+        read(text, start_time="2024-03-14 10:00")
+    assert {"x": [1, 1]} == read(text, start_time="2024-03-14 10:00", skip_lines="5-").values
+    assert {"x": [2]} == read(text, start_time="2024-03-20 08:00", skip_lines="4").values
 
 
 @pytest.mark.parametrize("size", [30, 1_000])
 @pytest.mark.parametrize("header", [["time,value"], []])
-def test_parts_that_overlap_get_the_note_of_files_that_overlap(read, monkeypatch, size, header):
+def test_parts_that_overlap_are_a_doubt(read, monkeypatch, size, header):
     monkeypatch.setattr(csv_table, "PIECE_BYTES", size)
 
-    def notes(offset):
+    def notes(offset, **options):
         first, second = ([(T + start + 2 * n, n) for n in range(5)] for start in (0, offset))
-        return read(lines("Sensor A", "time,value", *first, "Sensor B", *header, *second)).notes
+        return read(lines("Sensor A", "time,value", *first, "Sensor B", *header, *second), **options).notes
 
-    assert "the parts of some.csv that begin in lines 3 and 8 both write root.p.value" in notes(1)
-    assert "" == notes(9)
+    with pytest.raises(ValueRefused, match="the parts of some.csv that begin in lines 3 and 8 both write root.p.value"):
+        notes(1)
+    assert "" == notes(9) == notes(1, device_columns=[])
 
 
 @pytest.mark.parametrize("seed", range(15))
@@ -308,14 +313,18 @@ def test_a_float_keeps_a_number_that_comes_back_with_the_digits_of_the_file():
 
 
 @pytest.mark.parametrize("text", [f"time,m_kwh\n{T},20.1\n{T + 1},1234567.01\n", f"m kwh=16777217i {NS}\n"])
-def test_values_that_an_existing_float_series_rounds_get_a_note(read, text):
-    notes = read(text, store=Store({"m_kwh": "FLOAT", "m.kwh": "FLOAT"})).notes
-    assert "1 value has more digits" in notes and "kwh SET DATA TYPE DOUBLE" in notes
+def test_values_that_an_existing_float_series_rounds_are_a_doubt(read, text):
+    store = Store({"m_kwh": "FLOAT", "m.kwh": "FLOAT"})
+    with pytest.raises(ValueRefused, match="1 value has more digits.*kwh SET DATA TYPE DOUBLE") as refusal:
+        read(text, store=store)
+    assert read(text, store=store, types=parse_types(refusal.value.message.split("'")[-2])).points
 
 
-def test_the_escapes_of_a_dump_get_a_note(read):
+def test_the_escapes_of_a_dump_are_a_doubt(read):
     text = f"time\tpath\n{T}\t\\N\n{T + 1}\tC:\\\\data\n"
-    assert "export the table as CSV instead" in read(text, no_value=["\\N"]).notes
+    with pytest.raises(ValueRefused, match="export such a table as CSV instead.* --form 'plain'"):
+        read(text, no_value=["\\N"])
+    assert {"path": ["C:\\\\data"]} == read(text, no_value=["\\N"], form="plain").values
     assert "" == read(text).notes == read(text.replace("\\\\", "/"), no_value=["\\N"]).notes
 
 

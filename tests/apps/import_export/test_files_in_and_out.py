@@ -190,9 +190,10 @@ def test_bytes_that_are_no_text_are_a_bad_line_alone(
 ) -> None:
     file, bad = tmp_path / "latin.csv", tmp_path / "bad.csv"
     file.write_bytes("time,root.latin.d.t(TEXT)\n1,grün\n".encode() + "2,grün\n".encode("latin-1") + b"3,ok\n")
-    refused = run("import", file)
+    assert "line 3: is not UTF-8" in str(run("import", file, "--bad-rows", bad).exception)
+    refused = run("import", file, "--encoding", "utf-8")
     assert "line 3, column 'root.latin.d.t(TEXT)': 'gr\\udcfcn' is not UTF-8" in str(refused.exception)
-    assert 1 == run("import", file, "--bad-rows", bad).exit_code
+    assert 1 == run("import", file, "--encoding", "utf-8", "--bad-rows", bad).exit_code
     assert ["grün", "ok"] == [row["root.latin.d.t"] for row in rows_of("SELECT t FROM root.latin.d")]
     assert "2,grün\n".encode("latin-1").strip() in bad.read_bytes()
 

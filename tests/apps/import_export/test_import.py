@@ -142,7 +142,7 @@ def test_a_series_that_is_there_with_another_type_is_named_with_the_way_out(run:
 
 def test_each_device_keeps_the_type_of_its_series(run: Run) -> None:
     run("sql", "-e", "CREATE TIMESERIES root.mixed.a.x WITH DATATYPE=INT64, ENCODING=RLE")
-    Path("x.csv").write_text("time,m,x\n1,a,1\n1,b,2\n1,c,on\n")
+    Path("x.csv").write_text("time,m,x\n2024-03-14,a,1\n2024-03-14,b,2\n2024-03-14,c,on\n")
     assert "3 points\n" == run("import", "x.csv", "--device-column", "m", "--prefix", "root.mixed").stdout
     assert {"root.mixed.a.x": "INT64", "root.mixed.b.x": "DOUBLE", "root.mixed.c.x": "TEXT"} == types(run, "root.mixed")
 
@@ -158,9 +158,9 @@ def test_a_type_that_is_too_narrow_is_answered_with_the_one_that_fits(run: Run) 
 
 def test_what_looks_odd_is_said(run: Run) -> None:
     Path("x.csv").write_text("time,x\n1,1\n2,007\n3,3\n")
-    said = run("import", "x.csv", "--prefix", "root.odd.d").stderr
+    assert "implausible time 1970" in str(run("import", "x.csv", "--prefix", "root.odd.d").exception)
+    said = run("import", "x.csv", "--prefix", "root.odd.d", "--time-format", "ms").stderr
     assert "note: 'x' is TEXT because of leading zeros or very long numbers; --types 'x=DOUBLE'" in said
-    assert "note: there are times in 1970" in said
 
 
 def test_a_dry_run_and_a_refusal_show_the_layout_and_write_nothing(run: Run) -> None:
@@ -194,7 +194,7 @@ def test_line_protocol_gets_the_paths_of_the_gateway(run: Run) -> None:
 def test_line_protocol_is_checked_before_it_is_written(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(csv_table, "PIECE_BYTES", 30)
     good = 'm,a=1,b=2 x=1i,s="two\nlines" 1710410400\nm,b=2,a=1 x=2i 1710410400\n'
-    arguments = ("import", "x", "--prefix", "root.lp")
+    arguments = ("import", "x", "--prefix", "root.lp", "--keep-last")
     for last, message in ("m x=1\n", "x, line 4: has no time"), ("m x= 5\n", "x, line 4: 'm x= 5'"):
         Path("x").write_text(good + last)
         assert message in str(run(*arguments).exception)

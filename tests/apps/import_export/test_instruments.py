@@ -45,8 +45,9 @@ def test_the_end_of_summer_time_begins_no_day(read):
     assert ms("2024-10-26 21:30", "2024-10-27 00:30", "2024-10-27 01:00", "2024-10-27 02:00") == store.times
 
 
-def test_a_first_column_without_a_name_of_a_time_gets_a_note(read):
-    assert "'Sample' is read as the time" in read("Sample,flow\n1,18.5\n2,17.5\n", start_time="2022-09-12").notes
+def test_a_first_column_without_a_name_of_a_time_is_a_doubt(read):
+    with pytest.raises(ValueRefused, match="no heading says which column .* --time-column 'Sample'"):
+        read("Sample,flow\n1,18.5\n2,17.5\n", start_time="2022-09-12", time_format="s")
     assert "" == read("Time (s),flow\n1,18.5\n2,17.5\n", start_time="2022-09-12").notes
 
 
@@ -63,7 +64,7 @@ def test_each_device_begins_on_the_first_day(read):
         (["00:00:05"], "2022-09-12 10:00", "Pass only a date"),
         (["08:00", "09:00", "10"], "2022-09-12", "'10' is not a time of day"),
         (["08:00", "09:00", ""], "2022-09-12", "has no time"),
-        (["2022-09-12 08:00"], "2022-09-12", "is not a number of s"),
+        (["2022-09-12 08:00"], "2022-09-12", "has no numbers that count from --start-time"),
     ],
 )
 def test_the_number_of_a_sample_never_becomes_its_time(read, clocks, start, message):
@@ -90,7 +91,7 @@ def test_a_zone_above_the_table_counts(read, above):
     ("zone", "heading", "option"),
     [
         ("Europe/Oslo", "time", "UTC"),
-        ("Europe/Oslo", "time (UTC)", ""),
+        ("Europe/Oslo", "time (UTC)", "UTC"),
         ("(UTC+01:00) Amsterdam", "time", "UTC"),
         ("n/a", "time", ""),
     ],
@@ -159,3 +160,8 @@ def test_the_preview_of_line_protocol_has_a_last_row_without_a_line_break(tmp_pa
         (layout,) = job.layouts
     expected = [["1", ""], ["", "2"]] if count == 2 else [["1"]] * 5
     assert expected == [row[2:] for row in layout.preview["rows"]]
+
+
+def test_a_label_that_contradicts_the_heading_is_a_doubt(read):
+    with pytest.raises(ValueRefused, match="says 'Europe/Oslo', but its times would be read in UTC"):
+        read(f"Timezone: Europe/Oslo\n{ROWS.replace('time', 'time (UTC)')}")

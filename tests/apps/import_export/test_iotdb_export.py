@@ -76,13 +76,15 @@ def test_a_file_for_earlier_tools_has_escaped_quotes_and_plain_commas(read):
 def test_usual_csv_with_the_same_headings_stays_usual(read, text):
     out = io.StringIO()
     csv.writer(out).writerows([("Time", "root.p.x"), (1, text), (2, "word")])
-    assert {"x": [text, "word"]} == read(out.getvalue()).values
+    fits_both_forms = text in ('say "hi"', '"', 'a",b')
+    assert {"x": [text, "word"]} == read(out.getvalue(), form="plain" * fits_both_forms).values
 
 
-def test_doubled_quotes_alone_fit_both_forms_and_give_a_note(read):
+def test_doubled_quotes_alone_fit_both_forms_and_are_a_doubt(read):
     text = 'Time,root.p.x\n1,"a ""b"" c"\n'
-    store = read(text)
-    assert (['a "b" c'], True) == (store.values["x"], "pass --form iotdb" in store.notes)
+    with pytest.raises(ValueRefused, match="--form 'iotdb'.* --form 'plain'"):
+        read(text)
+    assert ['a "b" c'] == read(text, form="plain").values["x"]
     assert ['a ""b"" c'] == read(text, form="iotdb").values["x"]
 
 

@@ -35,7 +35,7 @@ def test_lines_do_not_overwrite_each_other_by_rounding(read, step, unit, kept):
 
 
 def test_a_later_line_corrects_a_point_but_not_that_of_a_table(read, tmp_path):
-    store = read(export(f"m,a=1,b=2 x=1,y=1 {T + 5}", f"m,b=2,a=1 x=2 {T + 5}"))
+    store = read(export(f"m,a=1,b=2 x=1,y=1 {T + 5}", f"m,b=2,a=1 x=2 {T + 5}"), keep_last=True)
     assert {"m.1.2.x": [2], "m.1.2.y": [1]} == store.values
     assert "later lines with the same timestamp change 1 point" == store.notes
     (tmp_path / "table.csv").write_text(f"time,root.p.m.1.2.y\n{T // 10**6},7\n")
@@ -162,4 +162,4 @@ def test_each_point_gets_its_last_value_and_counts_once(read, monkeypatch, seed)
         lines.append(f"m,k={tag} {','.join(f'{name}={value}' for name in names)} {at}")
         for name in names:
             expected.setdefault(f"m.{tag}.{name}", {})[at // 10**6] = value
-    assert expected == read(text_of(*lines)).points
+    assert expected == read(text_of(*lines), keep_last=True).points

@@ -122,10 +122,12 @@ def test_a_wide_table_with_a_shift_or_a_state_loads(read, heading, length):
     assert ({heading, *"abcd"}, "") == (store.values.keys(), store.notes)
 
 
-def test_files_that_interleave_in_one_series_get_a_note(tmp_path):
+def test_files_that_interleave_in_one_series_are_a_doubt(tmp_path):
     for offset in (0, 1, 100):
         (tmp_path / str(offset)).write_text(lines("time,value", *((T + offset + 2 * n, n) for n in range(5))))
-    assert "0 and 1 both write root.p.value" in imported(tmp_path / "0", tmp_path / "1").notes
+    with pytest.raises(ValueRefused, match="0 and 1 both write root.p.value.* --device-column ''"):
+        imported(tmp_path / "0", tmp_path / "1")
+    assert 10 == len(imported(tmp_path / "0", tmp_path / "1", device_columns=[]).times)
     assert "" == imported(tmp_path / "0", tmp_path / "100").notes
 
 

@@ -91,7 +91,7 @@ def random_file(random, times, columns, zone):
     out, end = io.StringIO(), [""] * (random.random() < 0.2)
     quoting = random.choice([csv.QUOTE_MINIMAL, csv.QUOTE_ALL])
     csv.writer(out, delimiter=separator, quoting=quoting).writerows(row + end for row in rows)
-    content = out.getvalue().encode(random.choice(["utf-8", "utf-8-sig", "utf-16", "cp1252"]))
+    content = out.getvalue().encode(random.choice(["utf-8", "utf-8-sig", "utf-16"]))
     return random.choice([content, content, gzip.compress(content), zipped(log=content)])
 
 

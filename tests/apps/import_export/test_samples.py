@@ -17,11 +17,11 @@ FIELD = "MADE UP FIELD, XX"
 # The file, its options, all of its times, and all of its series with their values.
 RIGHT = [
     ("autumn_newest_first.csv", BERLIN, AUTUMN, {"temp": [1, 2, 3, 4, 5, 6]}),
-    ("autumn_sorted_by_clock.csv", BERLIN, AUTUMN, {"kWh": [1.5, 2.5, 3.5, 4.5, 5.5, 6.5]}),
+    ("autumn_sorted_by_clock.csv", {"time_zone": "Europe/Berlin"}, AUTUMN, {"kWh": [1.5, 2.5, 3.5, 4.5, 5.5, 6.5]}),
     ("compact_days.csv", {}, steps("2024-03-14", 3, 1440), {"rain": [1.2, 0, 7.5]}),
     ("compact_minutes.csv", {}, THREE, {"level": [1.25, 1.5, 1.75]}),
     ("compact_seconds.csv", {}, THREE, {"level": [1.25, 1.5, 1.75]}),
-    ("cp1252.csv", {}, TWO, {"Temperatur (°C)": [20.5, 20.75]}),
+    ("cp1252.csv", {"encoding": "cp1252"}, TWO, {"Temperatur (°C)": [20.5, 20.75]}),
     ("date_and_heure.csv", {}, TWO, {"Température": [20.5, 20.75]}),
     ("date_and_time.csv", {}, TWO, TEMP),
     ("date_and_time_other_names.csv", {}, THREE, {"temp": [20.5, 20.75, 21]}),

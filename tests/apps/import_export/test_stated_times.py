@@ -1,4 +1,4 @@
-"""The import uses what a file says about the unit and the zone of its times, or says that it did not."""
+"""The import uses what a file says about the unit and the zone of its times, or stops and asks."""
 
 import pytest
 
@@ -11,6 +11,15 @@ BERLIN = "Europe/Berlin"
 START = "2024-03-14 10:00"
 (START_MS,) = ms(START)
 SECOND, MINUTE, HOUR, DAY = 1_000, 60_000, 3_600_000, 86_400_000
+
+
+def doubt(read, text, **options):
+    """Return the message with which a file is refused before anything is written."""
+    store = Store()
+    with pytest.raises(ValueRefused, match="Nothing was written") as refusal:
+        read(text, store=store, **options)
+    assert {} == store.points
+    return refusal.value.message
 
 
 # -- the unit of elapsed times
@@ -49,10 +58,8 @@ def test_a_stated_unit_is_applied(read, header, unit_ms):
 
 
 @pytest.mark.parametrize("heading", ["Time", "Time (relative)", "Time (abs)", "Time of day", "Day 2 time", "dTime"])
-def test_an_assumed_unit_gets_a_note(read, heading):
-    store = elapsed(read, f"{heading},od")
-    assert [START_MS, START_MS + 5 * SECOND] == store.times
-    assert f"'{heading}' states no known unit, so it is read as seconds" in store.notes
+def test_a_unit_is_never_assumed(read, heading):
+    assert f"'{heading}' states no known unit" in doubt(read, f"{heading},od\n0,1\n5,2\n", start_time=START)
     assert "" == elapsed(read, f"{heading},od", time_format="s").notes
 
 
@@ -98,8 +105,10 @@ def test_the_time_is_found_beside_the_number_of_the_sample(read, heading, cells)
     assert ([START_MS + 5, START_MS + 10_000], [1, 2]) == (store.times, store.values["Sample"])
 
 
-def test_elapsed_times_that_go_back_get_a_note(read):
-    assert "go back in 1 place" in read("Time (s);od\n900;1\n960;2\n20;3\n80;4\n", start_time=START).notes
+def test_elapsed_times_that_go_back_are_a_doubt(read):
+    text = "Time (s);od\n900;1\n960;2\n20;3\n80;4\n"
+    assert "go back in 1 place" in doubt(read, text, start_time=START)
+    assert [3, 4, 1, 2] == read(text, start_time=START, time_columns=["1"]).values["od"]
 
 
 @pytest.mark.parametrize(
@@ -148,10 +157,10 @@ def test_an_elapsed_time_with_an_unclear_mark_is_refused(read, text):
         "Time (s);device;od\n980;a;0,5\n980;b;0,6\n1,020;a;0,7\n1,020;b;0,8\n",
     ],
 )
-def test_an_elapsed_time_that_may_have_thousands_gets_a_note_if_only_the_values_decide(read, text):
-    note, notes = "the elapsed time '1,020' is read as a decimal fraction", read(text, start_time=START).notes
-    assert (True, False) == (note in notes, "--decimal" in notes)
-    assert note not in read(text, start_time=START, decimal=",").notes
+def test_an_elapsed_time_that_may_have_thousands_is_a_doubt_if_only_the_values_decide(read, text):
+    message = doubt(read, text, start_time=START)
+    assert (True, False) == ("'1,020' may separate thousands" in message, "--decimal '.'" in message)
+    assert START_MS + 1_020 == read(text, start_time=START, decimal=",", time_columns=["1"]).times[0]
 
 
 @pytest.mark.parametrize("times", [("0,5", "1,020", "980"), ("1,000", "1,020"), ("980", "1.020")])
@@ -171,17 +180,17 @@ def test_a_later_batch_shows_the_decimal_mark_of_earlier_elapsed_times(read, mon
 
 
 def test_the_elapsed_times_of_json_have_a_decimal_point(read):
-    store = read('[{"time": 1.020, "od": 1}, {"time": 980, "od": 2}]', start_time=START, decimal=",")
+    store = read('[{"time": 1.020, "od": 1}, {"time": 980, "od": 2}]', start_time=START, time_format="s", decimal=",")
     assert [START_MS + 1_020, START_MS + 980_000] == store.times
 
 
-def test_a_duration_does_not_replace_the_time_in_the_first_column(read):
-    assert [START_MS, START_MS + SECOND] == read("X,period (ms)\n0,8\n1,7\n", start_time=START).times
-    assert [START_MS, START_MS + 500] == read("X,period (ms)\n0,7\n0.5,8\n", start_time=START).times
+@pytest.mark.parametrize("rows", ["0,8\n1,7", "0,7\n0.5,8"])
+def test_a_duration_does_not_replace_the_time_in_the_first_column(read, rows):
+    assert "'X' states no known unit" in doubt(read, f"X,period (ms)\n{rows}\n", start_time=START)
 
 
 def test_an_unreadable_time_is_not_replaced_by_the_number_of_the_sample(read):
-    with pytest.raises(ValueRefused, match="'0m59s' is not a number"):
+    with pytest.raises(ValueRefused, match="column 'Time': has no numbers"):
         read("Sample,Time,volt\n1,0m59s,3\n2,1m59s,4\n", start_time=START)
 
 
@@ -194,9 +203,10 @@ def test_elapsed_times_that_do_not_begin_with_0_need_their_start(read, text):
         read(text)
 
 
-def test_a_recent_time_counts_more_than_its_heading(read):
-    store = read(f"Time (s),od\n{START_MS},0.1\n")
-    assert ([START_MS], True) == (store.times, "states the unit s, but its numbers are read as ms" in store.notes)
+def test_a_recent_time_in_another_unit_than_its_heading_is_a_doubt(read):
+    text = f"Time (s),od\n{START_MS},0.1\n"
+    assert "states the unit s, but its numbers look like ms" in doubt(read, text)
+    assert [START_MS] == read(text, time_format="ms").times
 
 
 def test_seconds_since_1970_may_have_an_exponent_unless_it_hides_digits(read):
@@ -220,11 +230,12 @@ def rows(month=1):
         ("(PDH-CSV 4.0) (Eastern Daylight Time)(240)", "14:00", "14:00"),
         ("(PDH-CSV 4.0) (Iran Standard Time)(-210)", "06:30", "06:30"),
         ("(PDH-TSV 4.0) (Paris (heure d’été))(-120)", "08:00", "08:00"),
-        ("Time (Eastern Standard Time)", "15:00", "14:00"),
+        ("Time (Eastern Standard Time)", "15:00", None),
         ("Timestamp Pacific Time", "18:00", "17:00"),
-        ("Time (GMT Standard Time)", "10:00", "09:00"),
-        ("Time (AUS Eastern Standard Time)", "23:00-1", "00:00"),
+        ("Time (GMT Standard Time)", "10:00", None),
+        ("Time (AUS Eastern Standard Time)", None, "00:00"),
         ("Time (Coordinated Universal Time)", "10:00", "10:00"),
+        ("Time (AKST)", "19:00", "19:00"),
         ("TimeUTC", "10:00", "10:00"),
         ("Time: UTC–5.", "15:00", "15:00"),
         ("Time (+9999)", "09:00", "08:00"),
@@ -253,24 +264,28 @@ def rows(month=1):
 def test_the_zone_of_the_heading_is_applied(read, heading, winter, summer):
     header = "".join(f"{line},level\n" for line in heading.split("\n"))
     for month, clock in ((1, winter), (7, summer)):
-        (expected,) = ms(f"2024-{month:02}-14 {clock[:5]}")
-        assert expected + int(clock[5:] or 0) * DAY == read(header + rows(month), zone=BERLIN).times[0]
+        if clock is None:
+            assert "may mean two zones" in doubt(read, header + rows(month), zone=BERLIN)
+        else:
+            assert ms(f"2024-{month:02}-14 {clock}") == read(header + rows(month), zone=BERLIN).times[:1]
 
 
 @pytest.mark.parametrize(
-    ("heading", "clock", "passed_over"),
+    ("heading", "zones"),
     [
-        ("Time UTC (site Europe/Athens)", "10:00", "Europe/Athens"),
-        ("Time UTC (Eastern Time + 5)", "10:00", "America/New_York"),
-        ("Time GMT+1 (site Asia/Tokyo)", "09:00", "Asia/Tokyo"),
-        ("Time UTC+02:00 Europe/Athens", "07:00", None),
-        ("Time UTC (+02:00) Europe/Athens", "07:00", None),
+        ("Time UTC (site Europe/Athens)", ("UTC", "Europe/Athens")),
+        ("Time UTC (Eastern Time + 5)", ("UTC", "America/New_York")),
+        ("Time GMT+1 (site Asia/Tokyo)", ("+01:00", "Asia/Tokyo")),
     ],
 )
-def test_an_offset_in_the_heading_counts_more_than_a_place_that_never_has_it(read, heading, clock, passed_over):
+def test_an_offset_in_the_heading_beside_a_place_that_never_has_it_is_a_doubt(read, heading, zones):
+    assert "--time-zone={} or --time-zone={}".format(*zones) in doubt(read, f"{heading},level\n{rows(7)}", zone=BERLIN)
+
+
+@pytest.mark.parametrize("heading", ["Time UTC+02:00 Europe/Athens", "Time UTC (+02:00) Europe/Athens"])
+def test_a_place_counts_more_than_its_offset_in_winter(read, heading):
     store = read(f"{heading},level\n{rows(7)}", zone=BERLIN)
-    assert ms(f"2024-07-14 {clock}") == store.times[:1]
-    assert f"--time-zone={passed_over}" in store.notes if passed_over else store.notes == ""
+    assert (ms("2024-07-14 07:00"), "") == (store.times[:1], store.notes)
 
 
 @pytest.mark.parametrize(("name", "zone"), [("Mitteleuropäische Zeit", "UTC"), ("Västeuropa", BERLIN)])
@@ -293,15 +308,15 @@ def test_standard_time_holds_all_year_on_a_machine_that_keeps_it(read):
 
 @pytest.mark.parametrize("zone", ["UTC", BERLIN])
 def test_a_column_of_offsets_does_not_state_utc(read, zone):
-    notes = read(f"time,UTC offset\n{rows()}", zone=zone).notes
+    notes = doubt(read, "time,UTC offset\n2024-01-14 10:00,-300\n", zone=zone)
     assert (True, False) == ("says 'UTC offset'" in notes, "probably" in notes)
 
 
 @pytest.mark.parametrize("zone", ["UTC", BERLIN])
 @pytest.mark.parametrize("stated", ["UTC+2:7", "GMT-5:00:01", "UTC + 123456"])
 def test_an_offset_that_is_not_understood_does_not_state_utc(read, stated, zone):
-    notes = read(f"Time ({stated}),level\n{rows()}", zone=zone).notes
-    assert f"says '{stated}', but its times are read in {zone}" in notes
+    notes = doubt(read, f"Time ({stated}),level\n{rows()}", zone=zone)
+    assert f"says '{stated}', but its times would be read in {zone}" in notes
 
 
 def test_a_name_above_the_table_must_agree(read):
@@ -314,26 +329,24 @@ def test_a_name_above_the_table_must_agree(read):
 @pytest.mark.parametrize(
     "header",
     [
-        "Time (AKST),level",
+        "Time (SGT),level",
         "time_est,level",
         "Time (Singapore),level",
         "Time (Nepal Standard Time),level",
         "Time (US Mountain Standard Time),level",
         "Time (Central Standard Time (Mexico)),level",
-        "Time,level\nNZST,",
+        "Time,level\nIRST,",
         "All times are in Brasilia time\ntime,level",
         "Clock: SGT\ntime,level",
         "Logger time zone = 4\ntime,level",
         "time,DOY_UTC",
         "time,level\n-,m\nlogger,probe in UTC+4",
         "time,tz",
-        "time,level\n2024-01-13 10:00,1\nTimes in AKST\ntime,level",
+        "time,level\n2024-01-13 10:00,1\nTimes in IRST\ntime,level",
     ],
 )
-def test_a_zone_that_is_not_understood_gets_a_note(read, header):
-    store = read(f"{header}\n{rows()}", zone=BERLIN)
-    assert ms("2024-01-14 09:10") == store.times[-1:]
-    assert "but its times are read in Europe/Berlin. If they have another zone, pass it as --time-zone" in store.notes
+def test_a_zone_that_is_not_understood_is_a_doubt(read, header):
+    assert "but its times would be read in Europe/Berlin" in doubt(read, f"{header}\n{rows()}", zone=BERLIN)
     assert "" == read(f"{header}\n{rows()}", time_zone="Asia/Tokyo").notes
     assert "" == read(f"{header}\n2024-01-14T10:00Z,1.5\n".replace("-13 10:00", "-13 10:00Z"), zone=BERLIN).notes
 
@@ -357,7 +370,7 @@ def test_an_ordinary_header_gets_no_note(read, header):
 
 def test_skipped_lines_may_state_the_zone(read):
     text = f"Timezone: UTC\nsummary,a,b\ntime,level\n{rows()}"
-    assert "probably --time-zone=UTC" in read(text, zone=BERLIN, skip_lines="2").notes
+    assert "probably --time-zone=UTC" in doubt(read, text, zone=BERLIN, skip_lines="2")
     assert "" == read(text, zone="UTC", skip_lines="2").notes
 
 
@@ -368,7 +381,7 @@ def test_skipped_lines_may_state_the_zone(read):
 )  # fmt: skip
 def test_a_column_of_absolute_times_confirms_or_doubts_the_zone(read, heading, cell):
     text = f"time,{heading},level\n2024-01-14 10:00,{cell},1.5\n"
-    assert f"differs by 1 h from that in '{heading}'" in read(text, zone=BERLIN).notes
+    assert f"differs by 1 h from that in '{heading}'" in doubt(read, text, zone=BERLIN)
     assert "" == read(text, zone="Europe/London").notes
     assert "" == read(text.replace("-14 10:00,", "-14 11:00,", 1), zone=BERLIN).notes
 
@@ -386,10 +399,10 @@ def fractions(heading, *counts):
 
 
 @pytest.mark.parametrize("heading", ["ms", "Millitm", "Time (msec)"])
-@pytest.mark.parametrize("is_named", [False, True])
 @pytest.mark.parametrize("form", ["", "%Y-%m-%d %H:%M:%S", "%Y-%m-%d %H:%M:%S %f"])
-def test_milliseconds_that_tell_rows_apart_join_the_time(read, heading, is_named, form):
-    store = read(fractions(heading, 0, 50, 100), time_columns=["time", heading] * is_named, time_format=form)
+def test_named_milliseconds_join_the_time(read, heading, form):
+    assert f"--time-column 'time' --time-column '{heading}'" in doubt(read, fractions(heading, 0, 50, 100))
+    store = read(fractions(heading, 0, 50, 100), time_columns=["time", heading], time_format=form)
     assert {"v": {START_MS: 0.5, START_MS + 50: 1.5, START_MS + 100: 2.5}} == store.points
 
 
@@ -398,14 +411,8 @@ def test_a_format_may_have_a_point_before_named_milliseconds(read):
     assert [START_MS, START_MS + 50] == store.times
 
 
-def test_the_rows_of_one_second_may_come_long_after_the_first(read):
-    text = "time,ms,v\n" + "".join(f"{START_MS // 1_000 + n},5,1\n" for n in range(2_100))
-    store = read(f"{text}{START_MS // 1_000},10,1\n")
-    assert ([START_MS + 5, START_MS + 10], True) == (store.times[:2], "'ms' is added to the time" in store.notes)
-
-
 def test_a_finer_fraction_keeps_its_digits(read):
-    store = read(fractions("nsec", 5, 50), store=Store(precision=Precision.NS))
+    store = read(fractions("nsec", 5, 50), time_columns=["1", "2"], store=Store(precision=Precision.NS))
     assert [START_MS * 10**6 + 5, START_MS * 10**6 + 50] == store.times
 
 
@@ -415,7 +422,7 @@ def test_milliseconds_join_a_date_and_a_clock_in_the_repeated_hour(read, monkeyp
     lines = [f"2024-10-27,{clock},{count},1\n" for clock in ("200", "230", "200", "230") for count in (0, 500)]
     (first,) = ms("2024-10-27 00:00")
     expected = [first + n * 30 * MINUTE + count for n in range(4) for count in (0, 500)]
-    assert expected == read("date,hhmm,ms,v\n" + "".join(lines), zone=BERLIN).times
+    assert expected == read("date,hhmm,ms,v\n" + "".join(lines), zone=BERLIN, time_columns=["1", "2", "3"]).times
 
 
 @pytest.mark.parametrize(
@@ -425,10 +432,10 @@ def test_milliseconds_join_a_date_and_a_clock_in_the_repeated_hour(read, monkeyp
         f"time,host,ms,v\n{START}:00,a,20,1\n{START}:00,b,30,2\n{START}:01,a,20,1\n{START}:01,b,30,2\n",
     ],
 )
-def test_milliseconds_that_are_not_needed_stay_a_series(read, text):
-    store = read(text)
-    assert [START_MS, START_MS + SECOND] == store.times
-    assert "'ms' is stored as a series" in store.notes
+def test_milliseconds_that_may_be_measured_are_a_doubt(read, text):
+    assert "if it has measured values, pass --time-column 'time'." in doubt(read, text)
+    store = read(text, time_columns=["time"])
+    assert ([START_MS, START_MS + SECOND], "") == (store.times, store.notes)
 
 
 @pytest.mark.parametrize(
@@ -471,10 +478,6 @@ def test_a_missing_fraction_is_a_bad_row(read):
 def test_no_row_is_set_aside_to_let_a_column_join_the_time(read, tmp_path):
     with pytest.raises(ValueRefused, match="would be overwritten"):
         read(fractions("ms", *range(60), 1_500), bad_rows=tmp_path / "bad.csv")
-
-
-def test_milliseconds_that_tell_no_rows_apart_stay_a_series(read):
-    assert {"ms": [20], "v": [1.5]} == read(fractions("ms", 20, 20), keep_last=True).values
 
 
 @pytest.mark.parametrize("row", [f"{START}:00.250,250,1", f"{START}:00,86000,1"])

@@ -150,7 +150,8 @@ def test_units_become_attributes_and_a_conflict_is_named(tmp_path):
         assert [20.0] == [value for _, value in root.query("SELECT temp FROM root.lab.d")]
 
         done = run_import(",Deg C,inches,,", "21,1,5,idle")
-        assert (0, 1) == (done.status, done.err.count("That unit stays"))
+        assert (1, 1) == (done.status, done.err.count("--same-units"))
+        assert 0 == run_import(",Deg C,inches,,", "21,1,5,idle", "--same-units").status
         assert stored == attributes("root.lab.d")
 
         root.execute("CREATE USER logger 'secret'")

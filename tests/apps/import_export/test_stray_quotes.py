@@ -36,7 +36,8 @@ def test_a_skipped_column_may_have_stray_quotes_unless_they_swallow_a_row(read):
         read(f'time,x,n\n{A},"a,1\n{B},"c",2\n{C},d,3\n', skip_columns=["x"])
 
 
-def test_a_comment_with_stray_quotes_is_left_out_and_a_heading_gives_a_note(read):
-    store = read(f'time,"x" (bar)\n{A},1\n"Pump 2" was off\n{B},2\n')
-    assert {"x (bar)": [1, 2]} == store.values
-    assert 'the heading "x" (bar) has text after its closing quote' in store.notes
+def test_a_comment_with_stray_quotes_is_left_out_and_a_heading_is_a_doubt(read):
+    text = f'time,"x" (bar)\n{A},1\n"Pump 2" was off\n{B},2\n'
+    with pytest.raises(ValueRefused, match=r'the heading "x" \(bar\) has text after its closing quote. Pass --names'):
+        read(text)
+    assert {"x": [1, 2]} == read(text, names=["time", "x"]).values

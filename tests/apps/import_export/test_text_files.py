@@ -42,7 +42,6 @@ SAME_TABLE = {
     "Windows": ("\ufeff" + PLAIN.replace("\n", "\r\n\r\n")).encode(),
     "old Macs": PLAIN.replace("\n", "\r"),
     "UTF-16": PLAIN.encode("utf-16"),
-    "UTF-16 without a mark": PLAIN.encode("utf-16-be"),
     "UTF-32": PLAIN.encode("utf-32"),
 }
 
@@ -103,16 +102,32 @@ def test_a_buoy_has_its_time_in_five_columns_and_its_units_in_a_comment(read):
     assert (steps(A, 2), {"WSPD": [5, 5.5]}) == (store.times, store.values)
 
 
-def test_a_late_letter_shows_the_encoding(read):
-    rows = "".join(f"{1_700_000_000 + n};{'x' * 1000}\n" for n in range(1_200))
-    assert "läuft" == read(f"time;state\n{rows}1800000000;läuft\n".encode("cp1252")).values["state"][-1]
+def test_a_late_letter_of_another_encoding_stops_the_import(read):
+    rows = "".join(f"{1_700_000_000 + n};{'ä' * 500}\n" for n in range(1_200))
+    with pytest.raises(ValueRefused, match=r"line 1202: is not UTF-8.* --encoding 'cp1252' \(läuft\)"):
+        read(f"time;state\n{rows}".encode() + "1800000000;läuft\n".encode("cp1252"))
 
 
-def test_other_scripts_are_not_taken_for_cp1252(read):
-    text = f"时间,温度\n{A},20.5\n".encode("gbk")
-    with pytest.raises(ValueRefused, match="is neither UTF-8 nor cp1252; pass --encoding"):
+@pytest.mark.parametrize(
+    ("heading", "encoding"),
+    [("Öl", "cp1252"), ("Čas", "cp1250"), ("Вес", "cp1251"), ("温度", "gb18030"), ("温度", "shift_jis")],
+)
+def test_no_encoding_is_guessed(read, heading, encoding):
+    text = f"time,{heading}\n{A},20.5\n".encode(encoding)
+    with pytest.raises(ValueRefused, match=rf"line 1: is not UTF-8.* --encoding '{encoding}' \({heading}\)"):
         read(text)
-    assert {"温度": [20.5]} == read(text, encoding="gbk").values
+    assert {heading: [20.5]} == read(text, encoding=encoding).values
+
+
+@pytest.mark.parametrize("encoding", ["utf-16-le", "utf-16-be"])
+def test_utf_16_without_a_mark_needs_its_name(read, encoding):
+    with pytest.raises(ValueRefused, match=f"--encoding '{encoding}'"):
+        read(PLAIN.encode(encoding))
+    assert VALUES == read(PLAIN.encode(encoding), encoding=encoding).values
+
+
+def test_a_byte_order_mark_counts_more_than_the_option(read):
+    assert {"Öl": [1]} == read(f"time,Öl\n{A},1\n".encode("utf-8-sig"), encoding="cp1252").values
 
 
 def test_quoted_strings_may_hold_separators_quotes_and_lines(read, monkeypatch):
@@ -198,6 +213,6 @@ def test_what_cannot_be_read_is_named(read, text, options, expected):
 def test_bad_rows_are_set_aside_one_by_one(read, tmp_path, monkeypatch, size):
     monkeypatch.setattr(csv_table, "PIECE_BYTES", size)
     text = 'time,root.p.x(INT32),t\n1,1,ä\n2,two,b\n3,3\nx,4,d\n5,5,"e\n6,6,f\n7,7,'.encode() + b"gr\xfcn"
-    store = read(text, bad_rows=tmp_path / "bad.csv")
+    store = read(text, encoding="utf-8", bad_rows=tmp_path / "bad.csv")
     assert ([1, 6], [3, 4, 5, 6, 8]) == (store.times, sorted(line for line, _ in store.bad))
     assert "column 't': 'gr\\udcfcn' is not UTF-8" in dict(store.bad)[8]

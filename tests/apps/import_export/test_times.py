@@ -129,7 +129,7 @@ def test_an_hour_that_comes_twice_is_two_hours_in_a_file_that_goes_forward() -> 
 def test_each_device_has_its_own_second_hour() -> None:
     texts = [f"2024-10-27 02:{minute:02}" for _ in range(2) for minute in (0, 30) for _ in "ab"]
     reader = TimeReader(BERLIN)
-    times, _ = reader.read(pa.array(texts), pa.array(["a", "b"] * 4))
+    times, _ = reader.read_columns([pa.array(texts)], pa.array(["a", "b"] * 4))
     assert [0, 0, 30, 30, 60, 60, 90, 90] == [(at - times[0]) // 60_000 for at in times.tolist()]
 
 
@@ -271,9 +271,14 @@ def clock_of(at):
     return f"{datetime.fromtimestamp(at / 1000, BERLIN):%Y-%m-%d %H:%M}"
 
 
-def read_in_berlin(read, times):
-    """Imports a file whose values are its true times."""
-    return read("time,x\n" + "".join(f"{clock_of(at)},{at}\n" for at in times), zone="Europe/Berlin")
+def read_in_berlin(read, times, doubt=""):
+    """Import a file whose values are its true times. With a `doubt`, only the option for the zone lets it pass."""
+    text = "time,x\n" + "".join(f"{clock_of(at)},{at}\n" for at in times)
+    if not doubt:
+        return read(text, zone="Europe/Berlin")
+    with pytest.raises(ValueRefused, match=f"{doubt}.* --time-zone=Europe/Berlin"):
+        read(text, zone="Europe/Berlin")
+    return read(text, time_zone="Europe/Berlin")
 
 
 @pytest.mark.parametrize("piece_bytes", [70, 10_000])
@@ -296,7 +301,7 @@ def read_in_berlin(read, times):
 )  # fmt: skip
 def test_the_repeated_hour_is_right_in_any_order_of_rows(read, monkeypatch, piece_bytes, times, has_note):
     monkeypatch.setattr(csv_table, "PIECE_BYTES", piece_bytes)
-    store = read_in_berlin(read, times)
+    store = read_in_berlin(read, times, doubt="not in the order of time" * has_note)
     assert {at: at for at in times} == store.points["x"]
     assert has_note == ("not in the order of time" in store.notes)
     assert "may be late" not in store.notes
@@ -306,16 +311,16 @@ def test_the_repeated_hour_is_right_in_any_order_of_rows(read, monkeypatch, piec
 @pytest.mark.parametrize(
     ("minutes", "has_note"), [((58, 59, 60), False), ((60, 59, 58), False), ((10, 11, 69, 72), True), ((30, 90), True)]
 )
-def test_a_step_back_that_may_be_a_late_row_gets_a_note(read, monkeypatch, piece_bytes, minutes, has_note):
+def test_a_step_back_that_may_be_a_late_row_is_a_doubt(read, monkeypatch, piece_bytes, minutes, has_note):
     monkeypatch.setattr(csv_table, "PIECE_BYTES", piece_bytes)
     times = [AUTUMN[4] + minute * 60_000 for minute in minutes]
-    store = read_in_berlin(read, times)
+    store = read_in_berlin(read, times, doubt="may be late" * has_note)
     assert ({at: at for at in times}, has_note) == (store.points["x"], "may be late" in store.notes)
 
 
 @pytest.mark.parametrize("seed", range(5))
 def test_shuffled_rows_of_the_repeated_hour_lose_no_value(read, seed):
-    store = read_in_berlin(read, Random(seed).sample(AUTUMN, len(AUTUMN)))
+    store = read_in_berlin(read, Random(seed).sample(AUTUMN, len(AUTUMN)), doubt="not in the order of time")
     assert (AUTUMN, AUTUMN) == (store.times, sorted(store.values["x"]))
     assert all(clock_of(at) == clock_of(value) for at, value in store.points["x"].items())
     assert "not in the order of time" in store.notes
@@ -343,7 +348,7 @@ def test_a_row_of_totals_does_not_hide_the_columns_of_a_date(read):
 @pytest.mark.parametrize(
     ("heading", "number", "options"),
     [
-        ("X", "9.03E+1", {}),
+        ("X (s)", "9.03E+1", {}),
         ("Time (ms)", "90300", {}),
         ("elapsed_min", "1,505", {}),
         ("Time (ms)", "90.3", {"time_format": "s"}),
@@ -372,7 +377,7 @@ def test_times_without_a_year_go_on_over_new_year(read, monkeypatch, step, year)
         ("1", {"year": 24}, "pass a year with four digits"),
         ("1", {"start_time": "10:00"}, "--start-time '10:00': pass a time such as"),
         ("1", {"start_time": "2024-03-14", "time_format": "dmy"}, "with --start-time, pass one of wk, d, h, min, s"),
-        ("1e99", {"start_time": "2024-03-14"}, "'1e99' is not a number of s"),
+        ("1e99", {"start_time": "2024-03-14", "time_format": "s"}, "'1e99' is not a number of s"),
     ],
 )
 def test_an_incomplete_time_is_never_completed_by_a_guess(read, time, options, message):
@@ -399,7 +404,12 @@ def test_an_incomplete_time_is_never_completed_by_a_guess(read, time, options, m
 )
 def test_a_compact_clock_with_a_fraction_may_lack_its_leading_zeros(read, between, form, clocks, expected):
     text = file_of("date;time" if between == ";" else "time", *(f"2024-03-14{between}{clock}" for clock in clocks))
-    store = read(text, time_format=f"%Y-%m-%d{between.replace(';', ' ')}{form}")
+    pattern = f"%Y-%m-%d{between.replace(';', ' ')}{form}"
+    if form == "%H%M%S%f" and clocks not in (["13000000", "13070050"], ["0130005", "130000250"]):
+        with pytest.raises(ValueRefused, match="would get leading zeros") as refusal:
+            read(text, time_format=pattern)
+        pattern = refusal.value.message.split("'")[1]
+    store = read(text, time_format=pattern)
     assert ms(*(f"2024-03-14 {clock}" for clock in expected)) == store.times
 
 

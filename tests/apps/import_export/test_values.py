@@ -7,7 +7,7 @@ import pytest
 
 from iotdb_cluster.apps.import_export.importer.sources import csv_table
 from iotdb_cluster.errors import ValueRefused
-from tests.apps.import_export.rig import Store, imported
+from tests.apps.import_export.rig import Store, imported, steps
 
 
 def table(separator=";", **columns):
@@ -228,3 +228,31 @@ def test_decimal_commas_between_blanks_separate_no_cells(read):
 
 def test_a_message_with_a_dash_is_no_number(read):
     assert {"temp": [5, 6]} == read("date,temp\n2024-03-14,5\n- 3 retries\n2024-03-15,6\n").values
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "time,v,s\n2024-03-14 10:00,'1.5','it''s, on'\n2024-03-14 10:10,'2.5',NULL\n",
+        "'time','v','s'\n'2024-03-14 10:00','1.5','it''s, on'\n'2024-03-14 10:10','2.5',''\n",
+        "time; v; s\n'2024-03-14 10:00'; 1.5; 'it''s, on'\ntime; v; s\n'2024-03-14 10:10'; 2.5;\n",
+    ],
+)
+def test_a_column_may_stand_in_single_quotes(read, text):
+    store = read(text)
+    assert (steps("2024-03-14 10:00", 2), {"v": [1.5, 2.5], "s": ["it's, on"]}) == (store.times, store.values)
+
+
+@pytest.mark.parametrize(("cells", "values"), [(["'a'", "b"], ["'a'", "b"]), (["\"'a'\""], ["'a'"])])
+def test_single_quotes_stay_unless_they_enclose_a_whole_column(read, cells, values):
+    assert values == read("time,s\n" + "".join(f"2024-03-1{n},{cell}\n" for n, cell in enumerate(cells))).values["s"]
+
+
+@pytest.mark.parametrize("mark", ["***", "--.-", "??", "+++", "-/-", "__", "--:--"])
+def test_repeated_signs_stand_for_no_value(read, mark):
+    assert {"b": [1]} == read(f"time,a,b\n2024-03-14,{mark},1\n2024-03-15,{mark},{mark}\n").values
+
+
+@pytest.mark.parametrize("signs", ["<=", "->", "[]", "*"])
+def test_other_signs_are_strings(read, signs):
+    assert {"a": [signs]} == read(f"time,a\n2024-03-14,{signs}\n").values

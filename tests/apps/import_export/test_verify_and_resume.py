@@ -44,7 +44,7 @@ def file_of(form, database, points):
     """Write the series m.x, and return the command that imports it."""
     if form == "lp":
         Path("in").write_text("".join(f"m x={value} {at}\n" for at, value in points))
-        return "import", "in", "--prefix", database
+        return "import", "in", "--prefix", database, "--keep-last"
     Path("in").write_text("time,x\n" + "".join(f"{at},{value}\n" for at, value in points))
     return "import", "in", "--prefix", f"{database}.m", "--keep-last"
 

@@ -15,7 +15,7 @@ const MAIN = {
 };
 const MORE = {
   separator: { label: "Separator", choices: { ",": "comma", ";": "semicolon", "\t": "tab", " ": "space", "|": "bar" } },
-  encoding: { label: "Encoding", offers: { "utf-8": "", "utf-16": "", cp1252: "Windows, western", cp1250: "Windows, central", shift_jis: "", gb18030: "" } },
+  encoding: { label: "Encoding", offers: { "utf-8": "", "utf-16": "", cp1252: "Windows, western", cp1250: "Windows, central", cp1251: "Windows, Cyrillic", cp1254: "Windows, Turkish", shift_jis: "", gb18030: "" } },
   form: { label: "Form of CSV", choices: { plain: "usual", influx: "InfluxDB", iotdb: "IoTDB", tool: "IoTDB 0.10" } },
   header_line: { label: "Header line", type: "number", read: Number },
   skip_lines: { label: "Skip lines", example: "2, or 3-4,90-" },
@@ -26,9 +26,10 @@ const MORE = {
   member: { label: "Sheet, file in a zip or list in JSON" },
   skip_bad: { label: "Leave out rows that cannot be read", type: "checkbox" },
   keep_last: { label: "Keep the last of rows with the same time", type: "checkbox" },
+  same_units: { label: "Accept another spelling of a unit", type: "checkbox" },
 };
 // The importer's messages name flags of its command, some with a value. Most are called like their field.
-const FLAG = /--([a-z][a-z-]+)(?: '([^']*)'|=([\w/+:-]+)| (ymd|dmy|mdy|\d+)\b| FILE| PATH)?/g;
+const FLAG = /--([a-z][a-z-]+)(?: '((?:[^']|'\\'')*)'(?!\\')|=([\w/+:-]+)| (ymd|dmy|mdy|\d+)\b| FILE| PATH)?/g;
 const FIELD_OF_FLAG = { "bad-rows": "skip_bad", null: "no_value", sheet: "member" };
 const ROLE_OF_FLAG = { "time-column": "time", "device-column": "device", "series-column": "series", "skip-column": "skip", types: "type" };
 
@@ -133,7 +134,7 @@ export class LayoutForm {
     const parts = [...message.matchAll(FLAG)].flatMap(({ 0: text, 1: flag, 2: quoted, 3: assigned, 4: word, index }) => {
       const before = message.slice(end, index);
       end = index + text.length;
-      const [label, onclick] = (Object.hasOwn(ROLE_OF_FLAG, flag) ? this.columnAction : this.fieldAction).call(this, flag, quoted ?? assigned ?? word) ?? [];
+      const [label, onclick] = (Object.hasOwn(ROLE_OF_FLAG, flag) ? this.columnAction : this.fieldAction).call(this, flag, quoted?.replaceAll("'\\''", "'") ?? assigned ?? word) ?? [];
       return [before.replace(/\b([Pp])ass $/, (_, first) => (first === "P" ? "Choose " : "choose ")), label ? h("button", { class: "option", onclick }, label) : text];
     });
     return [...parts, message.slice(end)];

@@ -56,9 +56,9 @@ def find_fraction_digits(layout: Layout, pieces: Iterable[pa.Array]) -> None:
         )
     layout.time_format = patterns[0]
     if widths != {_WHOLE_DIGITS + best[0]}:
-        layout.notes.append(
-            f"short times of day get leading zeros to fit {quoted(patterns[0])}. If their fraction of a second has "
-            "another number of digits, pass that format with this number as --time-format"
+        layout.doubts.append(
+            f"its short times of day would get leading zeros to fit a fraction of a second with {best[0]} digits. Pass "
+            f"--time-format {quoted(patterns[0])}, or that format with another number of digits"
         )
 
 

@@ -25,6 +25,13 @@ _VALUE_WORD = re.compile(r"(?:var|tag|mess|_)?(?:value|val|wert|valeur|valor|sta
 _ROW_NUMBERS = re.compile(r"#?|Unnamed: 0|__index_level_\d+__")
 _FLUX_EXTRAS = ("result", "table", "_start", "_stop")
 _FLUX_HEADINGS = ({"_time", "_measurement"}, {"_time", "result", "table"})
+_NUMBER = re.compile(r"[-+.,]?\d[\d.,]*(?:e[-+]?\d+)?(?P<unit> .*|\W*)", re.IGNORECASE)
+_ADDRESS = re.compile(r"\d+(?:\.\d+){3}")
+_TIME_OR_PRICE = re.compile(
+    r"(?:.{6,20}[ T])?\d\d?:[0-5]\d(?::[0-5]\d(?:[.,]\d+)?)?(?: ?[A-Za-z.]{1,4})?(?:[-+]\d\d:?\d\d| ?[-–] ?\d\d?:\d\d)?"
+    r"|\d\d? ?[AaPp][Mm]|\d{4}-\d\d-\d\d|\d\d?(?P<mark>[-./])\w{1,3}(?P=mark)\d{4}"
+    r"|[-(]?(?:[A-Z]{0,2}[$€£¥₹] ?-?[\d.,]+|[\d.,]+ ?[$€£¥₹])\)?"
+)
 _CANDIDATES_MAX = 3
 
 
@@ -75,7 +82,8 @@ def find_devices(layout: Layout, sample: Sequence[pa.Array], has_choice: bool) -
     elif not sample and list(layout.headings[:2]) == ["Time", "Device"] and "Device" in free:
         layout.device_columns = ["Device"]  # An export by device has no rows, so no paths can show that.
     free = {name: place for name, place in free.items() if name not in layout.device_columns}
-    names = [name for name in free if sample and not is_series_heading(name) and name != layout.fraction_column]
+    parts = layout.fraction_column, layout.half_column
+    names = [name for name in free if sample and not is_series_heading(name) and name not in parts]
     return _candidates(layout, {name: sample[free[name]] for name in names}, len(free))
 
 
@@ -103,6 +111,17 @@ def is_value_heading(heading: str) -> bool:
     return _VALUE_WORD.fullmatch(heading) is not None
 
 
+def are_quantities(texts: Sequence[str]) -> bool:
+    """True if some cells are numbers, and all of those have the same unit. `1 North` and `2 South` are names."""
+    numbers = [_NUMBER.fullmatch(text) for text in texts if not _ADDRESS.fullmatch(text)]
+    return len({number["unit"] for number in numbers if number}) == 1
+
+
+def are_times_or_prices(texts: Sequence[str]) -> bool:
+    """True if most cells are times of day, dates or amounts of money, which never name devices."""
+    return 2 * sum(_TIME_OR_PRICE.fullmatch(text.strip()) is not None for text in texts) > len(texts)
+
+
 def _candidates(layout: Layout, columns: dict[str, pa.Array], free_count: int) -> list[Candidate]:
     has_value_word = any(map(_VALUE_WORD.fullmatch, columns))
     found = []
@@ -112,6 +131,9 @@ def _candidates(layout: Layout, columns: dict[str, pa.Array], free_count: int) -
             continue
         distinct = column.drop_null().unique()
         texts = as_texts([distinct[:50]]).to_pylist()
+        has_unit = len(texts) > 1 and are_quantities(texts) and all(re.match(r"\S*\d \D", text) for text in texts)
+        if has_unit or are_times_or_prices(texts):
+            continue
         is_paths = all(text.startswith(WHOLE) for text in texts)
         if is_paths and not layout.prefix:
             layout.device_columns = [name]

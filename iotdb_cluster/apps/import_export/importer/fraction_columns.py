@@ -1,17 +1,16 @@
 """Recognises a column that has the milliseconds, or a finer fraction of the second, of the times beside it.
 
-Such a column may just as well have measured values, such as a delay. So it joins the time only if the user names it, or
-if it tells apart the rows of one second. The planner tries the latter on the whole file.
+Such a column may just as well have measured values, such as a delay. So the user must say with `--time-column`
+whether it belongs to the time.
 """
 
 import re
 from collections.abc import Sequence
-from dataclasses import replace
 
 import pyarrow as pa
 
 from iotdb_cluster.apps.import_export.importer.cells.times import UNITS
-from iotdb_cluster.apps.import_export.importer.layout import Layout, quoted, shown
+from iotdb_cluster.apps.import_export.importer.layout import Layout, shown, time_options
 from iotdb_cluster.apps.import_export.importer.stated_units import stated_unit, unit_named, words_in
 from iotdb_cluster.apps.import_export.importer.time_columns import TIME_WORD, first_texts
 from iotdb_cluster.errors import ValueRefused
@@ -46,32 +45,17 @@ def find_possible_fraction(layout: Layout, places: Sequence[int], sample: Sequen
     # The only column of values is measured, such as the delay in the log of a ping.
     if len(free) > 1 and (place := next(possible, None)) is not None:
         layout.fraction_column = layout.name_of(place)
-
-
-def with_fraction(layout: Layout) -> Layout:
-    """Return a copy of a layout in which its `fraction_column` is part of the time."""
-    name = layout.fraction_column
-    note = (
-        f"'{shown(name)}' is added to the time, because it tells apart rows of the same second. If it has measured "
-        f"values, pass {_time_options(layout.time_columns)}"
-    )
-    return replace(
-        layout,
-        time_columns=[*layout.time_columns, name],
-        fraction_unit=stated_unit(layout, layout.place_of(name, "--time-column")),
-        fraction_column="",
-        notes=[*layout.notes, note],
-    )
+        if "time_columns" not in layout.given:
+            layout.doubts.append(
+                f"the times have whole seconds. {advice_on_fraction(layout)}; if it has measured values, pass "
+                f"{time_options(layout.time_columns)}"
+            )
 
 
 def advice_on_fraction(layout: Layout) -> str:
     """Return the advice that makes the `fraction_column` of a layout part of the time."""
-    options = _time_options([*layout.time_columns, layout.fraction_column])
+    options = time_options([*layout.time_columns, layout.fraction_column])
     return f"If '{shown(layout.fraction_column)}' has the fraction of the second, pass {options}"
-
-
-def _time_options(names: Sequence[str]) -> str:
-    return " ".join(f"--time-column {quoted(name)}" for name in names)
 
 
 def _is_only_unit(heading: str) -> bool:

@@ -7,9 +7,13 @@ from collections.abc import Mapping, Sequence
 import numpy as np
 import pyarrow as pa
 
-from iotdb_cluster.apps.import_export.importer.cells.values import NO_VALUE
+from iotdb_cluster.apps.import_export.importer.cells.values import is_placeholder
 from iotdb_cluster.apps.import_export.importer.columns import is_series_heading
-from iotdb_cluster.apps.import_export.importer.device_columns import is_value_heading
+from iotdb_cluster.apps.import_export.importer.device_columns import (
+    are_quantities,
+    are_times_or_prices,
+    is_value_heading,
+)
 from iotdb_cluster.apps.import_export.importer.layout import Layout
 from iotdb_cluster.apps.import_export.importer.reader import Rows
 
@@ -30,8 +34,6 @@ _STATE_WORD = re.compile(
     re.IGNORECASE,
 )
 _STATE = re.compile(r"true|false|t|f|on|off|yes|no|open|closed|ok|good|bad|running|stopped", re.IGNORECASE)
-_NUMBER = re.compile(r"[-+.,]?\d[\d.,]*(?:e[-+]?\d+)?(?P<unit> .*|\W*)", re.IGNORECASE)
-_ADDRESS = re.compile(r"\d+(?:\.\d+){3}")
 _COLUMNS_MAX = 5
 _ROTATION_CHANGES_SHARE = 0.75
 _IDS_MAX = 100_000
@@ -62,7 +64,7 @@ def possible_ids(layout: Layout, sample: Sequence[pa.Array], declared: Mapping[i
         return {}  # A database like this one has written the file, and its headings say what the series are.
     if layout.is_of_influxdb and sample and layout.headings[1] == "tags" and sample[1].null_count < len(sample[1]):
         return {}  # The rows are grouped by their tags, so the other columns are fields.
-    taken = {*layout.time_columns, *layout.skip_columns, *(layout.device_columns or ()), ""}
+    taken = {*layout.time_columns, *layout.skip_columns, *(layout.device_columns or ()), layout.half_column, ""}
     free = {place: layout.headings[place] for place in range(len(sample)) if layout.headings[place] not in taken}
     is_narrow = len(free) <= NARROW_COLUMNS_MAX + 1 and any(map(is_plain_value_heading, free.values()))
     found = {}
@@ -72,7 +74,7 @@ def possible_ids(layout: Layout, sample: Sequence[pa.Array], declared: Mapping[i
             continue
         is_named = is_sensor_heading(heading) or (layout.is_of_influxdb and declared.get(place) == "TEXT")
         are_ids = is_id_heading(heading) or (is_named and all(map(str.isdecimal, texts)))
-        may_be_measured = not are_ids and _are_quantities(texts)
+        may_be_measured = not are_ids and are_quantities(texts)
         if not may_be_measured or is_named or is_narrow:
             found[place] = may_be_measured
     places = sorted(found, key=lambda at: (found[at], not is_sensor_heading(free[at]), not is_id_heading(free[at])))
@@ -90,14 +92,8 @@ def _first_texts(heading: str, cells: pa.Array) -> list[str] | None:
     texts = [str(cell).strip() for cell in cells.drop_null()[:10].to_pylist()]
     if is_id_heading(heading):
         return texts
-    texts = [text for text in texts if text.lower() not in NO_VALUE]
-    return texts if texts and not any(map(_STATE.fullmatch, texts)) else None
-
-
-def _are_quantities(texts: Sequence[str]) -> bool:
-    """True if some cells are numbers, and all of those have the same unit. `1 North` and `2 South` are names."""
-    numbers = [_NUMBER.fullmatch(text) for text in texts if not _ADDRESS.fullmatch(text)]
-    return len({number["unit"] for number in numbers if number}) == 1
+    texts = [text for text in texts if not is_placeholder(text)]
+    return texts if texts and not any(map(_STATE.fullmatch, texts)) and not are_times_or_prices(texts) else None
 
 
 class IdColumn:

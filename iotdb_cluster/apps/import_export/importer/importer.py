@@ -1,17 +1,25 @@
 """The first step of an import: read all files, find their layouts, and refuse what is in doubt. Nothing is written."""
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from iotdb_cluster.apps.import_export.importer.collector_paths import CollectorPaths
 from iotdb_cluster.apps.import_export.importer.device_columns import Candidate, find_devices, names_repeat
-from iotdb_cluster.apps.import_export.importer.fraction_columns import with_fraction
 from iotdb_cluster.apps.import_export.importer.id_columns import NARROW_COLUMNS_MAX, IdColumn, possible_ids
 from iotdb_cluster.apps.import_export.importer.influx_tags import InfluxTags
 from iotdb_cluster.apps.import_export.importer.joined_files import tables_of_parts
-from iotdb_cluster.apps.import_export.importer.layout import INFLUX, ImportOptions, Layout, listed, printable, shown
+from iotdb_cluster.apps.import_export.importer.layout import (
+    INFLUX,
+    ImportOptions,
+    Layout,
+    check_doubts,
+    listed,
+    printable,
+    quoted,
+    shown,
+)
 from iotdb_cluster.apps.import_export.importer.lines.fields import LineFields, Targets
 from iotdb_cluster.apps.import_export.importer.lines.line_file import LineFile, note_joined_policies
 from iotdb_cluster.apps.import_export.importer.lines.line_parts import LineSource
@@ -20,15 +28,15 @@ from iotdb_cluster.apps.import_export.importer.mixed_sensors import (
     check_ids,
     check_results,
     check_tags,
-    note_on_interleaved,
+    doubt_on_interleaved,
     series_of_several_results,
 )
 from iotdb_cluster.apps.import_export.importer.overlaps import Overlaps, Repeats
 from iotdb_cluster.apps.import_export.importer.parts import Progress, Source, all_parts
 from iotdb_cluster.apps.import_export.importer.plausibility import (
+    check_line_repeats,
     check_line_times,
     check_repeats,
-    check_rounded,
     check_times,
 )
 from iotdb_cluster.apps.import_export.importer.points import Names, Points
@@ -228,8 +236,6 @@ class _Planner:
         has_choice = options.device_columns is None and not options.series_column
         if self._divide_joined_files(plan, options, zone) | (has_choice and self._keep_results_apart(plan)):
             plan, suggestion = self._best_plan()
-        if plan.repeats.rows and not options.time_columns:
-            plan, suggestion = self._plan_with_fractions(plan) or (plan, suggestion)
         self._show(plan)
         if plan.types.needs_check:
             # This pass converts the values. Rows that it sets aside no longer decide the types of other series.
@@ -254,10 +260,11 @@ class _Planner:
         check_words(plan.surveys, plan.types.existing)
         if not options.keep_last:
             check_repeats(plan.surveys, plan.repeats, suggestion)
-            check_rounded(plan.line_surveys, plan.repeats)
+            check_line_repeats(plan.line_surveys, plan.repeats)
         check_ids(plan.surveys, self._job.layouts)
-        if not plan.repeats.points and (note := note_on_interleaved(plan.surveys)):
-            self._job.layouts[-1].notes.append(printable(note))
+        if has_choice and not plan.repeats.points and (doubt := doubt_on_interleaved(plan.surveys)):
+            self._job.layouts[-1].doubts.append(doubt)
+        check_doubts(self._job.layouts)
         self._job.layouts[-1].notes += notes_on_repeats(plan.repeats, plan.format_time)
         self._job.plan = plan
 
@@ -322,31 +329,12 @@ class _Planner:
                 suggestion = other.surveys[0].reader.layout.device_columns or candidate.names
         return plan, suggestion
 
-    def _plan_with_fractions(self, plan: Plan) -> tuple[Plan, Sequence[str]] | None:
-        """Add the columns that may have milliseconds to the time, and return the result of `_best_plan`.
-
-        Returns None, and changes nothing, unless these columns tell apart rows that `plan` overwrites.
-        """
-        files = self._files
-        if not any(file.layout.fraction_column for file in files):
-            return None
-        self._files = [
-            replace(file, layout=with_fraction(file.layout)) if file.layout.fraction_column else file for file in files
-        ]
-        # A value that is no fraction of a second shows that the column has measured values.
-        with suppress(UnreadableRow):
-            other, suggestion = self._best_plan()
-            if other.rows == plan.rows and other.repeats.rows < plan.repeats.rows:
-                return other, suggestion
-        self._files = files
-        return None
-
     def _first_plan(self, likely: Sequence[str]) -> Plan:
         """Make a plan with the columns whose headings suggest a device, unless they name only one device."""
         plan = self._plan(self._readers(likely))
         if not likely or plan.key_count > 1:
             return plan
-        note = f"if '{likely[0]}' names the device, pass --device-column '{likely[0]}'"
+        note = f"if '{likely[0]}' names the device, pass --device-column {quoted(likely[0])}"
         if note not in self._files[0].layout.notes:
             self._files[0].layout.notes.append(note)
         return self._plan(self._readers(()))

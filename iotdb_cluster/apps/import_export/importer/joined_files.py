@@ -33,8 +33,8 @@ def tables_of_parts(reader: Reader, layout: Layout, options: ImportOptions, zone
             f"parts one by one: pass --skip-lines '{line}-', and then --skip-lines {line - 1}. Nothing was written"
         )
     layouts = [
-        replace(layout, notes=list(layout.notes)),
-        *(replace(layout, **stated._asdict(), notes=[], emptied_lines=0) for stated in changes.values()),
+        replace(layout, notes=list(layout.notes), doubts=list(layout.doubts)),
+        *(replace(layout, **stated._asdict(), notes=[], doubts=[], emptied_lines=0) for stated in changes.values()),
     ]
     tables = reader.table.divided(list(changes))
     for table, own in zip(tables, layouts, strict=True):

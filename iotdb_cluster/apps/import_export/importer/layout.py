@@ -68,6 +68,8 @@ class ImportOptions:
     no_value: Sequence[str] = ()
     keep_last: bool = False
     """If True, rows may overwrite each other, and the last value of each timestamp is stored."""
+    same_units: bool = False
+    """If True, units that differ count as spellings of the same one, unless both are well known."""
     guard: bool = True
     """If True, remove the apostrophe that keeps a spreadsheet from running an exported string as a formula."""
 
@@ -108,6 +110,8 @@ class Layout(ImportOptions):
     """
 
     file: str
+    given: Sequence[str] = ()
+    """The names of the options that the user has set, such as `time_zone`."""
     format: str = ""
     """The format of the file in words, such as `CSV`, `Parquet` or `JSON in gzip`."""
     headings: Sequence[str] = ()
@@ -120,9 +124,15 @@ class Layout(ImportOptions):
     zone_mentions: Sequence[str] = ()
     """What the file says about its time zone, if neither these remarks nor an option have determined `time_zone`."""
     zone_hints: Sequence[str] = ()
-    """Texts of the file that seem to concern a time zone. They give a note if `is_zone_assumed`."""
+    """Texts of the file that seem to concern a time zone. They are a doubt if `is_zone_assumed`."""
+    other_zone: tuple[str, str] | None = None
+    """A heading that may mean another zone than `time_zone`, and that zone."""
     is_zone_assumed: bool = False
     """True if `time_zone` is only the default, and nothing in the file has confirmed it."""
+    zone_column: str = ""
+    """A column with the zone or offset of each local time. It is a series, too, unless it is among `time_columns`."""
+    half_column: str = ""
+    """A column with AM or PM for each time. It is a series, too."""
     fraction_unit: str = ""
     """If set, the last time column has the fraction of the second in this unit, such as `ms`."""
     fraction_column: str = ""
@@ -158,12 +168,22 @@ class Layout(ImportOptions):
     column_types: dict[str, list[str]] = field(default_factory=dict)
     """By heading: the types of the column's series. A column without values has none."""
     notes: list[str] = field(default_factory=list)
+    """Remarks on how the file is stored. They do not stop the import."""
+    doubts: list[str] = field(default_factory=list)
+    """The reasons why a time, value or name may be wrong, each with the option that decides. They stop the import."""
     preview: dict[str, list[Any]] = field(default_factory=dict)
     """The first rows as they will be stored: `columns` has the headings, and `rows` a list of strings for each row."""
 
     @classmethod
     def of(cls, file: str, options: ImportOptions) -> Self:
-        return cls(file=file, **{each.name: getattr(options, each.name) for each in fields(ImportOptions)})
+        values = {each.name: getattr(options, each.name) for each in fields(ImportOptions)}
+        # An empty list of device columns says that there are none.
+        given = [name for name, value in values.items() if value or (name == "device_columns" and value is not None)]
+        return cls(file=file, given=given, **values)
+
+    def doubt(self, text: str, *, settled_by: str) -> None:
+        """Record a doubt. If the user has set the option `settled_by`, it is only a note."""
+        (self.notes if settled_by in self.given else self.doubts).append(text)
 
     @property
     def has_quotes(self) -> bool:
@@ -199,6 +219,18 @@ class Layout(ImportOptions):
         return f"--skip-column {shlex.quote(self.number_of(place))}"
 
 
+def check_doubts(layouts: Sequence[Layout]) -> None:
+    """Raise `ValueRefused` with all doubts about the first file that has any."""
+    for layout in layouts:
+        if layout.doubts:
+            raise ValueRefused(f"{layout.file}: {'. Also, '.join(dict.fromkeys(layout.doubts))}. Nothing was written")
+
+
+def time_options(names: Sequence[str]) -> str:
+    """Return the command-line options that take the time from these columns, for a message."""
+    return " ".join(f"--time-column {quoted(name)}" for name in names)
+
+
 def parse_types(text: str) -> dict[str, str]:
     """Parse `name=TYPE,...` into types by name. A name may contain commas. Raises `ValueRefused`."""
     types, part = {}, ""
@@ -227,6 +259,11 @@ def shown(text: str) -> str:
 def quoted(text: str) -> str:
     """Quote the value of an option in a message, so that it can be pasted into a shell."""
     return "'" + printable(text).replace("'", "'\\''") + "'"
+
+
+def types_option(name: str, type_name: str) -> str:
+    """Return the command-line option that gives a type to a column or series, for a message."""
+    return f"--types {quoted(f'{name}={type_name}')}"
 
 
 def listed(names: Sequence[str]) -> str:

@@ -129,17 +129,16 @@ def _options_for(layout: Layout, *more: str) -> str:
     return " ".join(options)
 
 
-def note_on_interleaved(surveys: Sequence[ImportProfile]) -> str:
-    """Return a warning if two files, or two sections of a concatenated file, write the same series in the same period.
+def doubt_on_interleaved(surveys: Sequence[ImportProfile]) -> str:
+    """Return a doubt if two files, or two sections of a concatenated file, write the same series in the same period.
 
-    The exports of two sensors with equal headings do that. Files are compared only if their rows name at most one
-    device and measurement, and if they have exactly the same set of series.
-
-    Returns "" if there are none.
+    The exports of two sensors with equal headings do that. Files are compared only if --prefix is their
+    device, and if they have exactly the same set of series. Returns "" if there are none.
     """
     by_series: dict[frozenset[str], list[ImportProfile]] = {}
     for survey in surveys:
-        if len(survey.used_keys) == 1:
+        columns = survey.reader.columns
+        if len(survey.used_keys) == 1 and columns.measured[0].device == columns.prefix != "":
             key = survey.reader.keys[min(survey.used_keys)]
             by_series.setdefault(frozenset(column.series_of(key) for column in survey.columns), []).append(survey)
     for series, files in by_series.items():
@@ -152,10 +151,11 @@ def note_on_interleaved(surveys: Sequence[ImportProfile]) -> str:
             if start >= end:
                 continue
             doubt = f"both write {path_text(min(series))} in the same time range. If they are of different sensors"
+            otherwise = "; if they are of one sensor, pass --device-column ''"
             if file != other_file or not line:
-                return f"{file} and {other_file} {doubt}, import each with a --prefix of its own"
+                return f"{file} and {other_file} {doubt}, import each with a --prefix of its own{otherwise}"
             return (
                 f"the parts of {file} that begin in lines {min(line, other_line)} and {max(line, other_line)} {doubt}, "
-                "import each with --skip-lines and a --prefix of its own"
+                f"import each with --skip-lines and a --prefix of its own{otherwise}"
             )
     return ""

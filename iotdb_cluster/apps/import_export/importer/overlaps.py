@@ -59,13 +59,17 @@ class Repeats:
     """The unit that would keep the points counted in `rounded` apart."""
     corrected: int = 0
     """The number of points of line protocol to which a later line with the very same timestamp gives another value."""
+    corrected_example: Example = _NO_EXAMPLE
 
     def take(self, earlier: Points, later: Points, names: Names) -> None:
         self.points += len(earlier)
         differs = earlier["value"] != later["value"]
         of_lines = (earlier["rest_ns"] != OF_TABLE) & (later["rest_ns"] != OF_TABLE)
         is_rounded = of_lines & (earlier["rest_ns"] != later["rest_ns"])
-        self.corrected += int(np.count_nonzero(of_lines & differs & ~is_rounded))
+        if len(lost := earlier[of_lines & differs & ~is_rounded]):
+            if not self.corrected:
+                self.corrected_example = Example(names.series_of(lost[0]), int(lost["time"][0]))
+            self.corrected += len(lost)
         if len(lost := earlier[differs & ~of_lines]):
             if not self.rows:
                 self.row_example = Example(names.series_of(lost[0]), int(lost["time"][0]))

@@ -1,7 +1,7 @@
 """Refuses an import whose times or repeated rows suggest that the file is misunderstood."""
 
+import shlex
 from collections.abc import Sequence
-from datetime import UTC
 from time import time_ns
 
 import numpy as np
@@ -13,26 +13,20 @@ from iotdb_cluster.apps.import_export.importer.layout import TOOL, ImportOptions
 from iotdb_cluster.apps.import_export.importer.lines.line_survey import LineSurvey
 from iotdb_cluster.apps.import_export.importer.overlaps import Repeats
 from iotdb_cluster.apps.import_export.importer.sources.table import ignore_row
-from iotdb_cluster.apps.import_export.importer.stated_units import stated_unit
 from iotdb_cluster.apps.import_export.importer.survey import ImportProfile
-from iotdb_cluster.apps.import_export.importer.time_columns import TIME_NAMES, YEAR_S, advice_on_start
+from iotdb_cluster.apps.import_export.importer.time_columns import YEAR_S, advice_on_start
 from iotdb_cluster.apps.import_export.importer.time_formats import time_cells, time_reader
 from iotdb_cluster.client.tables.collisions import unit_that_keeps_apart
 from iotdb_cluster.client.tables.local_times import offset_before_gap, zone_that_repeats
 from iotdb_cluster.errors import ValueRefused
 from iotdb_cluster.types.messages.overwrites import advice_on_unit
-from iotdb_cluster.types.messages.wording import plural
+from iotdb_cluster.types.messages.wording import counted, plural
 from iotdb_cluster.types.precision import Precision
 
 _NUMBER_YEARS, _DATE_YEARS = range(1850, 2100), range(1700, 2200)
 """The plausible years for numeric timestamps, and for written dates."""
 _COUNTER_YEARS = range(1969, 1973)
 """The years that result when row numbers or elapsed seconds are mistaken for timestamps."""
-_EXAMPLE_MAX_MS = 20_000
-"""Timestamps below this, such as 1, 2, 3, are accepted as example data.
-
-Larger numbers may be the days of a spreadsheet.
-"""
 _EXAMPLE_ROWS_MAX = 10_000
 _FIRST_RECENT_YEAR = 1990
 _KEEP_LAST = "--keep-last stores the last value of each time. Nothing was written"
@@ -42,23 +36,14 @@ _IMPORT = "import the file"
 def check_times(survey: ImportProfile, options: ImportOptions) -> None:
     """Raise `ValueRefused` if a guessed format gives implausible times.
 
-    Small example timestamps such as 1, 2, 3 may pass. A file with whole paths is refused only if a guessed unit other
-    than the cluster's puts a time in the year 2100 or later.
+    A file with whole paths is refused only if a guessed unit other than the cluster's puts a time in the year 2100 or
+    later.
     """
     reader, layout = survey.reader, survey.reader.layout
     # Files with whole paths come from a database like this one, where any number in its unit is a time.
     has_paths = not layout.prefix or layout.form == TOOL or any(each.startswith(WHOLE) for each in layout.headings)
-    # So do 1, 2, 3 under the heading "time", as in IoTDB's examples. Elapsed times begin with 0, or look different.
-    is_named = bool(options.time_columns) or layout.time_columns[0].lower() in TIME_NAMES
-    is_elapsed = reader.times.has_fractions or stated_unit(layout, reader.columns.times[0]) not in (
-        "",
-        layout.time_format,
-    )
-    is_example = (
-        is_named and not is_elapsed and 0 < survey.first <= survey.last < _EXAMPLE_MAX_MS * reader.precision.per_ms
-    )
     is_unit_known = bool(options.time_format) or (layout.is_of_influxdb and layout.time_format == "ns")
-    if is_unit_known or options.start_time or is_example or not survey.rows:
+    if is_unit_known or options.start_time or not survey.rows:
         return
     # The first row chooses the unit. If its clock was not set, all other rows land thousands of years ahead.
     is_scaled = layout.time_format in UNITS and layout.time_format != reader.precision.value
@@ -71,7 +56,7 @@ def check_times(survey: ImportProfile, options: ImportOptions) -> None:
                 f"For numbers, pass --time-format {', '.join(UNITS)} (since 1970) or excel. {advice_on_start(layout)}"
             )
         elif year not in _DATE_YEARS:
-            remedy = f"If that is right, pass --time-format {layout.time_format or 'ymd'}"
+            remedy = f"If that is right, pass --time-format {shlex.quote(layout.time_format or 'ymd')}"
         else:
             continue
         raise ValueRefused(
@@ -83,12 +68,11 @@ def check_times(survey: ImportProfile, options: ImportOptions) -> None:
 def check_line_times(survey: LineSurvey, options: ImportOptions) -> None:
     """Raise `ValueRefused` if the guessed units of lines give implausible times.
 
-    Small example timestamps such as 1, 2, 3 may pass, and `--time-format auto` accepts any guess.
+    `--time-format auto` accepts any guess.
     """
     units = survey.source.file.times.guessed_units_ns
     per_second = survey.source.precision.per_second
-    is_example = len(units) == 1 and 0 <= survey.first <= survey.last < _EXAMPLE_MAX_MS * per_second
-    if options.time_format or not units or is_example or not survey.rows:
+    if options.time_format or not units or not survey.rows:
         return
     # A device whose clock is not set writes small numbers in the unit of the others. They can look like any year.
     next_year = 1971 + time_ns() // (10**9 * YEAR_S)
@@ -138,8 +122,8 @@ def check_repeats(surveys: Sequence[ImportProfile], repeats: Repeats, suggestion
     )
 
 
-def check_rounded(surveys: Sequence[LineSurvey], repeats: Repeats) -> None:
-    """Raise `ValueRefused` if lines overwrite each other only because the cluster rounds their timestamps."""
+def check_line_repeats(surveys: Sequence[LineSurvey], repeats: Repeats) -> None:
+    """Raise `ValueRefused` if lines overwrite each other with other values, or because their times are rounded."""
     if repeats.rounded:
         source = surveys[0].source
         raise ValueRefused(
@@ -147,6 +131,12 @@ def check_rounded(surveys: Sequence[LineSurvey], repeats: Repeats) -> None:
             f"{plural(repeats.rounded, 'point')} would be overwritten, such as "
             f"{repeats.rounded_example.text(surveys[0].format_time)}. "
             f"{advice_on_unit(source.precision, repeats.finer_unit, _IMPORT)}. {_KEEP_LAST}"
+        )
+    if repeats.corrected:
+        raise ValueRefused(
+            f"{surveys[0].source.file.layout.file}{' and others' if len(surveys) > 1 else ''}: later lines with the "
+            f"same timestamp would change {counted(repeats.corrected, 'point')}, such as "
+            f"{repeats.corrected_example.text(surveys[0].format_time)}. If they are corrections, {_KEEP_LAST}"
         )
 
 
@@ -159,7 +149,7 @@ def _unit_that_keeps_apart(surveys: Sequence[ImportProfile], repeats: Repeats) -
             for place, key in enumerate(reader.keys)
             if any(column.series_of(key) == repeats.row_example.series for column in reader.columns.measured)
         ]
-        finest = time_reader(reader.layout, UTC, Precision.NS)
+        finest = time_reader(reader.layout, reader.times.zone, Precision.NS)
         for rows in reader.rows(ignore_row):
             places = rows.places[(rows.times == repeats.row_example.time) & np.isin(rows.keys, own_keys)]
             if len(places):

@@ -31,6 +31,7 @@ from iotdb_cluster.apps.import_export.importer.columns import Columns, Key, Valu
 from iotdb_cluster.apps.import_export.importer.fates import Fate, Fates
 from iotdb_cluster.apps.import_export.importer.influx_tags import InfluxTags
 from iotdb_cluster.apps.import_export.importer.layout import INFLUX, IOTDB, STORED_AS, TOOL, Layout, shown
+from iotdb_cluster.apps.import_export.importer.part_columns import part_cells
 from iotdb_cluster.apps.import_export.importer.sources.iotdb_export import NAN
 from iotdb_cluster.apps.import_export.importer.sources.later_parts import LaterParts
 from iotdb_cluster.apps.import_export.importer.sources.table import BadRow, Batch, Table, UnreadableRow
@@ -101,7 +102,7 @@ class Readings:
     remedies: dict[int, str]
     """By the position of a key in `Reader.keys`: the advice for a value that does not fit the type of its series."""
     unasked_floats: Sequence[int]
-    """The keys whose series are FLOAT although no option or heading says so. Only their rounding gets a note."""
+    """The keys whose series are FLOAT although no option or heading says so. Only their rounding is a doubt."""
 
 
 class Reader:
@@ -232,7 +233,7 @@ class Reader:
 
     def _times(self, batch: Batch, keys: NDArray[np.intp], faults: dict[int, str]) -> Times:
         columns = time_cells(self.layout, batch.columns)
-        times, bad = self.times.read_columns(columns, pa.array(keys))
+        times, bad = self.times.read_columns(columns, pa.array(keys), part_cells(self.layout, batch.columns))
         if len(columns) > 1:
             # A date alone would be midnight.
             bad |= mask_of(columns[1].is_null())
@@ -241,10 +242,17 @@ class Reader:
         problem = self._problem_of_time()
         for row, text in zip(rows.tolist(), as_texts([each.take(rows) for each in columns]).to_pylist(), strict=True):
             fault = f"column '{heading}': '{shown(text.strip())}' {problem}"
+            if zone := self.times.unknown_zones.get(row):
+                fault = (
+                    f"the zone '{shown(zone)}' of '{shown(text.strip())}' is unknown, or has several meanings; pass "
+                    "the zone that it stands for as --time-zone, such as America/Chicago for CST"
+                )
             faults[row] = fault if text.strip() and all(each[row].is_valid for each in columns) else "it has no time"
         return times
 
     def _problem_of_time(self) -> str:
+        if self.times.needs_half:
+            return f"is not a time with AM or PM in '{shown(self.layout.half_column)}'"
         if self.layout.has_only_clock:
             return "is not a time of day"
         if self.layout.start_time:

@@ -4,6 +4,7 @@ A decimal such as 20.1 has no exact binary form, and yet a FLOAT keeps it. So a 
 number, rounded to as many digits as the file has, is the number of the file. 1234567.01 in a FLOAT is not kept.
 """
 
+from collections import Counter
 from decimal import Decimal
 
 import numpy as np
@@ -13,8 +14,11 @@ from numpy.typing import NDArray
 
 from iotdb_cluster.apps.import_export.importer.cells.times import TimeReader
 from iotdb_cluster.apps.import_export.importer.cells.values import mask_of, plain_numbers
+from iotdb_cluster.apps.import_export.importer.layout import quoted, types_option
 from iotdb_cluster.apps.import_export.importer.reader import Reader, Rows, Values
+from iotdb_cluster.sql.names import path_text
 from iotdb_cluster.storage.columns.frames import Mask
+from iotdb_cluster.types.paths import name_of, split_series
 from iotdb_cluster.types.precision import Precision
 
 _FLOAT_DIGITS, _DOUBLE_DIGITS = 6, 15
@@ -77,13 +81,12 @@ def _lacks_digits(stored: float, text: str) -> bool:
     return Decimal(text) not in (Decimal(repr(stored)), Decimal(f"{stored:.{len(digits) - 1}e}"))
 
 
-def note_on_rounded(count: int, example: str) -> str:
-    """Return the note that `count` values will be rounded to the type of their series.
-
-    `example` names one of these series.
-    """
-    values = "1 value has" if count == 1 else f"{count:,} values have"
+def doubt_on_rounded(counts: Counter[str]) -> str:
+    """Describe the values that FLOAT series would round. `counts` has their number for each series."""
+    values = "1 value has" if counts.total() == 1 else f"{counts.total():,} values have"
+    statement = f"ALTER TIMESERIES {path_text(next(iter(counts)))} SET DATA TYPE DOUBLE"
+    names = dict.fromkeys(name_of(split_series(series)[1]) for series in counts)
     return (
-        f"{values} more digits than their series can store, and will be rounded. To keep the digits of a FLOAT "
-        f"series, widen it first, as in 'ALTER TIMESERIES {example} SET DATA TYPE DOUBLE'"
+        f"{values} more digits than their FLOAT series can store. To keep the digits, widen each series first, as in "
+        f"{quoted(statement)}; to round them, pass {types_option('=FLOAT,'.join(names), 'FLOAT')}"
     )

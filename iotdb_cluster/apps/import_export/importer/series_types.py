@@ -6,14 +6,23 @@ describe the strings of a series.
 
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
-from functools import lru_cache
+from functools import lru_cache, partial
 
 import numpy as np
 
 from iotdb_cluster.apps.import_export.importer.cells import values as kind
 from iotdb_cluster.apps.import_export.importer.cells.values import SHOWS_MARK, Reading
 from iotdb_cluster.apps.import_export.importer.columns import ValueColumn
-from iotdb_cluster.apps.import_export.importer.layout import PLAIN, STORED_AS, TOOL, Layout, listed, shown
+from iotdb_cluster.apps.import_export.importer.layout import (
+    PLAIN,
+    STORED_AS,
+    TOOL,
+    Layout,
+    listed,
+    quoted,
+    shown,
+    types_option,
+)
 from iotdb_cluster.apps.import_export.importer.lines.fields import LineField
 from iotdb_cluster.apps.import_export.importer.reader import Readings
 from iotdb_cluster.apps.import_export.importer.survey import ImportProfile
@@ -114,7 +123,7 @@ class SeriesTypes:
         if any(field.is_beyond_double for field in fields):
             self.problems.append(
                 f"field '{shown(name)}': {path_text(series)} has decimals, and DOUBLE would round its integers beyond "
-                f"2^53; --types '{shown(name)}=DOUBLE' accepts that, and --types '{shown(name)}=INT64' refuses the "
+                f"2^53; {types_option(name, 'DOUBLE')} accepts that, and {types_option(name, 'INT64')} refuses the "
                 "decimals"
             )
         return "DOUBLE"
@@ -159,12 +168,15 @@ class SeriesTypes:
             if name == "DOUBLE" and (given or own) == "INT64" and kinds & kind.BEYOND_DOUBLE:
                 self.problems.append(
                     f"column '{shown(column.heading)}': {path_text(series)} has decimals in another file, and DOUBLE "
-                    f"would round its integers beyond 2^53; --types '{shown(column.heading)}=DOUBLE' accepts that"
+                    f"would round its integers beyond 2^53; {types_option(column.heading, 'DOUBLE')} accepts that"
                 )
-            option = f"--types '{shown(name_of(survey.reader.keys[key].measurement) or column.heading)}"
+            option = partial(types_option, name_of(survey.reader.keys[key].measurement) or column.heading)
             if name == own == "INT64":
-                return name, f"; {option}=TEXT' stores all digits as a string, and {option}=DOUBLE' rounds the number"
-            return name, f"; {option}={own}' would hold all values" if own not in ("", "TEXT", name) else ""
+                return (
+                    name,
+                    f"; {option('TEXT')} stores all digits as a string, and {option('DOUBLE')} rounds the number",
+                )
+            return name, f"; {option(own)} would hold all values" if own not in ("", "TEXT", name) else ""
         advice = type_change(series, there, given or own)
         if kinds and given and STORED_AS[given] is not there and not _is_narrower(given, there.name):
             problem = (
@@ -174,13 +186,13 @@ class SeriesTypes:
         if own == "INT64" and kinds & kind.BEYOND_DOUBLE and there in DECIMALS and given in ("", "INT64"):
             self.problems.append(
                 f"column '{shown(column.heading)}': {path_text(series)} is {there.name} and would round its integers "
-                f"beyond 2^53; --types '{shown(column.heading)}={there.name}' accepts that. {advice}"
+                f"beyond 2^53; {types_option(column.heading, there.name)} accepts that. {advice}"
             )
         has_gaps_in_numbers = own in ("DOUBLE", "INT64") and kinds & kind.MARK
         if there is DataType.TEXT and has_gaps_in_numbers and survey.reader.layout.no_value and not given:
             self.problems.append(
                 f"column '{shown(column.heading)}': {path_text(series)} is TEXT in the cluster, where --null has no "
-                f"effect; --types '{shown(column.heading)}=TEXT' accepts that. {advice}"
+                f"effect; {types_option(column.heading, 'TEXT')} accepts that. {advice}"
             )
         is_same = column.declared and STORED_AS[column.declared] is there
         name = given or (column.declared if is_same else there.name)
@@ -351,5 +363,6 @@ def _existing_types(session: InternalSession, series: set[str]) -> Mapping[str, 
 def type_change(series: str, present: DataType, wanted: str) -> str:
     """Return the advice for a series that does not accept values of the wanted type."""
     if wanted in DataType.__members__ and can_widen(present, DataType[wanted]):
-        return f"'ALTER TIMESERIES {path_text(series)} SET DATA TYPE {wanted}' widens the series, and keeps its points"
+        statement = f"ALTER TIMESERIES {path_text(series)} SET DATA TYPE {wanted}"
+        return f"{quoted(statement)} widens the series, and keeps its points"
     return 'For another type, see "Change a type" in docs/corrections.md'

@@ -29,8 +29,8 @@ class _Statement(NamedTuple):
 class SeriesUnits:
     """Checks and stores the units of one import. A unit that a series already has is never replaced.
 
-    Two well-known units that differ, such as °C and °F, make the import fail. Other differences only get a note,
-    because they may mean the same.
+    Two well-known units that differ, such as °C and °F, always make the import fail. Other differences may be
+    mere spellings, which `--same-units` confirms.
     """
 
     def __init__(self, session: InternalSession | None) -> None:
@@ -65,7 +65,10 @@ class SeriesUnits:
                 )
             if (statement.unit, known) not in noted:
                 noted.add((statement.unit, known))
-                statement.layout.notes.append(f"{conflict}. That unit stays, and the numbers are not converted")
+                statement.layout.doubt(
+                    f"{conflict}. Numbers are never converted. If both mean the same unit, pass --same-units",
+                    settled_by="same_units",
+                )
         self._new = {series: statement.unit for series, statement in first.items() if series not in stored}
 
     def store(self) -> str:

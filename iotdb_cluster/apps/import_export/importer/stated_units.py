@@ -1,6 +1,6 @@
 """Finds the unit that a file states for a column of numeric times, in its heading or in the row of units.
 
-A stated unit is applied. One that cannot be converted is refused. Wherever a unit is assumed instead, a note says so.
+A stated unit is applied. One that cannot be converted is refused. A unit is never assumed.
 """
 
 import re
@@ -67,9 +67,9 @@ def stated_unit(layout: Layout, place: int) -> str:
 
 
 def find_elapsed_unit(layout: Layout, place: int) -> None:
-    """Set the format of numbers that count from a start: the given unit, the stated one, or seconds.
+    """Set the format of numbers that count from a start: the given unit, or else the stated one.
 
-    Raises `ValueRefused` if that unit cannot be converted.
+    It is a doubt if there is none. Raises `ValueRefused` if that unit cannot be converted.
     """
     stated, name = stated_unit(layout, place), shown(layout.name_of(place))
     options = f"--time-format with one of {', '.join(ELAPSED_UNITS_NS)}"
@@ -82,9 +82,7 @@ def find_elapsed_unit(layout: Layout, place: int) -> None:
             f"numbers have a usual unit, pass {options}; otherwise convert them first. Nothing was written"
         )
     if not layout.time_format and not stated:
-        layout.notes.append(
-            f"'{name}' states no known unit, so it is read as seconds. If that is wrong, pass {options}"
-        )
+        layout.doubts.append(f"'{name}' states no known unit. Pass {options}")
     layout.time_format = layout.time_format or stated or "s"
     if stated not in ("", layout.time_format):
         layout.notes.append(f"'{name}' states the unit '{shown(stated)}', but --time-format says {layout.time_format}")
@@ -93,15 +91,16 @@ def find_elapsed_unit(layout: Layout, place: int) -> None:
 def find_epoch_unit(layout: Layout, place: int, numbers: Sequence[float]) -> None:
     """Set the format of numbers that count from 1970: the stated unit, or the one that their size suggests.
 
-    Headings are often wrong about this unit. So the size wins, with a note, if only it gives a recent time.
+    Headings are often wrong about this unit. So it is a doubt if only the size gives a recent time.
     """
     stated, by_size = stated_unit(layout, place), unit_of(numbers[0])
     is_recent = int(numbers[0]) // UNITS[by_size] in _RECENT_S
     layout.time_format = stated if stated in UNITS and not is_recent else by_size
     if stated in ELAPSED_UNITS_NS and stated != layout.time_format and is_recent:
-        layout.notes.append(
-            f"'{shown(layout.name_of(place))}' states the unit {stated}, but its numbers are read as {by_size} since "
-            f"1970. If they count {stated} from the start of a measurement, pass that time as --start-time"
+        layout.doubts.append(
+            f"'{shown(layout.name_of(place))}' states the unit {stated}, but its numbers look like {by_size} since "
+            f"1970. If they are, pass --time-format '{by_size}'; if they count {stated} from the start of a "
+            "measurement, pass that time as --start-time"
         )
 
 

@@ -3,14 +3,15 @@
 Only a plain label, such as `Timezone: Europe/Oslo`, or the heading or unit of the time column chooses a zone. Files say
 it in too many other ways to be sure what they mean. So any other mention only has to agree with the default zone, at
 the times of the file. If it does not, the user decides with `--time-zone`. Once a label, the heading or that option has
-chosen a zone, other mentions are not checked. `zone_doubts` deals with the mentions that are not understood here.
+chosen a zone, other mentions are not checked, except for a label that contradicts the heading.
+`zone_doubts` deals with the mentions that are not understood here.
 """
 
 import re
 from collections.abc import Iterator, Sequence
 from datetime import UTC, datetime, timedelta
 
-from iotdb_cluster.apps.import_export.importer.cells.dates import ZONE_HOURS
+from iotdb_cluster.apps.import_export.importer.cells.zones import UNCLEAR_ZONES, ZONE_HOURS
 from iotdb_cluster.apps.import_export.importer.layout import Layout, printable, shown
 from iotdb_cluster.apps.import_export.importer.zone_names import (
     SPELT_OUT,
@@ -24,14 +25,11 @@ from iotdb_cluster.types.dates.datetimes import datetime_at
 from iotdb_cluster.types.dates.time_zones import normalised, zone_of
 from iotdb_cluster.zone_rules import zone_names
 
-UNCLEAR_ZONES = ("CST", "IST", "BST", "AST")
-"""Abbreviations that each stand for several time zones."""
-
 _MENTIONS_MAX_COUNT = 20
 _LINE_MAX_CHARACTERS = 2_000
 SHOWN_CHARACTERS = 100
-_MOMENTS_COUNT = 13
-"""The number of moments in a file's time range at which offsets are compared, so that summer time is noticed."""
+_STEP_MAX_S = 30 * 86_400
+"""The longest step between the moments at which offsets are compared, so that summer time is noticed."""
 SECONDS = range(-2_000_000_000, 7_000_000_000)
 """The times for which offsets are looked up."""
 
@@ -76,7 +74,9 @@ def find_zone(layout: Layout, description: str, default: str, first: datetime | 
     layout.time_zone = normalised(chosen or default)
     layout.is_zone_assumed = not chosen
     mentions = [*layout.zone_mentions, *mentions_in([description]), layout.zone_above]
-    layout.zone_mentions = [] if chosen else list(filter(None, mentions))
+    if chosen:
+        mentions = [] if chosen == labelled or "time_zone" in layout.given else [layout.zone_above]
+    layout.zone_mentions = list(filter(None, mentions))
 
 
 def exact_zone(stated: str) -> str:
@@ -121,11 +121,8 @@ def _zone_of_heading(layout: Layout, heading: str, default: str, first: datetime
         return next(agreeing, _zone_with(offset))
     beside = _zone_beside_names(heading)
     if zone and beside and _seasonal_offsets(beside).isdisjoint(_seasonal_offsets(zone)):
-        # In `Time UTC (site Europe/Berlin)`, the place only says where the logger is.
-        layout.notes.append(
-            f"'{shown(heading)}' names two zones, and its times are read in {beside}. If they are local times, pass "
-            f"--time-zone={zone}"
-        )
+        # In `Time UTC (site Europe/Berlin)`, the place may only say where the logger is.
+        layout.other_zone = heading, zone
         return beside
     if spelt and spelt.zone == zone and spelt.is_summer is not None and first:
         return _zone_of_season(layout, spelt, default, first)
@@ -146,17 +143,13 @@ def _seasonal_offsets(zone: str) -> set[timedelta | None]:
 def _zone_of_season(layout: Layout, spelt: SpeltZone, default: str, first: datetime) -> str:
     """Choose the zone for a name such as `Mountain Standard Time`, which may or may not hold all year.
 
-    It does if the default zone has that offset all year, as in Arizona. Otherwise a note names the choice.
+    It does if the default zone has that offset all year, as in Arizona. Otherwise both readings are kept.
     """
     in_default, in_named = ([first.replace(tzinfo=zone_of(zone))] for zone in (default, spelt.zone))
     (offset,) = _literal_offsets(spelt, in_named)
     if {each.utcoffset() for each in _seasons(in_default)} == {offset}:
         return default
-    if len(abbreviations_of(in_named)) > 1:
-        layout.notes.append(
-            f"'{spelt.text}' is read as {spelt.zone}, whose clocks change. If those of the logger never do, pass "
-            f"--time-zone={_zone_with(offset)}"
-        )
+    layout.other_zone = spelt.text, _zone_with(offset)
     return spelt.zone
 
 
@@ -168,7 +161,7 @@ def _abbreviated_zone(heading: str, default: str, file: str) -> str:
         return default
     if len(names) > 1 or names[0] in UNCLEAR_ZONES:
         raise ValueRefused(f"{file}: '{shown(heading)}' does not say exactly which zone it means; pass --time-zone")
-    return f"{ZONE_HOURS[names[0]]:+03}:00"
+    return _zone_with(timedelta(hours=ZONE_HOURS[names[0]]))
 
 
 def mentions_in(lines: Sequence[str]) -> list[str]:
@@ -194,8 +187,7 @@ def is_understood(text: str) -> bool:
 def moments_between(first_s: int, last_s: int, zone: str) -> list[datetime]:
     """Return the local times at which zones are compared in a time range."""
     first_s, last_s = (min(max(each, SECONDS.start), SECONDS.stop) for each in (first_s, last_s))
-    step_s = (last_s - first_s) / (_MOMENTS_COUNT - 1)
-    return [datetime_at(first_s + number * step_s, zone_of(zone)) for number in range(_MOMENTS_COUNT)]
+    return [datetime_at(second, zone_of(zone)) for second in [*range(first_s, last_s, _STEP_MAX_S), last_s]]
 
 
 def check_zone(layout: Layout, first_s: int, last_s: int) -> None:
@@ -222,7 +214,7 @@ def agrees(mention: str, moments: Sequence[datetime], zone: str) -> bool:
     """Tell whether a mention names the zone of these local times, or one with the same offsets at these times."""
     if places := _places_in(mention):
         # A place says more than an offset beside it, which is right for half of the year only.
-        return _has_offsets_of(places[0], moments)
+        return has_offsets_of(places[0], moments)
     if verdicts := list(_verdicts(mention, moments)):
         return all(verdicts)
     return _label_agrees(mention, moments, zone)
@@ -238,7 +230,7 @@ def _verdicts(text: str, moments: Sequence[datetime]) -> Iterator[bool]:
         yield offsets == {_offset_of(found)}
     text = _LABELLED_OFFSET.sub("", text)
     for spelt in spelt_zones(text):
-        yield _has_offsets_of(spelt.zone, moments) or offsets == _literal_offsets(spelt, moments)
+        yield has_offsets_of(spelt.zone, moments) or offsets == _literal_offsets(spelt, moments)
         text = text.replace(spelt.text, "zone")
     for found in _UTC.finditer(text):
         # Windows names a zone by its offset in winter, as in `(UTC+01:00) Amsterdam, Berlin`.
@@ -266,7 +258,7 @@ def _label_agrees(value: str, moments: Sequence[datetime], zone: str) -> bool:
     return not abbreviations_of(moments).isdisjoint({value, initials, f"{initials[:-1]}ST"})
 
 
-def _has_offsets_of(zone: str, moments: Sequence[datetime]) -> bool:
+def has_offsets_of(zone: str, moments: Sequence[datetime]) -> bool:
     return all(each.astimezone(zone_of(zone)).utcoffset() == each.utcoffset() for each in moments)
 
 

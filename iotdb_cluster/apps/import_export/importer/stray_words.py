@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 
 from iotdb_cluster.apps.import_export.importer.cells import values as kind
 from iotdb_cluster.apps.import_export.importer.columns import ValueColumn
-from iotdb_cluster.apps.import_export.importer.layout import TOOL, quoted, shown
+from iotdb_cluster.apps.import_export.importer.layout import TOOL, quoted, shown, types_option
 from iotdb_cluster.apps.import_export.importer.series_types import given_type, type_for
 from iotdb_cluster.apps.import_export.importer.survey import WORDS_MAX, ImportProfile
 from iotdb_cluster.errors import ValueRefused
@@ -57,10 +57,10 @@ def check_words(surveys: Sequence[ImportProfile], existing: Collection[str]) -> 
     others = f", and {len(spoiled) - 1:,} more" if len(spoiled) > 1 else ""
     nulls = " ".join(f"--null {quoted(word)}" for word in words)
     if first.has_prose:
-        nulls = f"--types {quoted(f'{first.name}=DOUBLE')} --bad-rows FILE"
+        nulls = f"{types_option(first.name, 'DOUBLE')} --bad-rows FILE"
     raise ValueRefused(
         f"{first.where}: '{shown(first.words[0])}' among its values would make the series TEXT{others}. If it stands "
-        f"for no value, pass {nulls}; to store strings, pass --types {quoted(f'{first.name}=TEXT')}. "
+        f"for no value, pass {nulls}; to store strings, pass {types_option(first.name, 'TEXT')}. "
         "Nothing was written"
     )
 

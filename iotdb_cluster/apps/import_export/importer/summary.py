@@ -13,16 +13,22 @@ from iotdb_cluster.apps.import_export.importer.cells.values import Reading
 from iotdb_cluster.apps.import_export.importer.columns import Key, ValueColumn
 from iotdb_cluster.apps.import_export.importer.device_columns import names_repeat
 from iotdb_cluster.apps.import_export.importer.fates import account_of, with_excluded
-from iotdb_cluster.apps.import_export.importer.fraction_columns import advice_on_fraction
-from iotdb_cluster.apps.import_export.importer.layout import Layout, listed, printable, shown
+from iotdb_cluster.apps.import_export.importer.layout import (
+    Layout,
+    listed,
+    printable,
+    shown,
+    time_options,
+    types_option,
+)
 from iotdb_cluster.apps.import_export.importer.overlaps import Repeats
+from iotdb_cluster.apps.import_export.importer.part_columns import add_doubts_on_parts
 from iotdb_cluster.apps.import_export.importer.reader import Reader
-from iotdb_cluster.apps.import_export.importer.rounding import note_on_rounded
+from iotdb_cluster.apps.import_export.importer.rounding import doubt_on_rounded
 from iotdb_cluster.apps.import_export.importer.series_types import type_for, unit_count
 from iotdb_cluster.apps.import_export.importer.sources.table import ignore_row
 from iotdb_cluster.apps.import_export.importer.survey import ImportProfile
-from iotdb_cluster.apps.import_export.importer.time_columns import advice_on_start
-from iotdb_cluster.apps.import_export.importer.zone_doubts import zone_notes
+from iotdb_cluster.apps.import_export.importer.zone_doubts import add_zone_doubts
 from iotdb_cluster.client.tables.local_times import offset_at, offset_before_gap
 from iotdb_cluster.sql.names import path_text
 from iotdb_cluster.types.messages.wording import counted
@@ -31,14 +37,13 @@ from iotdb_cluster.types.paths import path_above
 _MANY_DEVICES = 10
 PREVIEW_ROWS = 5
 PREVIEW_CHARACTERS = 200
-NOTE_ON_1970 = "there are times in 1970. If the numbers have another unit, pass --time-format s, us or ns"
 
 
 def summarise(survey: ImportProfile) -> Layout:
-    """Return a copy of the reader's layout, completed with the counts, types, notes and first rows."""
+    """Return a copy of the reader's layout, completed with the counts, types, notes, doubts and first rows."""
     reader = survey.reader
     layout = replace(reader.layout, rows=survey.rows, has_local_times=reader.times.is_local, column_types={})
-    layout.notes = list(dict.fromkeys(map(printable, layout.notes)))
+    layout.notes, layout.doubts = list(dict.fromkeys(map(printable, layout.notes))), list(layout.doubts)
     for column in survey.columns:
         readings = reader.readings[column]
         cases = {
@@ -46,21 +51,28 @@ def summarise(survey: ImportProfile) -> Layout:
         }
         layout.column_types[column.heading] = sorted({each.type_name for each, kinds in cases if each and kinds})
         layout.notes += _notes(survey, column, cases)
+        if escaped := survey.columns[column].escaped:
+            layout.doubt(
+                f"the backslashes in '{shown(column.heading)}', as in '{escaped}', may be escapes of a dump of "
+                "PostgreSQL or MySQL; export such a table as CSV instead. To store them as they are, pass "
+                "--form 'plain'",
+                settled_by="form",
+            )
         if any(each and each.decimal == "," for each, _ in cases):
             layout.decimal = ","
     layout.decimal = layout.decimal or "."
-    later_hints = reader.later_parts.zone_hints if reader.later_parts else []
-    first_s, last_s = (time // reader.precision.per_second for time in (survey.first, survey.last))
-    layout.notes += map(printable, zone_notes(layout, later_hints, first_s, last_s))
-    if layout.fraction_column:
-        layout.notes.append(f"'{shown(layout.fraction_column)}' is stored as a series. {advice_on_fraction(layout)}")
+    if survey.rows and layout.has_local_times:
+        first_s, last_s = (time // reader.precision.per_second for time in (survey.first, survey.last))
+        add_zone_doubts(layout, reader.later_parts.zone_hints if reader.later_parts else [], first_s, last_s)
+    add_doubts_on_parts(layout, reader.times)
+    for doubt in _doubts_on_clock_changes(reader):
+        layout.doubt(doubt, settled_by="time_zone")
     if survey.rounded:
-        layout.notes.append(printable(note_on_rounded(survey.rounded, path_text(survey.rounded_series))))
+        layout.doubts.append(doubt_on_rounded(survey.rounded))
     if layout.start_time:
-        layout.notes += _notes_on_start(survey)
+        _add_doubts_on_start(survey, layout)
     layout.lines = with_excluded(reader.fates, layout.emptied_lines)
     layout.account = account_of(layout.lines, reader.table.unit, "to store")
-    layout.notes += _notes_on_clock_changes(reader)
     if survey.rows:
         layout.first, layout.last = reader.format_time(survey.first), reader.format_time(survey.last)
         devices = {reader.keys[key].device for key in survey.used_keys} - {""}
@@ -72,31 +84,31 @@ def summarise(survey: ImportProfile) -> Layout:
             )
         layout.preview = _preview(reader)
         layout.notes += _notes_on_prefix(reader.columns.prefix, devices or {each.device for each in survey.columns})
-        if reader.times.has_numbers and 0 <= survey.first < 365 * reader.precision.per_day:
-            layout.notes.append(f"{NOTE_ON_1970}. {advice_on_start(layout)}")
     return layout
 
 
-def _notes_on_start(survey: ImportProfile) -> Iterator[str]:
-    """Yield notes if the rows do not all seem to count from the one `start_time`, or may be misread."""
-    reader, is_doubtful = survey.reader, _may_have_thousands(survey)
-    if reader.later_parts and reader.later_parts.other_start:
-        line, start = reader.later_parts.other_start
-        yield (
-            f"the part in line {line} states the time '{start}', but --start-time applies to the whole file. If that "
-            f"part has a start of its own, import it separately with --skip-lines {line - 1}"
+def _add_doubts_on_start(survey: ImportProfile, layout: Layout) -> None:
+    """Record doubts if the rows do not all seem to count from the one `start_time`, or may be misread."""
+    parts, is_doubtful = survey.reader.later_parts, _may_have_thousands(survey)
+    if parts and parts.other_start:
+        line, start = parts.other_start
+        layout.doubts.append(
+            f"the part in line {line} states the time '{start}', but --start-time applies to the whole file. Import "
+            f"the parts one by one, each with its start: pass --skip-lines '{line}-', and then --skip-lines {line - 1}"
         )
-    elif survey.turns and not reader.layout.has_only_clock:
+    elif survey.turns and not layout.has_only_clock:
         # The option would turn values with decimal commas into strings.
         advice = "" if is_doubtful else ". If they have thousands separators, as in 1,020, pass --decimal '.'"
-        yield (
+        layout.doubt(
             f"the elapsed times go back in {counted(survey.turns, 'place')}. If they begin again with each step, pass "
-            f"another --time-column{advice}"
+            f"another --time-column; if the rows are only out of order, pass "
+            f"{time_options(layout.time_columns)}{advice}",
+            settled_by="time_columns",
         )
     if is_doubtful:
-        yield (
-            f"the elapsed time '{survey.unclear_elapsed}' is read as a decimal fraction, like the values. If its comma "
-            "separates thousands, remove these commas from the file"
+        layout.doubts.append(
+            f"the comma in the elapsed time '{survey.unclear_elapsed}' may separate thousands. If so, remove these "
+            "commas from the file; if it is a decimal mark, as in the values, pass --decimal ','"
         )
 
 
@@ -107,36 +119,38 @@ def _may_have_thousands(survey: ImportProfile) -> bool:
     return is_unclear and not survey.reader.times.thousands and not survey.reader.layout.decimal
 
 
-def _notes_on_clock_changes(reader: Reader) -> Iterator[str]:
-    """Yield notes on local times that may be stored an hour off because the clocks change."""
+def _doubts_on_clock_changes(reader: Reader) -> Iterator[str]:
+    """Yield the reasons why local times may be stored an hour off because the clocks change."""
     hours, zone, per_second = reader.times.hours, reader.times.zone, reader.precision.per_second
-    advice = "If the logger has no summer time, pass --time-zone="
     if (time := hours.first_skipped) is not None:
+        winter = offset_before_gap(time // per_second, zone) or "OFFSET"
         yield (
-            "some local times do not exist, because the clocks skip them. They are stored after the change, such as at "
-            f"{reader.format_time(time)}. {advice}{offset_before_gap(time // per_second, zone)}"
+            f"some local times do not exist, because the clocks skip them. If the logger has no summer time, pass "
+            f"--time-zone={winter}; --time-zone={reader.layout.time_zone} stores them after the change, such as at "
+            f"{reader.format_time(time)}"
         )
     elif (time := hours.doubts.not_repeated) is not None:
         yield (
-            f"the clocks repeat an hour on {reader.format_time(time)[:10]}, but the local times do not. The rows "
-            f"before that change may be stored too early, with a false gap after them. {advice}"
-            f"{offset_at(time // per_second, zone)}"
+            f"the clocks repeat an hour on {reader.format_time(time)[:10]}, but the local times do not. If the logger "
+            f"has no summer time, pass --time-zone={offset_at(time // per_second, zone)}; "
+            f"--time-zone={reader.layout.time_zone} stores the rows with a gap of an hour there"
         )
+    advice = f"give the times with offsets, or accept that with --time-zone={reader.layout.time_zone}"
     if hours.doubts.is_out_of_order:
         earlier = "second" if hours.is_descending else "first"
         yield (
             "the rows of the hour that the clocks repeat are not in the order of time. Of two equal times, the "
-            f"{earlier} is taken as summer time, and so is a single one"
+            f"{earlier} is taken as summer time, and so is a single one; {advice}"
         )
     elif hours.doubts.is_unclear:
         yield (
             "the order of the rows does not clearly show when the clocks went back: a row may be late or repeated. "
-            "Some rows of the repeated hour may then be stored an hour off. To be sure, give the times with offsets"
+            f"Some rows of the repeated hour may then be stored an hour off; {advice}"
         )
     elif hours.doubts.is_partial:
         yield (
             "the rows begin in the hour that the clocks repeat, and are too few to show when the clocks went back. "
-            "Some may be stored an hour off. To be sure, join the files of that night, or give the times with offsets"
+            f"Some may be stored an hour off; join the files of that night, {advice}"
         )
 
 
@@ -173,23 +187,19 @@ def _notes(survey: ImportProfile, column: ValueColumn, cases: set[tuple[Reading 
         yield (
             f"{because} strings such as '{found.odd[1]}' in {survey.reader.table.unit} {found.odd[0]}. "
             f"A series keeps its type, so for numbers, its first import needs --null for each of them, or "
-            f"--types '{name}=DOUBLE' --bad-rows FILE"
+            f"{types_option(column.heading, 'DOUBLE')} --bad-rows FILE"
         )
     if any(unit_count(kinds) > 1 for kinds in numbers):
         yield f"{because} its different units: {listed(found.units)}{' and none' if len(found.units) < 2 else ''}"
     elif numbers:
         is_code = any(kinds & (kind.ZEROS | kind.BEYOND_INT64) for kinds in numbers)
         why = "leading zeros or very long numbers" if is_code else "its points and commas"
-        yield f"{because} {why}; --types '{name}=DOUBLE' makes numbers of it"
+        yield f"{because} {why}; {types_option(column.heading, 'DOUBLE')} makes numbers of it"
     if any(each and each.has_unit for each, _ in cases):
         yield f"the numbers of '{name}' are stored without their unit: {listed(found.units)}"
-    if found.escaped:
-        yield (
-            f"the backslashes in '{name}' are stored as they are, as in '{found.escaped}'. If the file is a dump in "
-            "the text format of PostgreSQL or MySQL, they are escapes; export the table as CSV instead"
-        )
     if (None, kind.MARK) in cases:
-        yield f"a series of '{name}' has only marks for no value, such as n/a; --types '{name}=TEXT' stores them"
+        option = types_option(column.heading, "TEXT")
+        yield f"a series of '{name}' has only marks for no value, such as n/a; {option} stores them"
 
 
 def _preview(reader: Reader) -> dict[str, list[Any]]:

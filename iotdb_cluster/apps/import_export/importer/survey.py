@@ -5,6 +5,7 @@ one series per key. *Kinds* are the bit flags of `cells.values` that describe a 
 """
 
 from bisect import bisect_left, bisect_right
+from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
@@ -76,12 +77,11 @@ class ImportProfile:
     """The earliest and the latest time of each part of a concatenated file, by the first line of the part."""
     results: set[tuple[int, str]] = field(default_factory=set)
     """The pairs of a position in `Reader.keys` and the name of a Flux result that occur together in a row."""
-    rounded: int = 0
-    """The number of values that a FLOAT series rounds, unless the user has asked for that type.
+    rounded: Counter[str] = field(default_factory=Counter)
+    """The number of values that each FLOAT series rounds, unless the user has asked for that type.
 
     They are counted only in a pass that converts the values.
     """
-    rounded_series: str = ""
     elapsed_kinds: int = 0
     """The union of the bit flags that describe the strings in a column of elapsed times."""
     unclear_elapsed: str = ""
@@ -153,10 +153,9 @@ class ImportProfile:
             if values.type_name != "FLOAT" or not unasked_floats:
                 continue
             keys = rows.keys[mask_of(values.array.is_valid())]
-            if (is_rounded := are_rounded_cells(self.reader, rows, values) & np.isin(keys, unasked_floats)).any():
-                key = keys[is_rounded.argmax()]
-                self.rounded += int(is_rounded.sum())
-                self.rounded_series = self.rounded_series or values.column.series_of(self.reader.keys[key])
+            is_rounded = are_rounded_cells(self.reader, rows, values) & np.isin(keys, unasked_floats)
+            for key, count in zip(*np.unique(keys[is_rounded], return_counts=True), strict=True):
+                self.rounded[values.column.series_of(self.reader.keys[key])] += int(count)
 
     def _take_elapsed(self, rows: Rows) -> None:
         cells = rows.batch.columns[self.reader.columns.times[0]]

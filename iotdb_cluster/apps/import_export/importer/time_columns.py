@@ -16,19 +16,19 @@ from iotdb_cluster.apps.import_export.importer.cells.dates import (
     local_times,
     moments_of,
 )
-from iotdb_cluster.apps.import_export.importer.cells.time_patterns import LEAP_YEAR
+from iotdb_cluster.apps.import_export.importer.cells.time_patterns import LEAP_YEAR, PatternReader
 from iotdb_cluster.apps.import_export.importer.cells.times import (
     ELAPSED_UNITS_NS,
     EXCEL,
     UNITS,
-    TimeReader,
     as_texts,
     is_pattern,
     parse_time,
 )
+from iotdb_cluster.apps.import_export.importer.cells.zones import ABBREVIATION
 from iotdb_cluster.apps.import_export.importer.columns import is_series_heading
 from iotdb_cluster.apps.import_export.importer.compact_clocks import with_places
-from iotdb_cluster.apps.import_export.importer.layout import Layout, listed, quoted, shown
+from iotdb_cluster.apps.import_export.importer.layout import Layout, listed, quoted, shown, time_options
 from iotdb_cluster.apps.import_export.importer.stated_units import stated_unit
 from iotdb_cluster.client.tables.time_units import unit_of
 from iotdb_cluster.errors import ValueRefused
@@ -40,7 +40,8 @@ _CLOCK_NAME = re.compile(
     r"(?:time|time of day|uhrzeit|zeit|heure|hora|ora|tijd|时间|時刻)(?: *[(\[].*)?", re.IGNORECASE
 )
 _CLOCK = re.compile(
-    r"\d\d?:\d\d?(?::\d\d?(?:[.,:]\d+)?)? ?(?:[AaPp]\.?[Mm]\.?)? ?(?:Z|UTC|[-+][\d:]+|[-–] \d\d?:\d\d(?::\d\d)?)?"
+    r"\d\d?:\d\d?(?::\d\d?(?:[.,:]\d+)?)? ?(?:[AaPp]\.?[Mm]\.?)? ?"
+    rf"(?:(?:UTC|GMT)?[-+][\d:]+|Z|UTC|{ABBREVIATION}|[-–] \d\d?:\d\d(?::\d\d)?)?"
 )
 _CLOCK_PARTS = (
     ("(?:h+|hr|hour|heure|stunde|uur)s?", 24),
@@ -175,7 +176,9 @@ def _by_content(
     if len(best) > 1 and rank(best[0]) == rank(best[1]):
         if not rank(best[0])[1] and best[0] != free[0]:
             return []
-        layout.notes.append(f"'{headings[best[1]]}' has times, too; --time-column chooses another column")
+        if not sample[best[0]].equals(sample[best[1]]):
+            first, second = (time_options([layout.name_of(place)]) for place in best[:2])
+            layout.doubts.append(f"several columns have times. Choose the time of the rows: pass {first} or {second}")
     clocks = [at for at in free if _CLOCK_NAME.fullmatch(headings[at]) and content(at) is Content.CLOCK]
     if best and clocks:
         _check_whole_days(layout, best[0], sample[best[0]], clocks[0])
@@ -356,7 +359,6 @@ def _is_index_or_empty(column: pa.Array) -> bool:
 
 def _fit(pattern: str, columns: list[pa.Array]) -> bool:
     """True if some of the first rows have this format of `strptime`, with or without their leading zeros."""
-    readers = [TimeReader(UTC, form, year=LEAP_YEAR) for form in {pattern, with_places(pattern, 3)}]
-    return all(map(first_texts, columns)) and not all(
-        reader.read(as_texts([column[:5] for column in columns]))[1].all() for reader in readers
-    )
+    readers = [PatternReader(form, LEAP_YEAR, is_descending=False) for form in {pattern, with_places(pattern, 3)}]
+    texts = as_texts([column[:5] for column in columns]).to_pylist() if all(map(first_texts, columns)) else []
+    return any(reader.moment_of(text, None) for reader in readers for text in texts)

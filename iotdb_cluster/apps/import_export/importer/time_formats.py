@@ -11,15 +11,21 @@ import pyarrow.compute as pc
 
 from iotdb_cluster.apps.import_export.importer.cells.dates import ORDERS, PERIODS, order_of
 from iotdb_cluster.apps.import_export.importer.cells.time_patterns import has_day, has_year
-from iotdb_cluster.apps.import_export.importer.cells.times import EXCEL, UNITS, TimeReader, as_texts, is_pattern
+from iotdb_cluster.apps.import_export.importer.cells.times import EXCEL, UNITS, Parts, TimeReader, as_texts, is_pattern
 from iotdb_cluster.apps.import_export.importer.cells.times_of_day import likely_steps
 from iotdb_cluster.apps.import_export.importer.compact_clocks import OPEN_FRACTION, find_fraction_digits
 from iotdb_cluster.apps.import_export.importer.fraction_columns import find_named_fraction, find_possible_fraction
-from iotdb_cluster.apps.import_export.importer.layout import Layout, printable, shown
+from iotdb_cluster.apps.import_export.importer.layout import Layout, printable, shown, time_options
+from iotdb_cluster.apps.import_export.importer.part_columns import (
+    find_half_column,
+    find_zone_column,
+    is_half_certain,
+    part_cells,
+)
 from iotdb_cluster.apps.import_export.importer.sources.table import Table, ignore_row
 from iotdb_cluster.apps.import_export.importer.stated_orders import stated_order
-from iotdb_cluster.apps.import_export.importer.stated_units import find_elapsed_unit, find_epoch_unit
-from iotdb_cluster.apps.import_export.importer.stated_zones import SECONDS, find_zone
+from iotdb_cluster.apps.import_export.importer.stated_units import find_elapsed_unit, find_epoch_unit, stated_unit
+from iotdb_cluster.apps.import_export.importer.stated_zones import SECONDS, find_zone, zone_in
 from iotdb_cluster.apps.import_export.importer.time_columns import (
     COMPACT_CLOCK_NAME,
     LOOKED_AT,
@@ -38,12 +44,18 @@ from iotdb_cluster.errors import ValueRefused
 from iotdb_cluster.types.dates.datetimes import datetime_at
 from iotdb_cluster.types.precision import Precision
 
+_ONE_PM_MS = 13 * 3_600_000
+_DATE_AND_MINUS = re.compile(r"\d{4}-\d\d-\d\d-(\d\d:\d\d)")
+
 
 def find_times(layout: Layout, table: Table, sample: Sequence[pa.Array], zone: str) -> None:
     """Fill in the columns, format and zone of the times. `zone` is the default. Raises `ValueRefused` if in doubt."""
     given = [layout.place_of(name, "--time-column") for name in layout.time_columns]
     all_places = given or time_places(layout, sample)
     layout.time_columns = [layout.name_of(place) for place in all_places]
+    if sample and not re.search("%[zZ]", layout.time_format):
+        find_zone_column(layout, given[1:], sample)
+        all_places = [place for place in all_places if layout.name_of(place) != layout.zone_column]
     find_named_fraction(layout, all_places, sample)
     places = all_places[:-1] if layout.fraction_unit else all_places
     heading = " ".join(layout.headings[place] for place in places)
@@ -56,8 +68,11 @@ def find_times(layout: Layout, table: Table, sample: Sequence[pa.Array], zone: s
         raise ValueRefused(f"{layout.file}, column '{shown(heading)}': has no times; pass another --time-column")
     if layout.start_time:
         _find_use_of_start(layout, places, heading, sample)
-        if not (given or layout.has_only_clock or TIME_WORD.search(heading)):
-            layout.notes.append(f"'{shown(heading)}' is read as the time since the start; see --time-column")
+        if not (given or layout.has_only_clock or TIME_WORD.search(heading) or stated_unit(layout, places[0])):
+            layout.doubts.append(
+                f"no heading says which column has the time since the start. Pass {time_options(layout.time_columns)}, "
+                "or another column"
+            )
     else:
         _find_format(layout, table, places, sample, description)
     if sample:
@@ -69,15 +84,22 @@ def find_times(layout: Layout, table: Table, sample: Sequence[pa.Array], zone: s
 def _use_first_times(
     layout: Layout, places: Sequence[int], sample: Sequence[pa.Array], description: str, zone: str
 ) -> None:
-    """Fill in what depends on the first times of a file: its zone, and a column that may have their milliseconds."""
+    """Fill in what depends on the first times of a file: its zone, and the columns with other parts of the time."""
     # In UTC, the reader gives each local time as the clock shows it.
     clock = time_reader(layout, UTC, Precision.MS)
     times_ms, bad = clock.read_columns(time_cells(layout, [column[:LOOKED_AT] for column in sample]))
     has_first = clock.is_local and not bad[0] and int(times_ms[0]) // 1_000 in SECONDS
     first = datetime_at(int(times_ms[0]) / 1_000, UTC).replace(tzinfo=None) if has_first else None
     find_zone(layout, description, zone, first)
+    others = [place for place in range(len(sample)) if place not in places]
+    clocks_ms = times_ms[~bad] % Precision.MS.per_day
+    if clock.start is None and not clock.has_numbers and clocks_ms.any() and clocks_ms.max() < _ONE_PM_MS:
+        find_half_column(layout, others, sample)
+    # Beside `time_utc`, a column of zones only says where the logger is.
+    if clock.start is None and not (layout.zone_column or zone_in(description)):
+        find_zone_column(layout, others, sample)
     if layout.is_zone_assumed and clock.is_local:
-        find_zone_hints(layout, places, sample, first)
+        find_zone_hints(layout, places, sample, None if layout.zone_column or layout.half_column else first)
     if not layout.fraction_unit and not (times_ms[~bad] % 1_000).any():
         find_possible_fraction(layout, places, sample)
 
@@ -99,6 +121,9 @@ def _find_format(
     if any(pc.any(pc.match_substring_regex(texts[:LOOKED_AT], pattern)).as_py() for pattern in PERIODS):
         layout.notes.append("the times are periods; each row is stored at the start of its period")
     numbers = numbers_in(first_texts(texts))
+    if _are_dates_with_offsets(layout, first_texts(texts)):
+        layout.time_format = "%Y-%m-%d%z"
+        return
     content = content_of(texts, heading)
     if content is Content.CLOCK:
         raise ValueRefused(
@@ -118,13 +143,33 @@ def _find_format(
         raise ValueRefused(f"{layout.file}, column '{shown(heading)}': {error.message}") from error
 
 
+def _are_dates_with_offsets(layout: Layout, texts: Sequence[str]) -> bool:
+    """Tell whether texts such as `2024-03-14-05:00` are the dates of XML with an American offset, and no times of day.
+
+    Records a doubt if they can just as well be either.
+    """
+    found = [match for text in texts if (match := _DATE_AND_MINUS.fullmatch(text))]
+    ends = {match[1] for match in found}
+    is_daily = len({text[:10] for text in texts}) == len(set(texts))
+    if not (0 < len(ends) <= 2 and is_daily and all(re.fullmatch("0[1-9]:00|1[01]:00|0[239]:30", end) for end in ends)):
+        return False
+    if max(ends) > "08:00":
+        layout.doubts.append(
+            f"'{found[0][0]}' may end with a time of day or with an offset. Pass --time-format '%Y-%m-%d-%H:%M' or "
+            "--time-format '%Y-%m-%d%z'"
+        )
+    return len(found) == len(texts)
+
+
 def time_reader(layout: Layout, zone: tzinfo, precision: Precision, *, is_descending: bool = False) -> TimeReader:
     """Make a reader for the timestamps of a file whose layout is complete.
 
     Raises `ValueRefused` for a bad start time.
     """
-    reader = TimeReader(zone, layout.time_format, precision, RepeatedHours(is_descending), year=layout.year)
+    hours, is_given = RepeatedHours(is_descending), "time_zone" in layout.given
+    reader = TimeReader(zone, layout.time_format, precision, hours, year=layout.year, is_zone_given=is_given)
     reader.fraction_unit = layout.fraction_unit
+    reader.needs_half = bool(layout.half_column) and is_half_certain(layout)
     if layout.start_time:
         start = TimeReader(zone, "ymd", precision)
         times, bad = start.read(pa.array([printable(layout.start_time)]))
@@ -139,11 +184,11 @@ def time_reader(layout: Layout, zone: tzinfo, precision: Precision, *, is_descen
 
 
 def time_cells(layout: Layout, columns: Sequence[pa.Array]) -> list[pa.Array]:
-    """Pick the time columns from all columns.
+    """Pick the time columns from all columns, except for a column of zones.
 
     A time of day beside its date gets its leading zeros if it has a heading such as `hhmm`.
     """
-    places = [layout.place_of(name, "--time-column") for name in layout.time_columns]
+    places = [layout.place_of(name, "--time-column") for name in layout.time_columns if name != layout.zone_column]
     cells = [columns[place] for place in places]
     last = len(places) - (2 if layout.fraction_unit else 1)
     compact = COMPACT_CLOCK_NAME.search(layout.headings[places[last]])
@@ -157,7 +202,8 @@ def is_descending(layout: Layout, sample: Sequence[pa.Array]) -> bool:
     """True if the first times of a file mostly go back."""
     if not sample:
         return False
-    times, bad = time_reader(layout, UTC, Precision.MS).read_columns(time_cells(layout, sample))
+    parts = Parts(halves=part_cells(layout, sample).halves)
+    times, bad = time_reader(layout, UTC, Precision.MS).read_columns(time_cells(layout, sample), parts=parts)
     steps = np.diff(times[~bad])
     if layout.has_only_clock and len(steps) > 1:
         steps = likely_steps(steps)
@@ -204,6 +250,8 @@ def _find_use_of_start(layout: Layout, places: Sequence[int], heading: str, samp
     if not layout.has_only_clock:
         if len(columns) > 1 or any(pa.types.is_temporal(column.type) for column in columns):
             raise ValueRefused(f"--start-time needs one --time-column of numbers, not '{shown(heading)}'")
+        if columns and not numbers_in(first_texts(columns[0])):
+            raise ValueRefused(f"{layout.file}, column '{shown(heading)}': has no numbers that count from --start-time")
         find_elapsed_unit(layout, places[0])
         return
     # With either of these, the user may mean durations, such as 00:05 after a start at 10:00.

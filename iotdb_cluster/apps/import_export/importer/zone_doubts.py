@@ -1,11 +1,12 @@
-"""Finds what a file may say about its time zone that the import has not used, so that a note can name it.
+"""Finds what a file may say about its time zone that the import has not used, so that the user can decide.
 
 A *hint* is a text that seems to concern a zone, but is either not understood, or stands where it need not describe the
-time column: in another heading, or in a line that an option leaves out. A hint never stops an import.
+time column: in another heading, or in a line that an option leaves out. A hint stops the import unless it agrees with
+the zone of the local times, or something else has chosen that zone.
 """
 
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from datetime import datetime
 
 import pyarrow as pa
@@ -21,6 +22,7 @@ from iotdb_cluster.apps.import_export.importer.stated_zones import (
     agrees,
     exact_zone,
     example_of,
+    has_offsets_of,
     is_understood,
     moments_between,
     statement_in,
@@ -44,7 +46,10 @@ _ABBREVIATION = re.compile(
     r"(?:AK|NZ|A[CEW]|IR|[ACEHIMNP])[SD]T|[CEW]ES?T|[BGJK]ST|SAST|MES?Z|MSK|UTC|GMT|TAI|(?:HK|SG|PH|PK|IC|BR|[CEW]A)T|WIB|DST"
 )
 """Matches the abbreviations of zones, including those whose offsets the import does not know."""
-_NO_ZONE = re.compile(r"[ymdhstjfa]+|mon|[ap]m|mi|nn|iso|lo[ck]al\w*|start|end|of|day|text|string", re.IGNORECASE)
+_NO_ZONE = re.compile(
+    r"[ymdhstjfa]+|yr|year|mon?|month|day|[ap]m|m[in]|nn|iso|lo[ck]al\w*|start|end|of|text|string|raw|format",
+    re.IGNORECASE,
+)
 """Matches the words beside a time that are known to name no zone, such as those in `dd.mm.yyyy`."""
 _HINTS_MAX = 20
 _QUARTER_HOUR_MS, _DRIFT_MAX_MS = 900_000, 60_000
@@ -70,37 +75,38 @@ def find_zone_hints(layout: Layout, places: Sequence[int], sample: Sequence[pa.A
         layout.is_zone_assumed = False
         if shift_ms:
             name = layout.name_of(place)
-            layout.notes.append(
+            layout.doubts.append(
                 f"read in {layout.time_zone}, the first time differs by {abs(shift_ms) / 3_600_000:g} h from that in "
-                f"'{shown(name)}'. If they are the same moment, pass --time-column {quoted(name)}, or the zone of the "
-                "logger as --time-zone"
+                f"'{shown(name)}'. Pass the zone of the logger as --time-zone, or pass --time-column {quoted(name)}"
             )
         return
     remarks = [text for at in places for text in [*IN_BRACKETS.findall(layout.headings[at]), layout.unit_at(at)]]
     unknown = [] if layout.start_time else [text for text in remarks if not all(map(_is_no_zone, words_in(text)))]
     # In prose, `est` and `ist` are ordinary words, but not in a heading such as `time_est`.
     unknown += [headings[at] for at in places if _seems_about_zone(headings[at].upper())]
-    layout.zone_hints = [*unknown, *hints_in(headings), *layout.zone_hints]
+    others = [heading for at, heading in enumerate(headings) if layout.headings[at] != layout.zone_column]
+    layout.zone_hints = [*unknown, *hints_in(others), *layout.zone_hints]
 
 
-def zone_notes(layout: Layout, later_hints: Sequence[str], first_s: int, last_s: int) -> Iterator[str]:
-    """Yield a note if the file says something about its zone that may disagree with the zone of its local times.
+def add_zone_doubts(layout: Layout, later_hints: Sequence[str], first_s: int, last_s: int) -> None:
+    """Record a doubt if the file says something about its zone that may disagree with the zone of its local times.
 
     `later_hints` are those above repeated headers, and `first_s` and `last_s` are the file's time range.
     """
-    if not layout.has_local_times:
-        return
-    if layout.zone_above and exact_zone(layout.zone_above) != layout.time_zone:
-        stated = f"the file states the zone '{layout.zone_above}'"
-        yield f"{stated}, and its times are read in {layout.time_zone}; --time-zone chooses another one"
+    zone = layout.time_zone
+    moments = moments_between(first_s, last_s, zone)
+    if layout.other_zone and not has_offsets_of(layout.other_zone[1], moments):
+        heading, other = layout.other_zone
+        layout.doubts.append(f"'{shown(heading)}' may mean two zones. Pass --time-zone={zone} or --time-zone={other}")
+    if layout.zone_above and exact_zone(layout.zone_above) != zone:
+        layout.notes.append(f"the file states the zone '{layout.zone_above}', and its times are read in {zone}")
     elif layout.is_zone_assumed:
-        moments = moments_between(first_s, last_s, layout.time_zone)
         # `check_zone` refuses the mentions that disagree.
         hints = [hint for hint in [*layout.zone_hints, *later_hints] if hint not in layout.zone_mentions]
-        if hint := next((hint for hint in hints if not _confirms(hint, moments, layout.time_zone)), ""):
-            yield (
-                f"the file says '{hint[:SHOWN_CHARACTERS]}', but its times are read in {layout.time_zone}. If they "
-                f"have another zone, pass it as --time-zone{example_of(hint)}"
+        if hint := next((each for each in hints if not _confirms(each, moments, zone)), ""):
+            layout.doubts.append(
+                f"it says '{hint[:SHOWN_CHARACTERS]}', but its times would be read in {zone}. If that is right, pass "
+                f"--time-zone={zone}. Otherwise pass their zone as --time-zone{example_of(hint)}"
             )
 
 

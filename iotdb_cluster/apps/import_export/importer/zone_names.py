@@ -24,7 +24,7 @@ _NAMES = {
     "Australia/Sydney": "Australian Eastern|AUS Eastern",
     "Pacific/Auckland": "New Zealand",
 }
-"""The most common names of zones, in prose and in Windows. Any other name only gets a note."""
+"""The most common names of zones, in prose and in Windows. Any other name is a doubt."""
 _ZONES = {name: zone for zone, names in _NAMES.items() for name in names.split("|")}
 
 SPELT_OUT = r"(?:[A-Z][\w.]{0,20} ){1,5}(?:Time|Zeit|Sommerzeit|Normalzeit)\b"

@@ -10,20 +10,11 @@ import pyarrow.compute as pc
 from numpy.typing import NDArray
 
 from iotdb_cluster.apps.import_export.importer.cells.values import mask_of
+from iotdb_cluster.apps.import_export.importer.cells.zones import PLACE
 from iotdb_cluster.errors import ValueRefused
 from iotdb_cluster.types.precision import Precision
 
 ORDERS = ("ymd", "dmy", "mdy")
-
-ZONE_HOURS = {
-    "Z": 0, "UTC": 0, "GMT": 0, "WET": 0, "WEST": 1, "CET": 1, "CEST": 2, "MEZ": 1, "MESZ": 2, "EET": 2, "EEST": 3,
-    "JST": 9, "KST": 9, "AEST": 10, "AEDT": 11, "EST": -5, "EDT": -4, "CDT": -5, "MST": -7, "MDT": -6, "PST": -8,
-    "PDT": -7,
-}  # fmt: skip
-"""The offset from UTC in hours of each zone abbreviation.
-
-CST, IST and BST are missing, because each has several meanings.
-"""
 
 _MONTH_NAMES = (
     "jan janv januar january ene gen|feb februar february févr fév|mar march mär märz mrz mars mrt|apr april avr abr|"
@@ -36,11 +27,13 @@ _MOMENT = (
     r"^\s*(?P<first>\d{4}|\d\d?)(?P<mark>[-./])(?P<second>\d\d?|[A-Za-zäéû]{3,9})(?P<same_mark>[-./])(?P<third>\d{4}|\d\d?)"
     r"(?:[T ,_]\s*(?P<hour>\d\d?)(?:[:.h ](?P<minute>\d\d?)(?:[:. ](?P<fine>\d\d?)(?:[.,:](?P<fraction>\d{0,9}))?)?)?"
     r"[\s\x{202f}]*(?:(?P<half>[AaPp])\.?[Mm]\.?)?)?"
-    r"\s*(?P<zone>[A-Z]{1,4})?\s*(?:(?P<sign>[+-])(?P<offset_hour>\d\d?):?(?P<offset_minute>\d\d)?(?: [A-Z]{3,4})?)?"
-    r"(?:\[[\w/+-]+\])?\s*$"
+    rf"\s*\(?(?P<zone>{PLACE}|[A-Z]{{1,4}})?"
+    r"\s*(?:(?P<sign>[+-])(?P<offset_hour>\d\d?):?(?P<offset_minute>\d\d)?(?: [A-Z]{3,4})?)?\)?"
+    r"(?:\[(?P<place>[\w/+-]+)\])?\s*$"
 )
 _DAY = r"(\d\d?)(?:st|nd|rd|th)?"
 _DATE = r"^(\s*\d+[-./]\w+[-./]\d+[T ]+)"
+_SHORT_DATE = r"^(\s*\d{1,4}[-./]\w{1,9}[-./](?:\d{4}|\d\d?))"
 _WHOLE_DAY = r"\d{4}-\d\d-\d\d|\d\d?\.\d\d?\.\d{4}"
 _UNTIL = r"(?:/| [-–] )"
 _DURATION = r"PT?\d\w*"
@@ -53,6 +46,9 @@ _REWRITES = (
     *((pattern, r"\1") for pattern in PERIODS),
     (r"^\s*((?:19|20)\d\d)([01]\d)([0-3]\d)[T_ -]*(\d|$)", r"\1-\2-\3 \4"),  # 20240314
     (r"^\s*(\d{4})(?: +|年)(\d\d?)(?: +|月)(\d\d?)日? *", r"\1-\2-\3 "),  # three columns
+    (r"^\s*(\d{1,4})\. (\d\d?)\. (\d{1,4})\.?", r"\1.\2.\3"),  # 14. 3. 2024
+    (r"^\s*(\d\d?)[ _]+(\d\d?)[ _]+(\d{4}(?:$|\D)|\d\d[ _]+\d\d?:)", r"\1/\2/\3"),  # 14 03 2024
+    (r"^\s*(\d{4})[_:](\d\d?)[_:](\d\d?)", r"\1-\2-\3"),  # 2024_03_14
     (r"(?i)^\s*(?:mon|tue|wed|thu|fri|sat|sun)[a-z]*\.?,?\s+", ""),
     (rf"^\s*{_DAY}[-./ ]*([A-Za-zäéû]{{3,9}})[-./ ,]*(\d{{4}}|\d\d)(?:[ ,]+|$)", r"\1.\2.\3 "),  # 4 Mar 2024
     # 04MAR24:10:00. After a blank, two digits before a colon are the hour of a time without a year.
@@ -62,6 +58,9 @@ _REWRITES = (
         rf"^\s*([A-Za-zäéû]{{3,9}})[-./ ]+{_DAY}[-/, ]+(\d{{4}}|\d\d)(?:[ ,]+(?:at |@ )?|$)",
         r"\2.\1.\3 ",
     ),  # March 4, 2024
+    (rf"{_SHORT_DATE}(?:[-:/@;|]|\.? [-–@/|] |\. | +at +)(\d\d?[:.h]\d\d)", r"\1 \2"),  # 14/03/2024-10:00
+    (rf"{_SHORT_DATE}[-T _]+(\d\d?)[-_](\d\d)[-_](\d\d)", r"\1 \2:\3:\4"),  # 10-00-00
+    (rf"{_SHORT_DATE}[- _]+(\d\d?)[-_](\d\d)(\s|$)", r"\1 \2:\3\4"),  # 10-00
     (rf"{_DATE}(\d\d)(\d\d)(\d\d)(?:[.,](\d+)|(\d{{3}}))?(\D|$)", r"\1\2:\3:\4.\5\6\7"),  # 100000
     (rf"{_DATE}(\d\d)(\d\d)(\D|$)", r"\1\2:\3\4"),  # 1000
 )
@@ -79,7 +78,8 @@ def moments_of(texts: pa.Array) -> pa.StructArray:
     """
     parts = pc.extract_regex(texts, _MOMENT)
     for pattern, replacement in _REWRITES:
-        if not parts.null_count:
+        # In `14/03/2024-10:00` and `2024-03-14 10-15`, the minus does not begin an offset.
+        if not parts.null_count and not (_is(parts, "sign", "-") & _is(parts, "minute", "")).any():
             break
         before, texts = texts, pc.replace_substring_regex(texts, pattern, replacement)
         if not texts.equals(before):
@@ -108,7 +108,7 @@ def local_times(
     month = np.where(year_first | day_first, second, first)
     day = np.where(year_first, third, np.where(day_first, first, second))
     hour, minute, fine = (_numbers(parts, name) for name in ("hour", "minute", "fine"))
-    hour = np.where(_is(parts, "half", ""), hour, hour % 12 + 12 * _is(parts, "half", "P", "p"))
+    hour = hours_of_day(hour, _is(parts, "half", "A", "a"), _is(parts, "half", "P", "p"))
     fraction = pc.utf8_slice_codeunits(pc.utf8_rpad(_texts(parts, "fraction"), 9, "0"), 0, precision.digits)
     exists = (year_first | day_first | (order == "mdy")) & mask_of(
         pc.equal(_texts(parts, "mark"), _texts(parts, "same_mark"))
@@ -126,20 +126,18 @@ def local_times(
     return seconds * precision.per_second + fraction.cast(pa.int64()).to_numpy(), exists
 
 
-def offsets_s(parts: pa.StructArray) -> tuple[NDArray[np.int64], NDArray[np.bool_], NDArray[np.bool_]]:
-    """Return the UTC offsets in seconds of times that `moments_of` has split.
+def hours_of_day(hours: NDArray[np.int64], is_am: NDArray[np.bool_], is_pm: NDArray[np.bool_]) -> NDArray[np.int64]:
+    """Apply AM and PM to hours. An hour above 12 is that of a 24-hour clock, and stays as it is."""
+    return np.where(is_pm & (hours < 12), hours + 12, np.where(is_am & (hours == 12), 0, hours))
 
-    Also returns two masks: the times that have an offset, and the valid times.
 
-    A time is invalid if its zone is unknown, or if its offset is a day or more.
-    """
-    minutes = _numbers(parts, "offset_hour") * 60 + _numbers(parts, "offset_minute")
-    named = _looked_up(_texts(parts, "zone"), {"": 0, **ZONE_HOURS})
-    has_sign = ~_is(parts, "sign", "")
-    minutes = np.where(
-        has_sign, np.where(_is(parts, "sign", "-"), -minutes, minutes), named.fill_null(0).to_numpy() * 60
+def zones_of(parts: pa.StructArray) -> pa.Array:
+    """Return the offset, or else the name of the zone, of each time that `moments_of` has split, or "" for none."""
+    sign, hour, minute, zone, place = (
+        _texts(parts, name) for name in ("sign", "offset_hour", "offset_minute", "zone", "place")
     )
-    return minutes * 60, has_sign | ~_is(parts, "zone", ""), mask_of(named.is_valid()) & (abs(minutes) < 24 * 60)
+    offsets = pc.binary_join_element_wise(sign, hour, ":", pc.ascii_lpad(minute, 2, "0"), "")
+    return pc.if_else(pc.equal(sign, ""), pc.if_else(pc.equal(zone, ""), place, zone), offsets)
 
 
 def order_of(pieces: Iterable[pa.Array]) -> str:

@@ -1,7 +1,8 @@
 """Reads times in a format of `strptime`, and handles what that function gets wrong.
 
-These cases are a missing year, 24:00, and a *compact clock*, which is a time of day without separators. Loggers write a
-compact clock as a number without leading zeros, so that 130 is 01:30, which `strptime` would read as 13:00. That
+That function drops a zone, whether the pattern has it as `%Z` or as literal text, and it drops AM and PM beside `%H`.
+The other cases are a missing year, 24:00, and a *compact clock*, which is a time of day without separators. Loggers
+write one as a number without leading zeros, so that 130 is 01:30, which `strptime` would read as 13:00. That
 function also takes a single digit wherever two digits are too large, and so reads 2501 as 02:50:01.
 
 The pattern may give the number of digits in the fraction of a second, as in `%H%M%S%3f`.
@@ -11,8 +12,18 @@ import re
 from collections.abc import Hashable
 from dataclasses import dataclass
 from datetime import UTC, date, datetime, time, timedelta
+from functools import lru_cache
+
+from iotdb_cluster.apps.import_export.importer.cells.zones import ABBREVIATION, PLACE, is_zone_name
 
 _COMPACT_CLOCK = re.compile(r"(?P<whole>(?P<day>(?:%[Yymdj])*)%[HI]%M(?P<seconds>%S)?)(?:%(?P<places>[1-6])f)?")
+_ZONE = re.compile(rf"{PLACE}|(?:UTC|GMT)[-+][\d:]+|(?:(?<=T)|(?<![A-Za-z]))[A-Za-z]{{1,4}}(?![A-Za-z])")
+"""Matches the words of a text that `%Z` may stand for."""
+_LITERAL_ZONE = re.compile(
+    rf"(?:%[Sf]|%M(?!-\d\d(?![\d:]))(?::00)?|UTC|GMT)(?:\.0+)? ?(?P<offset>[-+]\d\d?(?::?\d\d)?)(?![\d%])"
+    rf"|%.|(?P<name>{PLACE}|[A-Za-z]+)"
+)
+"""Matches the literal words of a pattern, and an offset after its time of day."""
 _DIGITS = re.compile("[0-9]+")
 LEAP_YEAR = 2000
 """Every day and month exists in this year."""
@@ -78,13 +89,14 @@ class CompactClock:
         group = self._group_in(text)
         return text[: group.start()] + group[0].zfill(self.width) + text[group.end() :] if group else text
 
-    def shows(self, text: str, moment: datetime) -> bool:
+    def shows(self, text: str, moment: datetime, pattern: str) -> bool:
         """Tell whether a padded text has exactly the digits of the moment that `strptime` has made of it.
 
         A date before the clock may lack its leading zero. It is not padded, because 1032024 may be 1 or 10 March.
         """
-        digits, expected = self.digits_in(text), moment.strftime(self.codes)
-        has_date = not self.codes.startswith(("%H", "%I"))
+        codes = self.codes if "%H" in pattern else self.codes.replace("%H", "%I")
+        digits, expected = self.digits_in(text), moment.strftime(codes)
+        has_date = not codes.startswith(("%H", "%I"))
         spellings = (expected, expected.lstrip("0") if has_date else expected)
         return digits.startswith(spellings) and self.width in (0, len(digits))
 
@@ -107,28 +119,36 @@ class PatternReader:
     """
 
     def __init__(self, pattern: str, year: int, *, is_descending: bool) -> None:
-        self._pattern = strptime_pattern(pattern)
-        self._end_of_day_pattern = re.sub("%.", lambda code: "24" if code[0] == "%H" else code[0], self._pattern)
-        """The pattern with a literal 24 for the hour, because `%H` ends at 23."""
+        self._pattern = re.sub("(?:(?<=%.)|(?<![%A-Za-z]))[AP]M(?![A-Za-z])", "%p", strptime_pattern(pattern))
+        self._literal_zone = _literal_zone(self._pattern)
+        self._has_zone_code = "Z" in _codes(pattern)
         self._clock = CompactClock.of(pattern)
         self._has_year = has_year(pattern)
         self._year = year
         self._direction = -1 if is_descending else 1
         self._last: dict[Hashable, datetime] = {}
 
-    def moment_of(self, text: str, device: Hashable) -> datetime | None:
-        """Parse a text, or return None if it does not match the pattern.
+    def moment_of(self, text: str, device: Hashable) -> tuple[datetime, str] | None:
+        """Parse a text into its time on the clock, and its offset or the name of its zone, which may be empty.
 
-        The result has a zone only if the text has one.
+        Returns None if the text does not match the pattern.
         """
         text = self._clock.padded(text.strip()) if self._clock else text.strip()
-        moment = self._parse(text, self._pattern, device)
+        for name in _ZONE.findall(text)[::-1] if self._has_zone_code else [self._literal_zone]:
+            for pattern in _readings_of(self._pattern, name):
+                if moment := self._moment_in(text, pattern, device):
+                    return moment.replace(tzinfo=None), f"{moment:%z}" if moment.tzinfo else name
+        return None
+
+    def _moment_in(self, text: str, pattern: str, device: Hashable) -> datetime | None:
+        moment = self._parse(text, pattern, device)
         days_later = 0
-        if moment is not None and self._clock and not self._clock.shows(text, moment):
+        if moment is not None and self._clock and not self._clock.shows(text, moment, pattern):
             moment = None
         if moment is None:
-            moment, days_later = self._parse(text, self._end_of_day_pattern, device), 1
-            if moment is None or moment.time() != time.min or moment.date() == date.max:
+            # `%H` ends at 23.
+            moment, days_later = self._parse(text, _with_code_as(pattern, "%H", "24"), device), 1
+            if moment is None or "H" not in _codes(pattern) or moment.time() != time.min or moment.date() == date.max:
                 return None
         if not self._has_year:
             self._last[device] = moment
@@ -152,6 +172,25 @@ class PatternReader:
         # Just after New Year, a late row of the old year may follow.
         is_late = months_on == 11 and before.year != self._year
         return before.year - self._direction if is_late else before.year
+
+
+def _literal_zone(pattern: str) -> str:
+    """Return the zone that a pattern has as literal text, such as the `Z` in `%H:%M:%SZ`, or "" if it has none."""
+    parts = list(_LITERAL_ZONE.finditer(pattern))
+    names = [part["name"] for part in parts if part["name"]]
+    zones = [name for name in names if is_zone_name(name) or re.fullmatch(ABBREVIATION, name)]
+    return next((part["offset"] for part in parts if part["offset"]), "") or next(iter(zones), "")
+
+
+@lru_cache(maxsize=256)
+def _readings_of(pattern: str, zone: str) -> list[str]:
+    """List the patterns that `strptime` must try for a text in which `%Z` stands for `zone`."""
+    pattern = _with_code_as(pattern, "%Z", zone)
+    return [_with_code_as(pattern, "%H", "%I"), pattern] if {"H", "p"} <= _codes(pattern) else [pattern]
+
+
+def _with_code_as(pattern: str, code: str, text: str) -> str:
+    return re.sub("%.", lambda found: text if found[0] == code else found[0], pattern)
 
 
 def _in_year(text: str, pattern: str, year: int) -> datetime:

@@ -44,27 +44,11 @@ NUMBERS = BIT | WHOLE | FRACTIONS
 SHOWS_MARK = {".": POINT | BY_COMMAS, ",": COMMA | BY_POINTS}
 """For each decimal mark, the flags of the numbers that prove that this mark is in use, such as 20.5 or 1,234,567."""
 
-NO_VALUE = frozenset(
-    [
-        "",
-        "-",
-        "--",
-        "---",
-        "?",
-        "n/a",
-        "na",
-        "n.a.",
-        "nan",
-        "-nan",
-        "+nan",
-        "nil",
-        "none",
-        "null",
-        "unavailable",
-        "unknown",
-    ]
+_NO_VALUE = re.compile(
+    r"|[-?]|n/?a|n\.a\.|[-+]?nan|nil|none|null|unavailable|unknown"
+    r"|(?=.{2,40}$)(?=.*(\S).*\1)[-–—_+*#?!.,:/\\~=<> ]+"
 )
-"""Strings that stand for a missing value, in lower case."""
+"""Matches the strings that stand for a missing value, in lower case. Among signs, one must repeat, unlike in `<=`."""
 _ERROR_VALUE = re.compile(r"#(?:n/?[avd]|[\w/¡¿]+[!?]|#+)|err:\d+")
 
 _GROUPING = " '’\u00a0\u202f"
@@ -145,6 +129,11 @@ def kinds_of(texts: pa.Array, no_value: Sequence[str], units: list[str]) -> Kind
     return kinds
 
 
+def is_placeholder(text: str) -> bool:
+    """True for a string that stands for a missing value in any file, such as `n/a`, `***` or `--.-`."""
+    return _NO_VALUE.fullmatch(text.lower()) is not None
+
+
 def are_given_marks(texts: pa.Array, no_value: Sequence[str]) -> Mask:
     marks = "|".join(_pattern_of(mark.strip()) for mark in no_value)
     return mask_of(pc.match_substring_regex(texts, rf"^\s*(?:{marks})\s*$", ignore_case=True))
@@ -184,7 +173,7 @@ def _shapes(texts: pa.Array) -> pa.Array:
 def _kind_of(text: str) -> tuple[int, str]:
     """Return the bit flags that describe a string, such as `WHOLE` or `TEXT`, and the unit of a number."""
     lower = text.lower()
-    if lower in NO_VALUE or _ERROR_VALUE.fullmatch(lower):
+    if is_placeholder(lower) or _ERROR_VALUE.fullmatch(lower):
         return MARK, ""
     if lower in ("true", "false"):
         return BOOLEAN, ""

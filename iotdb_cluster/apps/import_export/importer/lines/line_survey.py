@@ -11,8 +11,8 @@ from iotdb_cluster.apps.import_export.importer.layout import Layout, printable
 from iotdb_cluster.apps.import_export.importer.lines.fields import TYPE_NAMES
 from iotdb_cluster.apps.import_export.importer.lines.line_parts import LinePart, LineSource
 from iotdb_cluster.apps.import_export.importer.points import value_text
-from iotdb_cluster.apps.import_export.importer.rounding import note_on_rounded
-from iotdb_cluster.apps.import_export.importer.summary import NOTE_ON_1970, PREVIEW_CHARACTERS, PREVIEW_ROWS
+from iotdb_cluster.apps.import_export.importer.rounding import doubt_on_rounded
+from iotdb_cluster.apps.import_export.importer.summary import PREVIEW_CHARACTERS, PREVIEW_ROWS
 from iotdb_cluster.client.encoding.time_texts import format_timestamp
 from iotdb_cluster.sql.names import path_text
 from iotdb_cluster.types.dates.time_zones import zone_of
@@ -31,9 +31,8 @@ class LineSurvey:
         self._fates = Counter(source.file.fates)
         self._used_fields = np.zeros(0, np.int64)
         self._first_refusal = ""
-        self._rounded = 0
-        """The number of values that a FLOAT series rounds."""
-        self._rounded_series = ""
+        self._rounded: Counter[str] = Counter()
+        """The number of values that each FLOAT series rounds."""
         self._first_rows: list[tuple[str, str, dict[str, str]]] = []
         """The first rows for the preview, as strings: the time, the measurement with its tags, and the fields."""
 
@@ -51,10 +50,10 @@ class LineSurvey:
             self._first_refusal = "line {}: {}".format(*min(cells.refused.items()))
         if cells.is_rounded is not None:
             targets = self.source.targets
-            fields = cells.fields[cells.is_rounded & (targets.data_types[cells.fields] == DataType.FLOAT)]
-            self._rounded += len(fields)
-            if len(fields) and not self._rounded_series:
-                self._rounded_series = targets.fields[fields[0]].series
+            is_unasked_float = (targets.data_types == DataType.FLOAT) & ~targets.is_given
+            fields = cells.fields[cells.is_rounded & is_unasked_float[cells.fields]]
+            for field, count in zip(*np.unique(fields, return_counts=True), strict=True):
+                self._rounded[targets.fields[field].series] += int(count)
         if wanted := PREVIEW_ROWS - len(self._first_rows):
             self._first_rows += [self._shown_row(part, start) for start in cells.line_starts[:wanted].tolist()]
 
@@ -62,6 +61,7 @@ class LineSurvey:
         """Make a copy of the file's layout with everything filled in."""
         file, targets = self.source.file, self.source.targets
         layout = replace(file.layout, rows=self.rows, notes=list(map(printable, [*file.layout.notes, *self._notes()])))
+        layout.doubts = [doubt_on_rounded(self._rounded)] if self._rounded else []
         stored = file.row_count - self._fates[Fate.REFUSED] - self._fates[Fate.EXCLUDED]
         layout.lines = with_excluded(self._fates + Counter({Fate.STORED: stored}), layout.emptied_lines)
         layout.account = account_of(layout.lines, "line", "to store")
@@ -79,13 +79,8 @@ class LineSurvey:
 
     def _notes(self) -> list[str]:
         notes = [f"the first refusal is in {self._first_refusal}"] if self._first_refusal else []
-        if self._rounded:
-            notes.append(note_on_rounded(self._rounded, path_text(self._rounded_series)))
-        units = self.source.file.times.guessed_units_ns
-        if len(units) > 1:
-            notes.append("the timestamps are read in several units, by their size; --time-format gives them all one")
-        elif units and 0 <= self.first < 365 * self.source.precision.per_day:
-            notes.append(NOTE_ON_1970)
+        if len(self.source.file.times.guessed_units_ns) > 1:
+            notes.append("the timestamps are read in several units, by their size")
         return notes
 
     def _shown_row(self, part: LinePart, start: int) -> tuple[str, str, dict[str, str]]:

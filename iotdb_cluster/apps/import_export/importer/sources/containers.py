@@ -1,5 +1,6 @@
 """Tells files apart by their first bytes, and unpacks archives and pipes into a temporary directory."""
 
+import bz2
 import fnmatch
 import gzip
 import lzma
@@ -11,17 +12,13 @@ import zlib
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from functools import partial
+from io import BufferedIOBase
 from itertools import count, islice
 from pathlib import Path
 from typing import IO
 
 from iotdb_cluster.apps.import_export.importer.layout import listed, printable, shown
-from iotdb_cluster.apps.import_export.importer.sources.decompression import (
-    bzip2_chunks,
-    gzip_chunks,
-    member_chunks,
-    xz_chunks,
-)
+from iotdb_cluster.apps.import_export.importer.sources.memory_limit import limited_memory
 from iotdb_cluster.errors import MalformedInput, ValueRefused
 from iotdb_cluster.types.helpers.sizes import size_text
 from iotdb_cluster.types.messages.remedies import NO_TSFILES
@@ -30,15 +27,10 @@ TEXT, PARQUET, WORKBOOK = "text", "Parquet", "Excel workbook"
 STANDARD_INPUT = Path("-")
 
 CHUNK_BYTES = 1024 * 1024
-WORKBOOK_PART = "xl/workbook.xml"
+_WORKBOOK_PART = "xl/workbook.xml"
 
 _DEPTH_MAX = 3
 _MEMBERS_MAX = 10_000
-_COMPRESSED: list[tuple[str, bytes, Callable[[IO[bytes]], Iterator[bytes]]]] = [
-    ("gzip", rb"\x1f\x8b", gzip_chunks),
-    ("bzip2", rb"BZh[1-9]1AY&SY", bzip2_chunks),
-    ("xz", rb"\xfd7zXZ\0", xz_chunks),
-]
 _TSFILE = re.compile(rb"TsFile(?:[\x03-\x08]|00000\d|v0\.8)")
 """The start of a TsFile: the magic string and the version of the format.
 
@@ -113,8 +105,28 @@ class Spool:
         return self.write(counted())
 
 
-def chunks_of(file: IO[bytes]) -> Iterator[bytes]:
+def chunks_of(file: IO[bytes] | BufferedIOBase) -> Iterator[bytes]:
     return iter(partial(file.read, CHUNK_BYTES), b"")
+
+
+def _xz_chunks(file: IO[bytes]) -> Iterator[bytes]:
+    """Unpack all streams of an xz file. `lzma.open` would silently stop at the zeros that may stand between them."""
+    decompressor = lzma.LZMADecompressor()
+    for chunk in chunks_of(file):
+        data = chunk.lstrip(b"\0") if decompressor.eof else chunk
+        while data or not (decompressor.eof or decompressor.needs_input):
+            decompressor = lzma.LZMADecompressor() if decompressor.eof else decompressor
+            yield decompressor.decompress(data, CHUNK_BYTES)
+            data = decompressor.unused_data.lstrip(b"\0")
+    if not decompressor.eof:
+        raise EOFError("the file ends early")
+
+
+_COMPRESSED: list[tuple[str, bytes, Callable[[IO[bytes]], Iterator[bytes]]]] = [
+    ("gzip", rb"\x1f\x8b", lambda file: chunks_of(gzip.GzipFile(fileobj=file))),
+    ("bzip2", rb"BZh[1-9]1AY&SY", lambda file: chunks_of(bz2.BZ2File(file))),
+    ("xz", rb"\xfd7zXZ\0", _xz_chunks),
+]
 
 
 def inputs_of(name: str, path: Path, spool: Spool, member: str) -> list[Input]:
@@ -130,7 +142,8 @@ def inputs_of(name: str, path: Path, spool: Spool, member: str) -> list[Input]:
         with path.open("rb") as pipe:
             path = spool.write(chunks_of(pipe))
     try:
-        found = list(islice(_unpacked(printable(name), path, spool, member, ()), _MEMBERS_MAX + 1))
+        with limited_memory(name, "unpack it first"):
+            found = list(islice(_unpacked(printable(name), path, spool, member, ()), _MEMBERS_MAX + 1))
     except (*DAMAGE, OSError) as error:
         if isinstance(error, OSError) and error.errno is not None and error.filename is not None:
             raise
@@ -165,7 +178,7 @@ def _unpacked(name: str, path: Path, spool: Spool, member: str, archives: tuple[
 def _members(name: str, path: Path, spool: Spool, member: str, archives: tuple[str, ...]) -> Iterator[Input]:
     with zipfile.ZipFile(path) as archive:
         names = archive.namelist()
-        if WORKBOOK_PART in names:
+        if _WORKBOOK_PART in names:
             spool.count_unpacked(name, sum(each.file_size for each in archive.infolist()))
             yield Input(name, path, WORKBOOK, archives)
             return
@@ -179,7 +192,8 @@ def _members(name: str, path: Path, spool: Spool, member: str, archives: tuple[s
                 f"{_MEMBERS_MAX:,} of its files: {listed(names) or 'it has none'}"
             )
         for each in chosen:
-            inner = spool.unpack(name, member_chunks(archive, each))
+            with archive.open(each) as file:
+                inner = spool.unpack(name, chunks_of(file))
             yield from _unpacked(f"{name}/{printable(each)}", inner, spool, "", ("zip", *archives))
 
 

@@ -16,9 +16,17 @@ import pyarrow as pa
 import pyarrow.compute as pc
 import pyarrow.csv
 
+from iotdb_cluster.apps.import_export.importer.cells.values import is_placeholder
 from iotdb_cluster.apps.import_export.importer.fates import Fate, Fates
 from iotdb_cluster.apps.import_export.importer.layout import IOTDB, Layout, shown
+from iotdb_cluster.apps.import_export.importer.sources.containers import chunks_of
 from iotdb_cluster.apps.import_export.importer.sources.header import Header
+from iotdb_cluster.apps.import_export.importer.sources.line_cells import (
+    COMMENT,
+    IN_SINGLE_QUOTES,
+    has_single_quote,
+    joined_in_quotes,
+)
 from iotdb_cluster.apps.import_export.importer.sources.stray_quotes import StrayQuotes
 from iotdb_cluster.apps.import_export.importer.sources.table import BadRow, Batch, ignore_row
 from iotdb_cluster.apps.import_export.importer.sources.text_file import line_count
@@ -34,6 +42,9 @@ RECORD_MAX_BYTES = 16 * 1024 * 1024
 csv.field_size_limit(2 * RECORD_MAX_BYTES)
 
 NO_END = f"a text in quotes begins here and does not end (a row may have {RECORD_MAX_BYTES // 2**20} MB)"
+_IN_SINGLE_QUOTES = f"^{IN_SINGLE_QUOTES.pattern}$"
+_BARE_CELLS_MAX = 50
+"""The most cells without quotes that are looked at in a piece of a column."""
 
 
 class Section(NamedTuple):
@@ -73,7 +84,28 @@ class CsvTable:
         self._headings = layout.headings
         self._layout = layout
         self._has_quotes = layout.has_quotes
+        self._joins_cells = False
+        self._quoted_places: list[int] = []
         self.stray_quotes = StrayQuotes(header.separator, has_quotes=layout.has_quotes, is_padded=header.is_padded)
+
+    def find_single_quotes(self) -> None:
+        """Find the columns whose cells all stand in single quotes, and read them without these from now on."""
+        with self._path.open("rb") as file:
+            if not any(has_single_quote(each.decode("latin-1"), self._header.separator) for each in chunks_of(file)):
+                return
+        self._joins_cells = True
+        quoted, bare = Counter[int](), Counter[int]()
+        for batch in self.batches(ignore_row):
+            for place, cells in enumerate(batch.columns):
+                is_quoted = pc.match_substring_regex(cells, _IN_SINGLE_QUOTES)
+                others = cells.filter(pc.invert(is_quoted)).unique()[:_BARE_CELLS_MAX].to_pylist()
+                quoted[place] += pc.sum(is_quoted, min_count=0).as_py()
+                bare[place] += sum(not (is_placeholder(cell.strip()) or self._is_above(cell)) for cell in others)
+        self._quoted_places = [place for place in quoted if quoted[place] and not bare[place]]
+
+    def _is_above(self, cell: str) -> bool:
+        """True for a cell of a comment or a repeated header."""
+        return COMMENT.match(cell) is not None or any(cell.strip() in line for line in self._header.above)
 
     def divided(self, lines: Sequence[int]) -> list["CsvTable"]:
         """Split the table into several tables, one beginning at each of these line numbers.
@@ -140,6 +172,9 @@ class CsvTable:
             del fates[Fate.CONTINUED]
         if self._header.is_padded:
             columns = [pc.if_else(pc.equal(each, ""), None, each) for each in map(pc.utf8_trim_whitespace, columns)]
+        for place in self._quoted_places:
+            cells = pc.replace_substring_regex(columns[place], rf"{_IN_SINGLE_QUOTES}|^\s*(?:NULL|null)\s*$", r"\1")
+            columns[place] = pc.if_else(pc.equal(cells, ""), None, pc.replace_substring(cells, "''", "'"))
         for place, default in self._header.defaults.items():
             columns[place] = columns[place].fill_null(default)
         return Batch(columns, done, lambda row: records()[row], fates)
@@ -179,7 +214,10 @@ class CsvTable:
         reader = self._reader_of(lines)
         has_stray_quotes = self.stray_quotes.are_in(piece)
         width, line = len(self._headings), first_line
-        for cells in reader:
+        for found in reader:
+            cells = (
+                joined_in_quotes(found, self._header.separator) if self._joins_cells and len(found) > width else found
+            )
             text = "".join(lines[line - first_line : reader.line_num]).rstrip("\r\n") if has_stray_quotes else ""
             if text and (fault := self._fault_of_quotes(text)):
                 # The reader has dropped some of the quotes, so the row is given as the file has it.

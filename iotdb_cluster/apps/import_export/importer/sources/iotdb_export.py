@@ -75,7 +75,10 @@ def form_of(path: Path, layout: Layout) -> str:
     if in_favour > against:
         return IOTDB
     if in_favour or (signs["doubled quotes"] and not against):
-        layout.notes.append(f"its quotes are read as in usual CSV. If IoTDB's tool has written it, pass --form {IOTDB}")
+        layout.doubts.append(
+            f"its quotes can be read in two ways. If IoTDB's tool has written it, pass --form '{IOTDB}'; for usual "
+            f"CSV, pass --form '{PLAIN}'"
+        )
     return PLAIN if against or signs["doubled quotes"] else IOTDB
 
 

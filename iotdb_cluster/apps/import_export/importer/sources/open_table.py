@@ -111,8 +111,10 @@ def open_tables(source: Input, layout: Layout, spool: Spool) -> list[tuple[Table
         declared = annotations.types
         _apply_annotations(layout, annotations)
     rows = CsvTable(path, header, layout, declared, "row" if is_json or source.kind == WORKBOOK else "line")
+    if layout.form == PLAIN:
+        rows.find_single_quotes()
     if header.line and not layout.names and (stray := rows.stray_quotes.cells_in(head[header.line - 1])):
-        layout.notes.append(f"the heading {shown(stray[0][0])} has text after its closing quote; --names replaces it")
+        layout.doubts.append(f"the heading {shown(stray[0][0])} has text after its closing quote. Pass --names")
     return [(rows, layout)]
 
 

@@ -8,7 +8,7 @@ from collections import Counter
 from collections.abc import Sequence
 from typing import Protocol, runtime_checkable
 
-from iotdb_cluster.apps.import_export.importer.cells.values import NO_VALUE
+from iotdb_cluster.apps.import_export.importer.cells.values import is_placeholder
 from iotdb_cluster.apps.import_export.importer.fates import Fate, Fates
 from iotdb_cluster.apps.import_export.importer.layout import Layout, quoted, shown
 from iotdb_cluster.apps.import_export.importer.sources.header import Header, is_zone_label
@@ -51,7 +51,7 @@ class OtherLines:
         self._words = {name for name in names if name and not DATA.search(name)}
         self._time_places = [layout.place_of(name, "--time-column") for name in layout.time_columns]
         self._time_names = {names[place] for place in self._time_places} - {""}
-        self._placeholders = NO_VALUE | {mark.strip().lower() for mark in layout.no_value}
+        self._placeholders = {mark.strip().lower() for mark in layout.no_value}
         self._names_line = 0
         """The number of the line in which the headings were last repeated."""
         self._doubtful: tuple[int, Sequence[str]] | None = None
@@ -198,7 +198,8 @@ class OtherLines:
         A placeholder such as `NULL` does not count as the heading of the time. If blanks separate the cells, the line
         must have exactly as many cells as the header, and at least three.
         """
-        if not all(cells) or len(set(cells)) < len(cells) or self._time_cell(cells).lower() in self._placeholders:
+        time = self._time_cell(cells).lower()
+        if not all(cells) or len(set(cells)) < len(cells) or is_placeholder(time) or time in self._placeholders:
             return False
         if self._layout.separator == " ":
             # Any message of a logger has several words.

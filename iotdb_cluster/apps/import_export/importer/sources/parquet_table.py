@@ -1,5 +1,6 @@
 """A Parquet file, or a directory of them, read in pieces of a few megabytes."""
 
+import shlex
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
@@ -94,7 +95,8 @@ class ParquetTable:
 
 def _files_in(source: Input) -> list[Path]:
     if (source.path / ".published").is_dir():
-        raise ValueRefused(f"{source.name}: is a copy of publish; name its databases, as in {source.path / 'root.*'}")
+        example = f"{shlex.quote(str(source.path))}/root.*"
+        raise ValueRefused(f"{source.name}: is a copy of publish; name its databases, as in {example}")
     paths = []
     for path in source.path.rglob("*"):
         if path.is_file() and not is_hidden(path.relative_to(source.path).parts):
@@ -102,7 +104,7 @@ def _files_in(source: Input) -> list[Path]:
                 if file.read(4) != b"PAR1":
                     raise ValueRefused(
                         f"{source.name}: is a directory with other files than Parquet, such as {printable(path.name)}; "
-                        f"name the files, as in {source.path / '*.csv'}"
+                        f"name the files, as in {shlex.quote(str(source.path))}/*.csv"
                     )
             paths.append(path)
     if not paths:

@@ -1,4 +1,4 @@
-"""Finds the encoding of a text file, and rewrites the few files that are not plain UTF-8 with line feeds."""
+"""Checks the encoding of a text file, and rewrites the few files that are not plain UTF-8 with line feeds."""
 
 import codecs
 import re
@@ -24,11 +24,10 @@ _MARKS = {
     codecs.BOM_UTF16_LE: "utf-16",
     codecs.BOM_UTF16_BE: "utf-16",
 }
-_NOT_WESTERN = re.compile(rb"[\x80-\xff]{4}|[\x81\x8d\x8f\x90\x9d]")
-"""Matches bytes that suggest another encoding than cp1252.
-
-Words of Western languages have few special letters in a row, and five bytes are undefined in cp1252.
-"""
+_COMMON_ENCODINGS = ("cp1252", "cp1250", "cp1251", "cp1254", "gb18030", "shift_jis")
+"""The encodings in which Windows saves text in Western and Central Europe, Russia, Turkey, China and Japan."""
+_WORD = re.compile(r"[^\s,;|\"]{0,12}[\udc80-\udcff][^\s,;|\"]{0,12}")
+"""Matches a word with a byte that is not UTF-8."""
 _CONTROL = re.compile(rb"[\0-\x08\x0e-\x19]")
 _HEADER = re.compile(rb'(?:(?!\0*+"?\d)[^\n]*+\n){1,400}+\0*+(?="?\d)')
 """The lines above the first one that begins with a digit."""
@@ -40,11 +39,14 @@ _LINE_RANGE = re.compile(r"\s*([0-9]{1,18})(-([0-9]{0,18}))?\s*")
 def as_utf_8(path: Path, layout: Layout, spool: Spool) -> Path:
     """Return the file itself, or a copy in UTF-8 with line feeds in which the skipped lines are empty.
 
-    It also sets the encoding of the layout.
+    It also sets the encoding of the layout: that of a byte order mark, or else the given one, or else UTF-8.
     """
     with path.open("rb") as file:
         head = file.read(HEAD_BYTES)
-    layout.encoding = _known(layout.encoding) if layout.encoding else _encoding_of(path, head, layout.file)
+    marked = next((encoding for mark, encoding in _MARKS.items() if head.startswith(mark)), "")
+    if not (marked or layout.encoding):
+        _check_utf_8(path, head, layout.file)
+    layout.encoding = marked or encoding_named(layout.encoding or UTF_8)
     if layout.encoding != UTF_8 or (b"\r" in head and b"\n" not in head):
         path = spool.write(_decoded(path, layout))
     if b"\0" in head:
@@ -92,7 +94,8 @@ def _has_inner_marks(path: Path) -> bool:
         return any(codecs.BOM_UTF8 in chunk + file.readline(CHUNK_BYTES) for chunk in chunks_of(file))
 
 
-def _known(encoding: str) -> str:
+def encoding_named(encoding: str) -> str:
+    """Return the standard name of the encoding that `--encoding` names. Raises `ValueRefused`."""
     try:
         "".encode(encoding)
     except (LookupError, ValueError) as error:
@@ -100,27 +103,27 @@ def _known(encoding: str) -> str:
     return codecs.lookup(encoding).name
 
 
-def _encoding_of(path: Path, head: bytes, name: str) -> str:
-    if marked := next((encoding for mark, encoding in _MARKS.items() if head.startswith(mark)), None):
-        return marked
-    for encoding, high, low in (("utf-16-le", head[1::2], head[::2]), ("utf-16-be", head[::2], head[1::2])):
-        if high.count(0) > 0.7 * len(high) and len(_CONTROL.findall(low)) < 0.01 * len(low):
-            return encoding
+def _check_utf_8(path: Path, head: bytes, name: str) -> None:
+    """Raise `ValueRefused` unless a whole file is text in UTF-8. The message shows a word in the common encodings."""
     beginning = _unpadded(head)[:1024]
     if len(_CONTROL.findall(beginning)) > len(beginning) // 50 + 1:
         raise ValueRefused(
-            f"{name}: is none of CSV, JSON, line protocol, .xlsx and Parquet, and no gzip or zip archive of them"
+            f"{name}: is none of CSV, JSON, line protocol, .xlsx and Parquet, and no gzip or zip archive of them. If "
+            "it is UTF-16 without a byte order mark, pass --encoding 'utf-16-le' or --encoding 'utf-16-be'"
         )
-    with path.open("rb") as file:
-        chunk = next((each + file.readline(CHUNK_BYTES) for each in chunks_of(file) if not each.isascii()), b"")
-    # Other encodings rarely form valid UTF-8 by accident, so a few bad bytes are bad rows.
-    text = chunk.decode(errors="replace")
-    bad = text.count("\ufffd") - chunk.count("\ufffd".encode())
-    if 2 * bad <= len(text) - len(text.encode("ascii", "ignore")):
-        return UTF_8
-    if _NOT_WESTERN.search(chunk):
-        raise ValueRefused(f"{name}: is neither UTF-8 nor cp1252; pass --encoding, such as gbk, shift_jis or cp1251")
-    return "cp1252"
+    line = 1
+    with path.open(encoding=UTF_8, errors="surrogateescape") as file:
+        while text := file.read(CHUNK_BYTES):
+            if not text.isascii() and re.search("[\udc80-\udcff]", text) and (found := _WORD.search(text)):
+                word = found[0].encode(errors="surrogateescape")
+                choices = [f"--encoding '{each}' ({shown(word.decode(each, 'replace'))})" for each in _COMMON_ENCODINGS]
+                line += text.count("\n", 0, found.start())
+                raise ValueRefused(
+                    f"{name}, line {line}: is not UTF-8. Pass the encoding in which its text is right, such as "
+                    f"{', '.join(choices)}. If only some lines are damaged, pass --encoding '{UTF_8}'. "
+                    "Nothing was written"
+                )
+            line += text.count("\n")
 
 
 def _decoded(path: Path, layout: Layout) -> Iterator[bytes]:
