@@ -3,6 +3,7 @@
 import threading
 from collections.abc import Callable, Sequence
 from dataclasses import replace
+from typing import NamedTuple
 
 from iotdb_cluster.clock import Clock
 from iotdb_cluster.cluster.metagroup.peers.refusals import Refusals
@@ -14,6 +15,14 @@ from iotdb_cluster.types.formats import MINIMUM_FORMAT, NEWEST_FORMAT
 from iotdb_cluster.types.identity import Node, NodeId, Start, address_text
 from iotdb_cluster.types.introduction import Introduction
 from iotdb_cluster.version import VERSION
+
+
+class _Refusal(NamedTuple):
+    """Why a peer is not accepted."""
+
+    text: str
+    is_old_copy: bool = False
+    """True if the peer has forgotten one of its own starts, so that its directory is an old copy."""
 
 
 class Introductions:
@@ -107,17 +116,17 @@ class Introductions:
     def answer(self, peer: Introduction) -> Introduction:
         """The answer to the introduction of a peer; `refusal` says why the peer is not accepted."""
         state = self._state()
-        refusal, removed_at = self.refusal_of(peer), None
+        refusal, removed_at = self._refusal(peer), None
         if peer.node.identifier in state.tombstones:
             removed_at = state.applied
-            refusal = f"node {peer.node.identifier} was removed; {REJOIN_AFTER_REMOVAL}"
+            refusal = _Refusal(f"node {peer.node.identifier} was removed; {REJOIN_AFTER_REMOVAL}")
         return replace(
             self.own(),
             is_disk_low=self._is_disk_low(),
-            refusal=refusal,
+            refusal=None if refusal is None else refusal.text,
             members=state.nodes,
             removed_at=removed_at,
-            is_old_copy=refusal is not None and refusal == self._fault_of_starts(peer),
+            is_old_copy=refusal is not None and refusal.is_old_copy,
         )
 
     def fault_of_answer(self, expected: NodeId | None, peer: Introduction) -> str | None:
@@ -144,18 +153,19 @@ class Introductions:
         """
         state, node = self._state(), shown.node
         with self._guard:
-            refusal = self.refusal_of(shown)
+            refusal = self._refusal(shown)
+            text = None if refusal is None else refusal.text
             # Do not store the starts of unknown nodes: there may be any number of them.
             if self.identified(node) is None or (state.is_bootstrapped and state.node(node.identifier) is None):
-                return refusal
+                return text
             last = self._believed.get(node.identifier)
             is_late_response = last is not None and shown.start in last.recent_starts
             if refusal is None:
                 self._believed[node.identifier] = shown
                 self.refusals.note_accepted(node)
-            elif refusal == self._fault_of_starts(shown) and not is_late_response:
-                self.refusals.note_old_copy(node, refusal)
-        return refusal
+            elif refusal.is_old_copy and not is_late_response:
+                self.refusals.note_old_copy(node, refusal.text)
+        return text
 
     def believed(self, node: NodeId) -> Introduction | None:
         """Return the last accepted `hello` message from the process at a node's registered address, if any."""
@@ -183,6 +193,17 @@ class Introductions:
 
     def refusal_of(self, peer: Introduction) -> str | None:
         """Why this peer is not accepted, or None."""
+        refusal = self._refusal(peer)
+        return None if refusal is None else refusal.text
+
+    def _refusal(self, peer: Introduction) -> _Refusal | None:
+        if mismatch := self._mismatch(peer):
+            return _Refusal(mismatch)
+        fault = self._fault_of_starts(peer)
+        return None if fault is None else _Refusal(fault, is_old_copy=True)
+
+    def _mismatch(self, peer: Introduction) -> str | None:
+        """Why the peer's format, settings or cluster do not fit those of this node, or None."""
         conflict = self._format_conflict(peer)
         if conflict is not None:
             return conflict
@@ -197,7 +218,7 @@ class Introductions:
             return f"cluster {peer.cluster_id.hex()} against {identity.cluster_id.hex()} here: another cluster's node"
         if is_bootstrap and peer.seed_list != self._seed_list:
             return f"seed_nodes are {peer.seed_list} there and {self._seed_list} here: make the lists equal"
-        return self._fault_of_starts(peer)
+        return None
 
     def _format_conflict(self, peer: Introduction) -> str | None:
         """Why one of the two nodes cannot read what the other one sends, or None."""
