@@ -1,6 +1,7 @@
 """Real clusters from before the minimum format: all nodes stop and start, or somebody upgrades node by node."""
 
 import re
+import shutil
 import signal
 import threading
 from contextlib import closing
@@ -64,12 +65,13 @@ def cluster_format(machine):
     return getattr(machine.report(), "cluster_format", None)
 
 
-@pytest.mark.parametrize("dead_node", ["returns", "is removed"])
+@pytest.mark.parametrize("dead_node", ["returns", "is replaced"])
 @pytest.mark.parametrize(("number", "commit"), RELEASES)
 def test_a_cluster_with_a_dead_node_stops_and_starts(tmp_path, number, commit, dead_node):
     old = Release.unpacked(number, tmp_path, commit)
     with running_cluster(old, "three", "files", tmp_path) as (machines, before):
         first, second, dead = machines
+        identifier = dead.report().node.identifier
         dead.stop(signal.SIGKILL)
         writer = PlainWriter(first, "root.s0")
         try:
@@ -86,11 +88,8 @@ def test_a_cluster_with_a_dead_node_stops_and_starts(tmp_path, number, commit, d
         if dead_node == "returns":
             dead.start(THIS, machines)
         else:
-            meta = ("--meta", f"{first.host}:{first.meta_port}")
-            for words in (("replicas", 2), ("remove", f"{dead.host}:{dead.meta_port}")):
-                done = command(*words, *meta)
-                assert 0 == done.returncode, done
-            machines = [first, second]
+            shutil.rmtree(dead.data)
+            dead.start(THIS, machines, joins=True, replaces=identifier)
         wait_until_settled(machines)
         wait_for(lambda: (NEWEST_FORMAT, True) == upgrade_of(first)[:2], "the upgrade is complete", 120)
         for machine in machines:

@@ -376,8 +376,6 @@ def test_after_a_restart_of_all_nodes_replicas_are_judged_by_the_new_leader():
     [
         (True, 0, "replica_copying"),
         (False, 9, "replica_behind"),
-        (None, 9, "replica_copying"),
-        (None, 0, "replica_behind"),
     ],
 )
 def test_a_replica_that_copies_a_move_late_is_only_a_warning(may_lag_by_move, slots_to_move, kind):

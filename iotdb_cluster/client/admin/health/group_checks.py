@@ -117,11 +117,9 @@ def _is_behind_by_move(survey: HealthSurvey, group: GroupSurvey, node: NodeId) -
     """Tell whether a node may lag in this group only because it is still copying the files of a move.
 
     A move waits only for a majority of its target group, so the other members stay behind until they have the files,
-    too. A node before release 0.4 does not report this, so any unfinished move then counts as the cause.
+    too.
     """
     view = group.views.get(node)
     if group.header is None or view is None or view.leader is None or view.is_incomplete:
         return False
-    if view.may_lag_by_move is None:
-        return bool(survey.newest.moves or survey.newest.slots_to_move)
     return view.may_lag_by_move
