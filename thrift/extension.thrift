@@ -505,7 +505,7 @@ struct QueryAnswer {
   3: optional list<string> types
   /** if `answer` is an error that has a kind, such as 103 for the time limit of queries */
   4: optional i32 errorKind
-  /** up to 10 pairs of a path after FROM and a selected path, where one of the two matches no series at all */
+  /** set only by nodes up to release 0.12.0; later ones refuse a name without a match, or warn of it */
   5: optional list<list<string>> unmatched
 }
 

@@ -211,6 +211,7 @@ service TSIService {
    * Logs in, and returns the sessionId that the other methods need. client_protocol must be 0.
    * A wrong user or password gives 600, and the sessionId -1. The session belongs to this node.
    * If the cluster does not count in milliseconds, the response's configuration has `timestamp_precision`.
+   * With the entry sql=current in the configuration of the request, statements are in the current dialect.
    */
   TSOpenSessionResp openSession(1: TSOpenSessionReq req)
 

@@ -45,7 +45,7 @@ DialectOption = Annotated[
     typer.Option(
         metavar="current|2020",
         show_default="IOTDB_DIALECT, or current",
-        help="Dialect of SQL: see docs/compatibility.md.",
+        help="Dialect of SQL: see docs/dialect-2020.md.",
     ),
 ]
 ZoneOption = Annotated[

@@ -30,6 +30,7 @@ from iotdb_cluster.apps.standard_sql.engine import Engine, parse
 from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.client.result import Result
 from iotdb_cluster.client.session import Session
+from iotdb_cluster.errors import StatusError
 from tests.apps.standard_sql.engine.grafana import without_macros
 from tests.nodes.rig import wait_for
 
@@ -99,11 +100,11 @@ class Reader:
         if example.language == "sql":
             if "postgres" in example.options:
                 rows = self._standard_sql(code)
-            else:
+            elif "eventually" not in example.options:
                 rows = self._sql(code, is_current="2020" not in example.options)
             expected = [re.split(r" {2,}", line) for line in example.expected]
             if "eventually" in example.options:
-                wait_for(lambda: expected == self._sql(code, is_current=True), code)
+                wait_for(lambda: expected == self._results_so_far(code), code)
             elif expected:
                 assert expected == rows, code
             return ""
@@ -135,17 +136,26 @@ class Reader:
 
     def _sql(self, code: str, *, is_current: bool) -> list[list[str]] | None:
         with Session(
-            self.actual[NODE], time_zone=ZONE, dialect="current" if is_current else None, **self.login
+            self.actual[NODE], time_zone=ZONE, dialect=None if is_current else "2020", **self.login
         ) as session:
             for text in code.splitlines():
                 result = session.execute(text)
                 rows = None if result is None else list(cells(result))
         return rows
 
+    def _results_so_far(self, code: str) -> list[list[str]] | None:
+        """Query the results of a continuous query. None until it has created their series."""
+        try:
+            return self._sql(code, is_current=True)
+        except StatusError as error:
+            if "matches no series" not in error.message:
+                raise
+            return None
+
     def _standard_sql(self, code: str) -> list[list[str]]:
         query = parse(without_macros(code, "2024-03-05T00:00:00Z", "2024-03-06T00:00:00Z"))
         with (
-            InternalSession(self.actual[NODE], dialect="current", **self.login) as session,
+            InternalSession(self.actual[NODE], **self.login) as session,
             closing(Engine(session)) as engine,
         ):
             engine.search_path, engine.time_zone = engine.schemas(), ZONE

@@ -31,7 +31,7 @@ def steps():
     text = PAGE.read_text()
     end = text.index("\n## ")
     for block in FENCED.finditer(text, end):
-        if block[1] == "sql":
+        if block[1] == "sql" and "skip" not in block[2]:
             yield text[end : block.start()], block[3].splitlines()
         end = block.end()
 

@@ -4,7 +4,7 @@ from itertools import takewhile
 
 import pytest
 
-from iotdb_cluster.client.internal_session import InternalSession
+from iotdb_cluster.client.session import Session
 from iotdb_cluster.server.query.functions.aggregates import AGGREGATES
 from iotdb_cluster.server.query.functions.scalars import SCALARS
 from tests.nodes.rig import one_node
@@ -29,7 +29,7 @@ def test_the_queries_have_the_same_answers_in_both_dialects(page, database, tmp_
     answers = {}
     with one_node(tmp_path) as node:
         for dialect in ("current", "2020"):
-            with InternalSession([node.client_address], time_zone=ZONE, dialect=dialect) as session:
+            with Session([node.client_address], time_zone=ZONE, dialect=dialect) as session:
                 answers[dialect] = {text: answer_of(session, text) for text in statements}
                 session.execute(f"DROP DATABASE {database}")
     assert answers["current"] == answers["2020"]

@@ -1,9 +1,10 @@
 """A real cluster of node processes, and what a plain Thrift client and our own one get from it."""
 
+import math
 import struct
 from contextlib import ExitStack
 from dataclasses import dataclass, field
-from itertools import count
+from itertools import count, zip_longest
 from pathlib import Path
 from typing import Any, Self
 
@@ -226,8 +227,9 @@ class Cluster:
             if not has_warned and "matches no series" not in error.message:
                 raise Refused(f"{statement}: only a guarded session gets {error}") from None
             return rows
-        if repr(guarded) != repr(rows):
-            raise Refused(f"{statement}: a guarded session gets {str(guarded)[:1500]}, others get {str(rows)[:1500]}")
+        for own, other in zip_longest(guarded, rows, fillvalue=()):
+            if len(own) != len(other) or not all(map(_is_same, own, other)):
+                raise Refused(f"{statement}: a guarded session gets the row {own}, but others get {other}")
         return rows
 
     def _session(self, node: int) -> LoggedIn:
@@ -245,6 +247,12 @@ class Cluster:
             self._sessions.pop(key).close()
         if node in self._connections:
             self._connections.pop(node)[0].close()
+
+
+def _is_same(one: Any, other: Any) -> bool:
+    """The last digits of a sum depend on the order of its terms, which changes while files are being summarized."""
+    are_floats = isinstance(one, float) and isinstance(other, float)
+    return repr(one) == repr(other) or (are_floats and math.isclose(one, other, rel_tol=1e-9, abs_tol=1e-9))
 
 
 def text_of(value: Value) -> str:

@@ -273,8 +273,7 @@ class QueryContext:
     def _too_large(self, size_bytes: int) -> QueryTooLarge:
         return QueryTooLarge(
             f"the query holds {size_bytes // MIB} MB, query_memory_limit_mb is {self._limit_mb}: "
-            "select fewer series or a shorter time at once, or add GROUP BY DEVICE "
-            "(ALIGN BY DEVICE in the current dialect)"
+            "select fewer series or a shorter time at once, or add ALIGN BY DEVICE"
         )
 
     def _check_machine(self, others: LargeQueries, *, is_growing: bool) -> None:

@@ -739,7 +739,7 @@ def test_a_delete_says_what_it_touches_in_the_chosen_dialect_and_asks(
     session.insert_rows([(device, 1, ["s"], [1.5]) for device in (line, f"{line}.press", f"{line}.oven")])
     page = visit(http, "/#sql")
     run(page, f"SELECT * FROM root.{database}")
-    expect(page.locator(".note")).to_contain_text(f"root.{database}.**")
+    expect(page.get_by_text(f"try root.{database}.**")).to_be_visible()
     page.get_by_label("Dialect").select_option("2020")
     run(page, f"DELETE TIMESERIES {line}.*")
     expect(page.get_by_role("dialog")).to_contain_text("3 series")

@@ -13,10 +13,3 @@ def read(tmp_path):
         return imported(path, **more)
 
     return run
-
-
-@pytest.fixture(autouse=True)
-def old_scripts(request, monkeypatch):
-    """These two files check their results with statements of the 2020 dialect."""
-    if request.path.name in ("test_import.py", "test_files_in_and_out.py"):
-        monkeypatch.setenv("IOTDB_DIALECT", "2020")

@@ -204,7 +204,7 @@ def test_parquet_takes_the_types_that_are_given(
     file = tmp_path / "typed.parquet"
     pq.write_table(pa.table({"time": [1], "root.typed.d.x": [5], "root.typed.d.y": [2**40]}), file)
     assert 0 == run("import", file, "--types", "x=FLOAT").exit_code
-    assert ["FLOAT", "INT64"] == sorted(row["dataType"] for row in rows_of("SHOW TIMESERIES root.typed.d"))
+    assert ["FLOAT", "INT64"] == sorted(row["DataType"] for row in rows_of("SHOW TIMESERIES root.typed.d.*"))
     refused = run("import", file, "--types", "y=INT32")
     assert "'1099511627776' is not of type INT32" in str(refused.exception)
     refused = run("import", file, "--types", "y=FLOAT")
@@ -249,7 +249,7 @@ def test_rows_that_are_older_than_a_time_to_live_are_named_and_the_others_are_wr
     assert (1, "0 points\n", True) == (done.exit_code, done.stdout, "not written: 1 row" in done.stderr)
     assert [{"root.short.a.x": 5, "root.short.d.x": 3}] == [
         {name: value for name, value in row.items() if value is not None and name != "Time"}
-        for row in rows_of("SELECT * FROM root.short")
+        for row in rows_of("SELECT ** FROM root.short")
     ]
 
 
@@ -400,7 +400,7 @@ def test_parquet_brings_back_every_byte_and_all_types(
     is_interrupted: bool,
 ) -> None:
     file = tmp_path / "some.parquet"
-    source = "SELECT * FROM root.further GROUP BY DEVICE"
+    source = "SELECT * FROM root.further.** ALIGN BY DEVICE"
     if is_interrupted:
         ends_after(3, monkeypatch)
         assert 1 == run("export", source, file).exit_code
@@ -479,7 +479,7 @@ def test_an_export_goes_on_only_with_what_it_was(
     assert "holds parts of another export" in str(run("export", "root.chg.d", file, "--resume").exception)
     run("sql", "-e", "INSERT INTO root.chg.d(timestamp, n) VALUES(1, 1)")
     assert "have changed" in str(run("export", source, file, "--resume").exception)
-    run("sql", "-e", "DELETE FROM root.chg.d WHERE time <= 55")
+    run("sql", "-e", "DELETE FROM root.chg.d.* WHERE time <= 55")
     assert "has fewer rows" in str(run("export", source, file, "--resume").exception)
     assert "4 rows\n" == run("export", source, file).stdout
     assert [file] == list(tmp_path.iterdir())
@@ -488,7 +488,7 @@ def test_an_export_goes_on_only_with_what_it_was(
 def test_a_query_without_times_goes_on_by_count(
     run: Callable[..., Result], tmp_path: Path, monkeypatch: pytest.MonkeyPatch, small_parts: None
 ) -> None:
-    source = "SELECT * FROM root.out.d GROUP BY DEVICE"
+    source = "SELECT * FROM root.out.d ALIGN BY DEVICE"
     whole, file = tmp_path / "whole.csv", tmp_path / "some.csv"
     assert 0 == run("export", source, whole).exit_code
     ends_after(3, monkeypatch)
@@ -514,20 +514,20 @@ def test_many_devices_come_back_by_their_whole_paths(
     run("sql", "-e", f"CREATE TIMESERIES {above}.`b-1`.f WITH DATATYPE=FLOAT, ENCODING=PLAIN")
     run("sql", "-e", f"INSERT INTO {above}.a(timestamp, n, t) VALUES(1, 5, '007')")
     run("sql", "-e", f"INSERT INTO {above}.`b-1`(timestamp, f, t) VALUES(1, 4.4, 'x')")
-    listing = f"SHOW TIMESERIES {above}"
-    series = {row["timeseries"]: row["dataType"] for row in rows_of(listing)}
-    values = rows_of(f"SELECT * FROM {above}")
+    listing = f"SHOW TIMESERIES {above}.**"
+    series = {row["Timeseries"]: row["DataType"] for row in rows_of(listing)}
+    values = rows_of(f"SELECT ** FROM {above}")
     assert 4 == len(series)
-    assert "2 rows\n" == run("export", f"SELECT * FROM {above} GROUP BY DEVICE", file).stdout
+    assert "2 rows\n" == run("export", f"SELECT * FROM {above}.** ALIGN BY DEVICE", file).stdout
     run("sql", "-e", f"DELETE STORAGE GROUP {above}")
     assert [] == rows_of(listing)
     done = run("import", file, "--device-column", "Device")
     assert (0, "4 points\n") == (done.exit_code, done.stdout), done.exception
     assert f"2 devices below {above}" in done.stderr
-    found = {row["timeseries"]: row["dataType"] for row in rows_of(listing)}
+    found = {row["Timeseries"]: row["DataType"] for row in rows_of(listing)}
     assert series.keys() == found.keys()
     assert series == found or ending == "csv", "CSV has no types"
-    assert values == rows_of(f"SELECT * FROM {above}")
+    assert values == rows_of(f"SELECT ** FROM {above}")
     # The types of series that exist are found by the same names.
     assert "is TEXT in the cluster, not INT64" in str(
         run("import", file, "--device-column", "Device", "--types", "t=INT64").exception
@@ -544,8 +544,8 @@ def test_an_export_that_needs_too_much_memory_names_the_form_that_needs_less(tmp
                 )
         node = ("--node", "{}:{}".format(*small.client_address))
         refused = CliRunner().invoke(main.app, ["export", "root", str(file), *node])
-        assert "or add GROUP BY DEVICE (ALIGN BY DEVICE" in str(refused.exception)
-        done = CliRunner().invoke(main.app, ["export", "SELECT * FROM root GROUP BY DEVICE", str(file), *node])
+        assert "or add ALIGN BY DEVICE" in str(refused.exception)
+        done = CliRunner().invoke(main.app, ["export", "SELECT * FROM root.** ALIGN BY DEVICE", str(file), *node])
         assert "15000 rows\n" == done.stdout
 
 

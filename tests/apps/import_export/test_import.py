@@ -41,7 +41,7 @@ def rows(run: Run, query: str) -> list[dict[str, Any]]:
 
 
 def types(run: Run, prefix: str) -> dict[str, str]:
-    return {row["timeseries"]: row["dataType"] for row in rows(run, f"SHOW TIMESERIES {prefix}")}
+    return {row["Timeseries"]: row["DataType"] for row in rows(run, f"SHOW TIMESERIES {prefix}.**")}
 
 
 def test_the_table_of_a_factory_as_excel_writes_it(run: Run) -> None:
@@ -188,7 +188,7 @@ def test_line_protocol_gets_the_paths_of_the_gateway(run: Run) -> None:
         done = run("import", export, *options)
         assert ("2 points\n", True) == (done.stdout, f"2 devices below {database}\n" in done.stderr), done.exception
         values = {f"{database}.air.hall.temp": 20.5, f"{database}.air.lab.temp": 18.25}
-        assert [{"Time": "2024-03-14T11:00:00.000+01:00", **values}] == rows(run, f"SELECT * FROM {database}")
+        assert [{"Time": "2024-03-14T11:00:00.000+01:00", **values}] == rows(run, f"SELECT ** FROM {database}")
 
 
 def test_line_protocol_is_checked_before_it_is_written(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -201,7 +201,7 @@ def test_line_protocol_is_checked_before_it_is_written(run: Run, monkeypatch: py
     assert {} == types(run, "root.lp")
     done = run(*arguments, "--bad-rows", "bad.csv")
     assert (1, "2 points\n", True) == (done.exit_code, done.stdout, "\n4," in Path("bad.csv").read_text())
-    assert [[2, "two\nlines"]] == [list(row.values())[1:] for row in rows(run, "SELECT x, s FROM root.lp.m.1.2")]
+    assert [[2, "two\nlines"]] == [list(row.values())[1:] for row in rows(run, "SELECT x, s FROM root.lp.m.`1`.`2`")]
     Path("x").write_text('m,a=1,b=2 x="high" 1710410401\n')
     assert "1 row could not be written, such as line 1: " in run(*arguments).stderr
 

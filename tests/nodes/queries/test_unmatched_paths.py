@@ -122,6 +122,13 @@ def test_a_name_counts_among_many_similar_devices(ours, db):
         assert "try DB.fleet.*.v" in refusal(ours, db, "SELECT count(v) FROM DB.fleet.* WHERE V > 0 ALIGN BY DEVICE")
 
 
+def test_missing_results_of_a_continuous_query_are_not_taken_for_a_typo(ours, db):
+    name = db.removeprefix("root.")
+    rows(ours, db, f"CREATE CQ {name} BEGIN SELECT avg(**) INTO DB_avg.::(::) FROM DB_new GROUP BY(1h) END")
+    assert refusal(ours, db, "SELECT oee FROM DB_avg.line").endswith("its continuous query has stored no result so far")
+    rows(ours, db, f"DROP CQ {name}")
+
+
 def test_a_delete_with_a_doubtful_path_deletes_nothing(ours, db):
     assert "try DB.line.press.**," in refusal(ours, db, "DELETE FROM DB.line.press")
     assert "try DB.yard.**," in refusal(ours, db, "DELETE FROM DB.line.oee, DB.yard.*")

@@ -25,7 +25,7 @@ from iotdb_cluster.server.requests.sessions import Session
 from iotdb_cluster.server.requests.statements.schema_probe import SchemaProbe
 from iotdb_cluster.storage.timeseries.schema.listing import Kind, Listed, Listing
 from iotdb_cluster.types.paths import ROOT, WILDCARD, is_prefix, nodes_of, split_series
-from iotdb_cluster.types.patterns import ANY_NODES, BELOW, Pattern, is_wildcard
+from iotdb_cluster.types.patterns import ANY_NODES, BELOW, Pattern, is_wildcard, overlap
 
 _MOST_COMPARED_NAMES = 10_000
 _ALL_LEVELS = "which includes all levels below"
@@ -107,10 +107,18 @@ class UnmatchedPaths:
         first = unmatched.patterns[0]
         if unmatched.is_alias:
             return f"{self._text(first)} matches no series. Only ORDER BY accepts an alias, so repeat its expression"
+        if await self._awaits_results(first):
+            return f"{self._text(first)} matches no series yet: its continuous query has stored no result so far"
         for pattern in unmatched.patterns[:MOST_UNMATCHED]:
             if advice := await self.advice(pattern):
                 return f"{self._text(pattern)} matches no series{advice}"
         return f"{self._text(first)} matches no series; SHOW TIMESERIES lists those that exist"
+
+    async def _awaits_results(self, pattern: str) -> bool:
+        """Tell whether a continuous query writes to the series of a pattern, and has created none of its targets."""
+        queries = self._node.cluster.ready_state().continuous_queries.queries if self._sees(pattern) else ()
+        targets = [target for query in queries for target in query.writes if overlap([target], [pattern])]
+        return bool(targets) and await self._example(targets[0]) == ""
 
     async def _example(self, pattern: str) -> str | None:
         return await self._probe.first(self._listing(pattern, Kind.SERIES, 1), self._sees)
