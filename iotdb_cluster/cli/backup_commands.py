@@ -432,10 +432,20 @@ def administrator_calls(node: Sequence[str] | None, user: str, password: str) ->
     from iotdb_cluster.client.connections.cluster_secrets import tls_for
     from iotdb_cluster.client.connections.logins import Account
     from iotdb_cluster.types.devices import STRONG_READS
+    from iotdb_cluster.types.dialect import SqlDialect
 
     logged_in(node, user, password, needs_quorum=True).close()
     nodes = client_nodes(node)
     # On a replica that lags, a merge would miss existing points, and overwrite them.
-    account = Account(user, password, "UTC", tls=tls_for(nodes[0]), configuration={STRONG_READS: "true"})
+    # A restore must bring back whatever was stored, so its session is not guarded.
+    account = Account(
+        user,
+        password,
+        "UTC",
+        SqlDialect.V2020,
+        is_guarded=False,
+        tls=tls_for(nodes[0]),
+        configuration={STRONG_READS: "true"},
+    )
     with closing(ClusterCalls(nodes, account)) as calls:
         yield calls
