@@ -271,6 +271,7 @@ class Unwritten(OneNode):
     """Its data group does not know a database until the first series are created in it."""
 
     is_known = False
+    time_base = None
 
     async def execute(self, plans: Sequence[bytes], deadline: Deadline) -> list[Outcome]:
         self.plans += plans
