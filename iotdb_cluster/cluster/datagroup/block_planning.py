@@ -111,6 +111,10 @@ class BasePlanner:
         self._checked_measurements: set[str] = set()
         """The measurement names that have been found valid for a new series."""
 
+    def refuse_rows(self, refusals: Iterable[tuple[RequestError, Positions]]) -> None:
+        """Refuse some rows for a reason that the caller has found, before `prepare`."""
+        self._refusals += refusals
+
     @property
     def _logged_rules(self) -> WriteRules:
         """The write rules that a block carries into the log if this planner has changed it.
@@ -267,7 +271,7 @@ class BlockPlanner(BasePlanner):
         return refused
 
     def _refuse_rounded(self, name: str, kind: DataType, column: Column, given: Callable[[int], object]) -> list[int]:
-        """Refuse the large integers that a series of the data type `kind` would round, and return their rows.
+        """Refuse the large numbers that have a `rounding_error` for the data type `kind`, and return their rows.
 
         `given` returns the value of a row as the client has sent it.
         """

@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field, replace
 from typing import TypeVar, cast
 
+from iotdb_cluster.cluster.datagroup.aliases import AliasLookup, block_without_aliases, plan_without_aliases
 from iotdb_cluster.cluster.datagroup.block_planning import BlockPlanner, PreparedBlock, SeriesLookup
 from iotdb_cluster.cluster.datagroup.entries import routed
 from iotdb_cluster.cluster.datagroup.generations import other_generation
@@ -218,6 +219,7 @@ class Planner:
     kinds_below: Callable[[str], Kinds] = lambda _: ()
     has_widened_series: Callable[[], bool] = lambda: False
     find_series: SeriesLookup = lambda _: None
+    aliases_of: AliasLookup = lambda _: {}
 
     def prepare(
         self, plans: Iterable[bytes], full: RequestError | None = None, plan_kind: int = PLAN_KINDS[MINIMUM_FORMAT]
@@ -244,7 +246,10 @@ class Planner:
                     prepared.results.append(self._add_block_list(plan, data, prepared))
                     continue
                 if isinstance(plan, TabletPlan):
-                    prepared.results.append(self._add_tablet(plan, prepared))
+                    prepared.results.append(self._add_tablet(plan_without_aliases(plan, self.aliases_of), prepared))
+                    continue
+                if isinstance(plan, InsertPlan):
+                    prepared.results.append(self._add_row(plan, data, prepared))
                     continue
                 self._add_requirements(plan, prepared)
                 if isinstance(plan, DeletePlan | DeleteTimeseriesPlan):
@@ -320,20 +325,40 @@ class Planner:
 
         The first value decides the type of a new series, unless its field was widened in the other devices.
         """
+        if renamed := block_without_aliases(plan.block, self.aliases_of):
+            plan = BlockPlan(plan.database, renamed.block)
+
+        def prepare(known: DeviceKinds) -> PreparedBlock:
+            kind = SparsePlanner if plan.block.is_sparse else BlockPlanner
+            planner = kind(plan, known, self.find_series, auto_create=self.auto_create)
+            if renamed is None:
+                return planner.prepare()
+            planner.refuse_rows(renamed.refusals)
+            return replace(planner.prepare(), is_changed=True)
+
         known = self.known_series(plan.block.devices)
-        planner = SparsePlanner if plan.block.is_sparse else BlockPlanner
-        block = planner(plan, known, self.find_series, auto_create=self.auto_create).prepare()
+        block = prepare(known)
         wide = wide_creations(block.creations, self.table_of, self.kinds_below) if self.has_widened_series() else []
         if not wide:
             return block
-        known = with_created(known, plan.block.devices, wide)
-        block = planner(plan, known, self.find_series, auto_create=self.auto_create).prepare()
+        block = prepare(with_created(known, plan.block.devices, wide))
         return replace(block, creations=(*wide, *block.creations))
 
     def _budget(self, prepared: Prepared) -> SeriesBudget:
         if prepared.budget is None:
             prepared.budget = SeriesBudget(self.series_allowance(), self.known_series)
         return prepared.budget
+
+    def _add_row(self, plan: InsertPlan, data: bytes, prepared: Prepared) -> int:
+        """Add a row of texts after the entries that create its series, and return the position of its payload."""
+        if self.has_series(plan):
+            return prepared.add(plan, data)
+        renamed = plan_without_aliases(plan, self.aliases_of)
+        # The row goes into the log with its texts. Its block only finds the missing series.
+        block = _block_of_row(renamed)
+        opened = self._open_database(block.devices[0], prepared)
+        self._add_missing_series(BlockPlan(opened, block), prepared)
+        return prepared.add(renamed, data if renamed is plan else None)
 
     def _add_tablet(self, tablet: TabletPlan, prepared: Prepared) -> int:
         """Add a tablet (rows of one device, from the IoTDB 0.10 interface) as a block, and return the position of its
@@ -355,13 +380,6 @@ class Planner:
     def _add_requirements(self, plan: Plan, prepared: Prepared) -> None:
         """Check a plan and add the entries that must come before it."""
         match plan:
-            case InsertPlan():
-                if self.has_series(plan):
-                    return
-                # The row goes into the log as it came. Its block only finds the missing series.
-                block = _block_of_row(plan)
-                opened = self._open_database(block.devices[0], prepared)
-                self._add_missing_series(BlockPlan(opened, block), prepared)
             case CreateTimeseriesPlan():
                 paths.check_series(plan.path)
                 opened = self._open_database(plan.path, prepared)

@@ -1,6 +1,7 @@
 """Looks up the databases and series of a store."""
 
 from collections.abc import Callable, Hashable, Iterator, Mapping, Sequence
+from heapq import nsmallest
 
 from iotdb_cluster.storage.columns.widening import WidenedSeries
 from iotdb_cluster.storage.timeseries.memory.memtable import RowShape
@@ -159,6 +160,19 @@ class StoreSchema:
 
     def known_series(self, devices: tuple[str, ...]) -> DeviceKinds:
         return self._state.schema.kinds_of(devices)
+
+    def aliases_of(self, devices: Sequence[str]) -> dict[int, Mapping[str, str]]:
+        """Return the names of series by their aliases, for the position of each device that has aliases."""
+        known = enumerate(map(self._state.schema.devices.get, devices))
+        return {place: each.template.effective_aliases for place, each in known if each and each.template.aliases}
+
+    def hidden_aliases(self, count: int) -> list[tuple[str, str, str]]:
+        """Return the device, the alias and the name of the first `count` series whose alias is another one's name."""
+        schema = self._state.schema
+        with self._state.lock:
+            templates = {path: schema.devices[path].template for path in nsmallest(count, schema.with_hidden_aliases)}
+        found = [(path, alias, own.aliases[alias]) for path, own in templates.items() for alias in own.hidden_aliases]
+        return sorted(found)[:count]
 
     def has_widened_series(self) -> bool:
         return self._state.schema.has_widened_series

@@ -420,6 +420,18 @@ class OverwriteReport:
 
 
 @dataclass(frozen=True, slots=True)
+class HiddenAlias:
+    """A series whose name is the alias of another series of its device. All is empty if the user may not see it."""
+
+    device: str = ""
+    device_text: str = ""
+    """The device as it is written in a statement. So are `alias` and `name`."""
+    alias: str = ""
+    name: str = ""
+    """The name of the series that has the alias."""
+
+
+@dataclass(frozen=True, slots=True)
 class SeriesReport:
     """The series of all replicas on a node, and their estimated memory."""
 
@@ -429,13 +441,16 @@ class SeriesReport:
     """The memory limit for series; 0 before 0.7, which has no limit."""
     crowded_paths: tuple[CrowdedPath, ...] = ()
     """The paths whose series take the most memory, largest first."""
+    hidden_aliases: tuple[HiddenAlias, ...] = ()
+    """The first few, by path."""
 
     def seen(self, sees: Callable[[str], bool]) -> "SeriesReport":
         paths = [
             crowded if sees(crowded.path) else dataclasses.replace(crowded, path="", text="")
             for crowded in self.crowded_paths
         ]
-        return dataclasses.replace(self, crowded_paths=tuple(paths))
+        hidden = [each if sees(each.device) else HiddenAlias() for each in self.hidden_aliases]
+        return dataclasses.replace(self, crowded_paths=tuple(paths), hidden_aliases=tuple(hidden))
 
 
 @dataclass(frozen=True, slots=True)

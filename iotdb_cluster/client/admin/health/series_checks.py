@@ -1,9 +1,10 @@
-"""Health checks for series that fill a node's memory. The messages name the paths that have the most series."""
+"""Health checks for series that fill a node's memory, and for series that hide an alias."""
 
 from collections.abc import Iterator
+from dataclasses import astuple
 from math import ceil
 
-from iotdb_cluster.client.admin.health.problem import Finding, about_node
+from iotdb_cluster.client.admin.health.problem import Finding, about_cluster, about_node
 from iotdb_cluster.client.admin.health.survey import HealthSurvey
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.status.report import CrowdedPath, SeriesReport
@@ -37,6 +38,26 @@ def near_limit(survey: HealthSurvey) -> Iterator[Finding]:
             yield about_node(
                 report.node, f"has many series, and will refuse new ones at its limit: {_use(report.series)}"
             )
+
+
+def alias_hidden(survey: HealthSurvey) -> Iterator[Finding]:
+    found = {each for report in survey.reports.values() for each in report.series.hidden_aliases}
+    if not found:
+        return
+    cause = (
+        "An earlier release has taken a write under an alias for a new series, so the alias misses the older points."
+    )
+    named = sorted(astuple(each)[1:] for each in found if each.device)
+    if not named:
+        yield about_cluster(f"{cause} 'iotdb-cluster status' names the series.")
+        return
+    pairs = ", and ".join(f"{device}.{alias} hides the alias of {device}.{name}" for device, alias, name in named)
+    device, alias, name = named[0]
+    yield about_cluster(
+        f"{cause} {pairs}. To join the first pair, pause its writers, and run "
+        f"'SELECT {alias} INTO {device}({name}) FROM {device}' and 'DELETE TIMESERIES {device}.{alias}'. "
+        "More pairs may be listed after these are gone."
+    )
 
 
 def change_waits(survey: HealthSurvey) -> Iterator[Finding]:

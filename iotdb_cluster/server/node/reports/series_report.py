@@ -8,8 +8,8 @@ from iotdb_cluster.settings import Settings
 from iotdb_cluster.sql.names import current_path_text
 from iotdb_cluster.storage.timeseries.schema.crowds import Crowd
 from iotdb_cluster.types.helpers.sizes import MIB
-from iotdb_cluster.types.paths import nodes_of
-from iotdb_cluster.types.status.report import CrowdedPath, Sample, SeriesReport
+from iotdb_cluster.types.paths import nodes_of, series_path
+from iotdb_cluster.types.status.report import CrowdedPath, HiddenAlias, Sample, SeriesReport
 
 _MOST_PATHS = 3
 
@@ -28,12 +28,20 @@ def series_report(groups: DataGroups, settings: Settings, tag_keys: TagKeys) -> 
         series = known.series + crowd.series
         by_path[crowd.path] = known._replace(series=series, size_bytes=known.size_bytes + crowd.size_bytes)
     largest = sorted(by_path.values(), key=lambda crowd: -crowd.size_bytes)[:_MOST_PATHS]
+    hidden = sorted([each for store in stores for each in store.schema.hidden_aliases(_MOST_PATHS)])[:_MOST_PATHS]
     return SeriesReport(
         count=sum([store.schema.series_count for store in stores]),
         size_bytes=series_bytes(groups, tag_keys),
         limit_bytes=settings.series_memory_limit_mb * MIB,
         crowded_paths=tuple([_crowded_path(crowd, tag_keys) for crowd in largest]),
+        hidden_aliases=tuple([_hidden_alias(*each) for each in hidden]),
     )
+
+
+def _hidden_alias(device: str, alias: str, name: str) -> HiddenAlias:
+    text = current_path_text(device)
+    names = (current_path_text(series_path(device, each)).removeprefix(f"{text}.") for each in (alias, name))
+    return HiddenAlias(device, text, *names)
 
 
 def _crowded_path(crowd: Crowd, tag_keys: TagKeys) -> CrowdedPath:

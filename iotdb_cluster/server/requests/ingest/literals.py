@@ -14,8 +14,9 @@ from iotdb_cluster.sql.expressions import Constant
 from iotdb_cluster.sql.statements import InsertRows
 from iotdb_cluster.storage.columns.values import advice_for_text, rounding_error
 from iotdb_cluster.types.dates.datetimes import date_number
+from iotdb_cluster.types.messages.overwrites import given_with_alias
 from iotdb_cluster.types.paths import check_device, series_path, split_series
-from iotdb_cluster.types.schema import STRING_TYPES, DataType, LogicalType
+from iotdb_cluster.types.schema import EXACT_IN_DOUBLE, STRING_TYPES, DataType, LogicalType
 from iotdb_cluster.types.write_rules import CURRENT_WRITES
 
 _LIMITS = {DataType.INT32: 1 << 31, DataType.INT64: 1 << 63, LogicalType.TIMESTAMP: 1 << 63}
@@ -38,6 +39,8 @@ class LiteralRows:
     """
 
     now: int
+    takes_bytes_as_text: bool = False
+    """If True, a string series stores the bytes of `X'6f6b'`, as it does from a table. IoTDB stores that literal."""
     kinds: dict[str, SqlType] = field(default_factory=dict)
     names: dict[str, str] = field(default_factory=dict)
     """The measurement name of each looked-up path. It differs from the path's last node if that is an alias."""
@@ -65,9 +68,13 @@ class LiteralRows:
             if not given:
                 continue
             name = self.names.get(series_path(device, written), written)
+            if name != written and name in statement.measurements:
+                raise given_with_alias(name)
             if (path := series_path(device, name)) not in self.kinds:
                 self.kinds[path] = _type_of_new(given)
             kind = self.kinds[path]
+            if self.takes_bytes_as_text and kind in STRING_TYPES:
+                constants = tuple(map(_decoded, constants))
             columns.append(column_for(name, kind, is_aligned=statement.aligned))
             cells.append(_cells_of(constants, kind, name, refusals))
         rows: list[TypedRow] = []
@@ -97,6 +104,11 @@ def _cells_of(
     return [packed.get(number) for number in range(len(constants))]
 
 
+def _decoded(constant: Constant) -> Constant:
+    value = constant.value
+    return Constant(value.decode("utf-8", "surrogateescape"), constant.text) if isinstance(value, bytes) else constant
+
+
 def _type_of_new(constants: Sequence[Constant]) -> SqlType:
     first = constants[0]
     is_time = type(first.value) is int and not first.text.lstrip("-").isdecimal()
@@ -106,7 +118,8 @@ def _type_of_new(constants: Sequence[Constant]) -> SqlType:
 def value_of(constant: Constant, kind: SqlType, name: str) -> bool | int | float | bytes:
     """Convert a constant to a value of the given type. Raises `MetadataRefused` (303) if it does not fit.
 
-    `WrongType` is raised instead for an INT64 beyond 2^53 that a FLOAT or DOUBLE would round.
+    `WrongType` is raised instead for an INT64 beyond 2^53 that a FLOAT or DOUBLE would round, and for a number beyond
+    their range.
     """
     value = constant.value
     match kind, value:
@@ -116,7 +129,8 @@ def value_of(constant: Constant, kind: SqlType, name: str) -> bool | int | float
             if -_LIMITS[kind] <= value < _LIMITS[kind]:
                 return value
         case ((DataType.FLOAT | DataType.DOUBLE), (int() | float())) if not isinstance(value, bool):
-            if isinstance(value, int) and (error := rounding_error(str(value), stored_as(kind), name)):
+            text = str(value) if isinstance(value, int) else constant.text
+            if abs(value) > EXACT_IN_DOUBLE and (error := rounding_error(text, stored_as(kind), name)):
                 raise error
             return float(value)
         case LogicalType.DATE, (str() | int()):

@@ -82,8 +82,9 @@ def _typed_cells(
 async def _types_of(
     paths: Sequence[Sequence[str]], texts: Sequence[Sequence[str]], finder: CatalogReader
 ) -> Mapping[str, SqlType]:
-    catalog = await finder.find(sorted({path for own in paths for path in own}))
-    types = {known.path: known.schema.logical_type or known.data_type for found in catalog.values() for known in found}
+    catalog = await finder.named(sorted({path for own in paths for path in own}))
+    # A path may end with an alias, which the leader replaces.
+    types = {path: known.schema.logical_type or known.data_type for path, found in catalog.items() for known in found}
     new: dict[str, list[object]] = {}
     for own_paths, own_texts in zip(paths, texts, strict=True):
         for path, text in zip(own_paths, own_texts, strict=False):

@@ -35,6 +35,10 @@ class Template:
         """
         self.aliases = aliases
         """The names of series by their aliases."""
+        self.hidden_aliases = (
+            [each for each in aliases.keys() & measurements.keys() if aliases[each] != each] if aliases else []
+        )
+        """The aliases that are also the name of another series. Up to 0.12.0, a write could create one."""
         self.key = key
         """The sum of the hashes of its measurements, which does not depend on their order."""
         self.content_bytes = content_bytes
@@ -54,6 +58,13 @@ class Template:
     @cached_property
     def positions(self) -> Mapping[str, int]:
         return {name: at for at, name in enumerate(self.measurements)}
+
+    @cached_property
+    def effective_aliases(self) -> Mapping[str, str]:
+        """The `aliases` that are not the name of a series, because a name wins over an alias."""
+        if self.aliases.keys().isdisjoint(self.measurements):
+            return self.aliases
+        return {alias: name for alias, name in self.aliases.items() if alias not in self.measurements}
 
     @cached_property
     def is_aligned(self) -> bool:

@@ -269,6 +269,8 @@ class SchemaTree:
         self.branches: dict[str, Branch] = {}
         self.watched: dict[str, frozenset[str]] = {}
         """By device, the measurements that are watched for integers that DOUBLE would round."""
+        self.with_hidden_aliases: set[str] = set()
+        """The devices in which a series has the alias of another one as its name."""
         self._wide_keys: dict[str, WideKeys] = {}
         self._widened: WidenedSeries | None = NONE_WIDENED
         """A copy of `_wide_keys` for other threads. None until it is needed after a change."""
@@ -486,6 +488,10 @@ class SchemaTree:
 
         `created` has the device's creation numbers from before the change.
         """
+        if device.template.hidden_aliases:
+            self.with_hidden_aliases.add(device.path)
+        elif template.hidden_aliases:
+            self.with_hidden_aliases.discard(device.path)
         grown_bytes = self._templates.add_user(device.template) - self._templates.remove_user(template)
         if device.created:
             grown_bytes += device_bytes(device.path, device.created)
