@@ -54,6 +54,12 @@ class InsertRows(Statement):
     times: tuple[int, ...]
     rows: tuple[tuple[Constant, ...], ...]
     aligned: bool = False
+    rests_ns: tuple[int, ...] = field(default=(), repr=False, compare=False)
+    """For each of `times`, the nanoseconds that the cluster's unit has cut off, or `AT_NOW` or `AFTER_NOW`."""
+
+
+AT_NOW, AFTER_NOW = -1, -2
+"""The marks for the time `now()`, and for one such as `now() - 1d`."""
 
 
 @dataclass(frozen=True, slots=True)

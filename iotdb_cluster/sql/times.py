@@ -168,6 +168,12 @@ def timestamp_of(text: str, zone: tzinfo | None, precision: Precision = Precisio
     return time
 
 
+def rest_of(text: str, precision: Precision) -> int:
+    """Return the nanoseconds that `timestamp_of` cuts off from a valid timestamp."""
+    found = _TIMESTAMP.fullmatch(text)
+    return int(found[8][:9].ljust(9, "0")) % precision.unit_ns if found and found[8] else 0
+
+
 def _offset(sign: str, hours: str, minutes: str) -> tzinfo:
     size = timedelta(hours=int(hours), minutes=int(minutes))
     if int(minutes) > 59 or size > _GREATEST_OFFSET:

@@ -7,9 +7,9 @@ from iotdb_cluster.sql.parser import v2020_forms
 from iotdb_cluster.sql.parser.expressions import parse_constant
 from iotdb_cluster.sql.parser.reader import NO_QUOTES, Reader, checked_node, raise_semantic_error
 from iotdb_cluster.sql.parser.select import condition
-from iotdb_cluster.sql.statements import DeleteData, InsertRows
+from iotdb_cluster.sql.statements import AFTER_NOW, AT_NOW, DeleteData, InsertRows
 from iotdb_cluster.sql.time_spans import TIME_SPAN_ONLY, time_span
-from iotdb_cluster.sql.times import is_timestamp
+from iotdb_cluster.sql.times import is_timestamp, rest_of
 from iotdb_cluster.sql.tokens import Token
 from iotdb_cluster.types.messages.wording import counted
 from iotdb_cluster.types.paths import node_of
@@ -36,16 +36,18 @@ def insert(reader: Reader) -> InsertRows:
         reader.expect("VALUES")
     at = _time_column(reader, [token for token, _ in columns])
     measurements = tuple([name for place, (_, name) in enumerate(columns) if place != at])
-    rows = [_row(reader, at)]
+    rests_ns: list[int] = []
+    rows = [_row(reader, at, rests_ns)]
     while reader.accept_new(","):
-        rows.append(_row(reader, at))
+        rows.append(_row(reader, at, rests_ns))
     _check(reader, measurements, [len(row) - (at is not None) for row in rows])
     if at is None:
         if len(rows) > 1:
             raise_semantic_error("need timestamps when insert multi rows")
         return InsertRows(device, measurements, (), tuple(rows), aligned)
     times = tuple([_time(row[at]) for row in rows])
-    return InsertRows(device, measurements, times, tuple([row[:at] + row[at + 1 :] for row in rows]), aligned)
+    values = tuple([row[:at] + row[at + 1 :] for row in rows])
+    return InsertRows(device, measurements, times, values, aligned, tuple(rests_ns))
 
 
 def _column(reader: Reader) -> tuple[Token, str]:
@@ -69,15 +71,24 @@ def _time_column(reader: Reader, columns: list[Token]) -> int | None:
     return found[0] if found else None
 
 
-def _row(reader: Reader, time_column: int | None) -> tuple[Constant, ...]:
+def _row(reader: Reader, time_column: int | None, rests_ns: list[int]) -> tuple[Constant, ...]:
+    """Parse the constants of a row, and append the item of `InsertRows.rests_ns` for its time."""
     reader.expect("(")
     values: list[Constant] = []
     while not values or reader.accept(","):
-        if reader.is_2020 and len(values) == time_column:
+        if len(values) != time_column:
+            values.append(_value(reader))
+            continue
+        first = reader.next
+        if reader.is_2020:
             time = reader.timestamp()
             values.append(Constant(time, str(time)))
         else:
             values.append(_value(reader))
+        if first.key == "NOW":
+            rests_ns.append(AT_NOW if reader.peek(-1).key == ")" else AFTER_NOW)
+        else:
+            rests_ns.append(rest_of(first.text, reader.source.precision) if first.kind == "timestamp" else 0)
     if reader.is_strict and len(values) == 1:
         reader.refuse()
     reader.expect(")")
