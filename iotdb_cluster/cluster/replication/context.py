@@ -66,8 +66,6 @@ class Context:
     """The nodes that reads avoid: those that have found their disks slow, or their links bad."""
     stalled_nodes: frozenset[NodeId] = frozenset()
     """The nodes that have said in their last probes that they cannot catch up, maybe including this one."""
-    old_sender_steps: dict[str, int] = field(default_factory=dict)
-    """For each pipe, when this node last proposed a log entry for a sender process of release 0.7.0 or earlier."""
     is_disk_overstated: bool = False
     """True while the file system grants less space than it reports as free, as under a quota."""
     may_expiry_wait: bool = False

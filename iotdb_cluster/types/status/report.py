@@ -14,7 +14,7 @@ from typing import Any, TypeVar, cast, get_args, get_origin
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.types.buckets import bucket_of
 from iotdb_cluster.types.disk import DirectorySize, WaitingSpace
-from iotdb_cluster.types.formats import FORMAT_1, FORMAT_2
+from iotdb_cluster.types.formats import FORMAT_2
 from iotdb_cluster.types.identity import GroupId, LogIndex, Node, NodeId, Term
 from iotdb_cluster.types.replacements import AutomaticReplacement, Replacements, Succession
 
@@ -630,8 +630,6 @@ class Report:
     """
     unprepared_files: int = 0
     """The data files that wait for a summary or for compaction. The newest ones always do."""
-    old_senders: tuple[str, ...] = ()
-    """The pipes with deletes whose last step came through this node, from a sender of release 0.7.0 or earlier."""
     undecided_disputes: int = 0
     """The number of the node's notes on disputes (replicas with different points) in which one version of the points
     may have been lost before a person chose between them.
@@ -740,10 +738,7 @@ class Report:
     def from_json(cls, text: str) -> "Report":
         """Parse a report. Unknown fields are ignored."""
         try:
-            raw = json.loads(text)
-            # Releases of formats 1 and 2 do not name their format. Only the second has a unit of time.
-            raw.setdefault("newest_format", FORMAT_2 if "timestamp_precision" in raw else FORMAT_1)
-            return cast(Report, _parse_report(raw))
+            return cast(Report, _parse_report(json.loads(text)))
         except (ValueError, KeyError, TypeError, AttributeError) as error:
             raise MalformedInput(f"not the report of a node: {error!r}") from error
 

@@ -104,7 +104,6 @@ CHECKS = (
     Check("query_lagging", Severity.WARNING, query_checks.lagging),
     Check("expiry_waiting", Severity.WARNING, query_checks.expiry_waiting),
     Check("pipe_points_lost", Severity.WARNING, pipe_checks.points_lost),
-    Check("pipe_sender_outdated", Severity.WARNING, pipe_checks.sender_outdated),
     Check("pipe_failing", Severity.WARNING, pipe_checks.failing),
     Check("pipe_lagging", Severity.WARNING, pipe_checks.lagging),
     Check("job_silent", Severity.WARNING, job_checks.silent),

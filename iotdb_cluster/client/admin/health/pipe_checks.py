@@ -38,17 +38,6 @@ def failing(survey: HealthSurvey) -> Iterator[Finding]:
             )
 
 
-def sender_outdated(survey: HealthSurvey) -> Iterator[Finding]:
-    names = {name for report in survey.reports.values() for name in report.old_senders}
-    for pipe in survey.newest.pipes:
-        if pipe.name in names and not pipe.is_incoming:
-            yield _about(
-                pipe,
-                "has a sender of release 0.7.0 or earlier with --deletes, which can delete points that only the "
-                "centre has. Upgrade that sender, or stop it until then.",
-            )
-
-
 def points_lost(survey: HealthSurvey) -> Iterator[Finding]:
     for pipe in survey.newest.pipes:
         if pipe.losses:

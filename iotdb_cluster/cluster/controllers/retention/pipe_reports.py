@@ -1,7 +1,5 @@
 """Describes the pipes for SHOW, `status`, the console and the metrics."""
 
-from collections.abc import Mapping
-
 from iotdb_cluster.cluster.controllers.retention.expiry import has_ttl
 from iotdb_cluster.cluster.controllers.retention.expiry_holds import ExpiryHolds
 from iotdb_cluster.cluster.metagroup.derived.pipe import Pipe
@@ -50,16 +48,6 @@ def pipe_reports(state: MetaState, time_ns: int) -> tuple[PipeReport, ...]:
         for loss in state.pipes.dropped_sources
     ]
     return *outgoing, *ended, *incoming
-
-
-def old_senders(state: MetaState, old_steps: Mapping[str, int]) -> tuple[str, ...]:
-    """Return the names of the pipes that replicate deletes, and whose sender process last reported from an old release.
-
-    `old_steps` has, by pipe, the time of the last such report at this node. A later report of an upgraded sender ends
-    the warning, whichever node receives it.
-    """
-    with_deletes = (pipe for pipe in state.pipes.outgoing if pipe.options.carries_deletes)
-    return tuple(pipe.name for pipe in with_deletes if old_steps.get(pipe.name) == pipe.stepped_at_ms)
 
 
 def _first_loss(state: MetaState, pipe: Pipe) -> str:

@@ -15,7 +15,7 @@ from iotdb_cluster.cluster.controllers.leaders.reachability import Reachability
 from iotdb_cluster.cluster.controllers.moves.copies import CopyController
 from iotdb_cluster.cluster.controllers.moves.copy_progress import CopyProgress
 from iotdb_cluster.cluster.controllers.retention.expiry import has_points_at_stake
-from iotdb_cluster.cluster.controllers.retention.pipe_reports import old_senders, pipe_reports
+from iotdb_cluster.cluster.controllers.retention.pipe_reports import pipe_reports
 from iotdb_cluster.cluster.controllers.retention.query_reports import query_reports
 from iotdb_cluster.cluster.datagroup.groups import DataGroups
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
@@ -103,7 +103,6 @@ def node_report(
         disk=reachability.disk.report(now_ms),
         series=series_report(groups, context.settings, state.tag_keys),
         needed_series_bytes=reachability.series_fit.own_needed_bytes,
-        old_senders=old_senders(state, context.old_sender_steps),
         kept_log_bytes=sum(member.log_keeper.archive.size_bytes for member in groups),
         failed_compactions=(*_failed_compactions(groups, now_ms), *_paused_jobs(context, groups, now_ms)),
         failed_flushes=tuple(_failed_flushes(groups, now_ms)),
