@@ -96,10 +96,32 @@ def test_the_zone_of_the_machine_does_not_explain_half_of_a_file(read):
         "2024. 03. 14. 10:15", "14.03.2024 - 10:15", "2024-03-14-10:15", "2024-03-14-10:15:00", "2024-03-14 10-15",
         "2024-03-14_10-15-00", "2024-03-14-10-15-00", "2024_03_14_10_15_00", "2024:03:14 10:15:00", "2024-03-14/10:15",
         "14/03/2024 @ 10:15", "14/03/2024:10:15:00", "14-Mar-2024-10:15", "3/14/2024 at 10:15 AM",
+        "20240314:1015",
     ],
 )  # fmt: skip
 def test_the_usual_separators_are_read(read, cell):
     assert utc("09:15") == read(f"time,v\n{cell},1\n", zone=BERLIN).times
+
+
+@pytest.mark.parametrize("clock", ["10:15:00 odp.", "10:15 p. m.", "下午 10:15:00", "오후 10:15"])
+def test_pm_may_be_in_another_language(read, clock):
+    assert utc("22:15") == read(f"time,v\n2024/3/14 {clock},1\n").times
+    assert utc("20:15") == read(f'Date,"Time, GMT+02:00",v\n14.03.24,{clock},1\n').times
+
+
+@pytest.mark.parametrize("heading", ["Time UTC", "time_utc", "UTC Time", '"Time, GMT+00:00"'])
+def test_the_time_of_day_of_a_daily_row_counts(read, heading):
+    assert utc("10:15") == read(f"Date,{heading},v\n2024-03-14,10:15,1\n", zone=BERLIN).times
+
+
+def test_a_time_of_day_that_cannot_be_read_never_becomes_midnight(read):
+    with pytest.raises(ValueRefused, match="'2024-03-14 10:15 nachm.' is not a time"):
+        read("Date,Time,v\n2024-03-14,10:15 nachm.,1\n")
+
+
+def test_a_date_and_a_time_with_the_same_name_belong_together(read):
+    rows = "2024-03-13,22:00,2024-03-15,1\n2024-03-14,23:00,2024-03-15,2\n"
+    assert ms("2024-03-13 22:00", "2024-03-14 23:00") == read(f"Start Date,Start Time,End Date,v\n{rows}").times
 
 
 def test_a_minus_after_a_date_may_begin_an_offset(read):

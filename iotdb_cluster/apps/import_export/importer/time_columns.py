@@ -37,7 +37,9 @@ from iotdb_cluster.types.precision import Precision
 TIME_WORD = re.compile(r"time|date|datum|zeit|stamp|epoch|unix|heure|hora|fecha|tijd|时间|日期|日時", re.IGNORECASE)
 TIME_NAMES = ("time", "timestamp", "datetime", "date time", "zeit", "zeitstempel", "ts")
 _CLOCK_NAME = re.compile(
-    r"(?:time|time of day|uhrzeit|zeit|heure|hora|ora|tijd|时间|時刻)(?: *[(\[].*)?", re.IGNORECASE
+    r"(?:(?:local|utc|gmt)[ _])?(?:time|time of day|uhrzeit|zeit|heure|hora|ora|tijd|时间|時刻)"
+    rf"(?: *[(\[].*|,? ?_?(?:local|utc|gmt|(?-i:{ABBREVIATION}))[-+:\d]*)?",
+    re.IGNORECASE,
 )
 _CLOCK = re.compile(
     r"\d\d?:\d\d?(?::\d\d?(?:[.,:]\d+)?)? ?(?:[AaPp]\.?[Mm]\.?)? ?"
@@ -208,18 +210,27 @@ def _with_clock(
     clocks = sorted((at for at in free if content(at) is Content.CLOCK), key=lambda at: (abs(at - date), at < date))
     yield from ([date, at] for at in clocks if _CLOCK_NAME.fullmatch(headings[at]))
     yield from ([date, at] for at in clocks if abs(at - date) == 1 and (repeats or not headings[at]))
+    # `Start Time` belongs to `Start Date`.
+    stem = TIME_WORD.sub("", headings[date]).lower()
+    yield from ([date, at] for at in clocks if stem and TIME_WORD.sub("", headings[at]).lower() == stem)
     if date + 1 in free:
         texts = first_texts(sample[date + 1])
         is_compact = all(re.fullmatch(r"[0-2]\d[0-5]\d(?:[0-5]\d)?", text) for text in texts)
+        # A time of day in an unknown form must be refused, and not be replaced by midnight.
+        has_clocks = any(re.search(r"\d:\d\d", text) for text in texts) and content(date + 1) is Content.OTHER
         if parts := _clock_columns(date + 1, headings, sample, free):
             yield [date, *parts]
         elif (
-            texts
-            and is_compact
-            and re.search("time|hhmm|zeit", headings[date + 1], re.IGNORECASE)
-            or COMPACT_CLOCK_NAME.search(headings[date + 1])
-            and texts
-            and all(map(str.isdecimal, texts))
+            has_clocks
+            and _CLOCK_NAME.fullmatch(headings[date + 1])
+            or (
+                texts
+                and is_compact
+                and re.search("time|hhmm|zeit", headings[date + 1], re.IGNORECASE)
+                or COMPACT_CLOCK_NAME.search(headings[date + 1])
+                and texts
+                and all(map(str.isdecimal, texts))
+            )
         ):
             yield [date, date + 1]
 

@@ -42,9 +42,11 @@ PERIODS = (
     rf"^\s*({_WHOLE_DAY}){_UNTIL}(?:{_WHOLE_DAY}|{_DURATION})\s*$",
 )
 """Patterns for time intervals: `START/END`, `START - END` and `START/PT15M`. The start is the only group."""
+_HALVES = {"AM": r"a\.\sm\.|dop\.|上午|午前|오전", "PM": r"p\.\sm\.|odp\.|下午|午後|오후"}
+"""The words for AM and PM in Spanish, Czech, Chinese, Japanese and Korean. The last three stand before the time."""
 _REWRITES = (
     *((pattern, r"\1") for pattern in PERIODS),
-    (r"^\s*((?:19|20)\d\d)([01]\d)([0-3]\d)[T_ -]*(\d|$)", r"\1-\2-\3 \4"),  # 20240314
+    (r"^\s*((?:19|20)\d\d)([01]\d)([0-3]\d)[T_ :-]*(\d|$)", r"\1-\2-\3 \4"),  # 20240314
     (r"^\s*(\d{4})(?: +|年)(\d\d?)(?: +|月)(\d\d?)日? *", r"\1-\2-\3 "),  # three columns
     (r"^\s*(\d{1,4})\. (\d\d?)\. (\d{1,4})\.?", r"\1.\2.\3"),  # 14. 3. 2024
     (r"^\s*(\d\d?)[ _]+(\d\d?)[ _]+(\d{4}(?:$|\D)|\d\d[ _]+\d\d?:)", r"\1/\2/\3"),  # 14 03 2024
@@ -58,6 +60,7 @@ _REWRITES = (
         rf"^\s*([A-Za-zäéû]{{3,9}})[-./ ]+{_DAY}[-/, ]+(\d{{4}}|\d\d)(?:[ ,]+(?:at |@ )?|$)",
         r"\2.\1.\3 ",
     ),  # March 4, 2024
+    *((rf"\s*(?:{words})\s*([\d:]*)", rf" \1{half}") for half, words in _HALVES.items()),
     (rf"{_SHORT_DATE}(?:[-:/@;|]|\.? [-–@/|] |\. | +at +)(\d\d?[:.h]\d\d)", r"\1 \2"),  # 14/03/2024-10:00
     (rf"{_SHORT_DATE}[-T _]+(\d\d?)[-_](\d\d)[-_](\d\d)", r"\1 \2:\3:\4"),  # 10-00-00
     (rf"{_SHORT_DATE}[- _]+(\d\d?)[-_](\d\d)(\s|$)", r"\1 \2:\3\4"),  # 10-00
