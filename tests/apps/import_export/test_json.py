@@ -4,9 +4,10 @@ import json
 
 import pytest
 
+from iotdb_cluster.apps.import_export.importer import survey
 from iotdb_cluster.apps.import_export.importer.sources import json_rows
 from iotdb_cluster.errors import RequestError
-from tests.apps.import_export.rig import steps
+from tests.apps.import_export.rig import Store, steps
 
 A, B = "2024-03-14 10:00", "2024-03-14 10:10"
 ROWS = [{"time": A, "x": 1}, {"time": B, "x": 2}]
@@ -59,3 +60,37 @@ def test_only_a_single_object_is_limited_in_its_values(read, monkeypatch):
     assert steps(A, 40) == read(json.dumps(rows)).times
     with pytest.raises(RequestError, match="is not a JSON object of at most 16 MB and 50 values"):
         read(json.dumps({"rows": rows}))
+
+
+def sparse_lines(rows, keys, **more):
+    """JSON Lines in which each row has one of the keys."""
+    return [{"time": 1_700_000_000_000 + n, f"k{n % keys}": n + 0.5, **more} for n in range(rows)]
+
+
+@pytest.mark.parametrize("batch_values", [70, 100_000])
+def test_sparse_keys_keep_their_rows_types_and_devices(read, monkeypatch, tmp_path, batch_values):
+    monkeypatch.setattr(json_rows, "BATCH_VALUES", batch_values)
+    rows = [row | {"tag": "ab"[n % 7 % 2]} for n, row in enumerate(sparse_lines(600, 150))]
+    rows[5]["note"], rows[9]["time"], rows[200]["k50"], rows[300]["note"] = "hi", "never", "high", "\ud800"
+    options = {"device_columns": ["tag"], "types": {"k50": "DOUBLE"}, "bad_rows": tmp_path / "bad.csv"}
+    store = read("\n".join(map(json.dumps, [*rows, rows[1] | {"k1": 7}])), keep_last=True, **options)
+    expected = {}
+    for row in [*(row for n, row in enumerate(rows) if n not in (9, 200, 300)), rows[1] | {"k1": 7}]:
+        for key in row.keys() - {"time", "tag"}:
+            expected.setdefault(f"{row['tag']}.{key}", {})[row["time"]] = row[key]
+    assert (expected, [10, 201, 301]) == (store.points, [number for number, _ in store.bad])
+    assert "a later row overwrites 1 row" in store.notes
+
+
+def test_the_cells_that_are_handled_follow_the_number_of_values(read, monkeypatch):
+    sizes = []
+    kinds_of, insert_table = survey.kinds_of, Store.insert_table
+    monkeypatch.setattr(survey, "kinds_of", lambda cells, *more: sizes.append(len(cells)) or kinds_of(cells, *more))
+
+    def counting(store, table, **names):
+        sizes.append(table.num_rows * table.num_columns)
+        return insert_table(store, table, **names)
+
+    monkeypatch.setattr(Store, "insert_table", counting)
+    assert 2_000 == read("\n".join(map(json.dumps, sparse_lines(2_000, 1_000)))).result.points
+    assert sum(sizes) < 110 * 2_000

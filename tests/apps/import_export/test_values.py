@@ -256,3 +256,9 @@ def test_repeated_signs_stand_for_no_value(read, mark):
 @pytest.mark.parametrize("signs", ["<=", "->", "[]", "*"])
 def test_other_signs_are_strings(read, signs):
     assert {"a": [signs]} == read(f"time,a\n2024-03-14,{signs}\n").values
+
+
+def test_the_only_value_of_a_series_is_refused_if_it_does_not_fit(read, tmp_path):
+    text = "time,a,b\n2024-03-14,1,high\n2024-03-15,2,\n"
+    store = read(text, store=Store({"b": "DOUBLE"}), bad_rows=tmp_path / "bad.csv")
+    assert ({"a": [2]}, [2]) == (store.values, [line for line, _ in store.bad])

@@ -12,6 +12,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from iotdb_cluster.apps.import_export.importer.cells.times import as_texts
+from iotdb_cluster.apps.import_export.importer.cells.values import begins_with_readings
 from iotdb_cluster.apps.import_export.importer.columns import WHOLE, is_series_heading
 from iotdb_cluster.apps.import_export.importer.layout import Layout
 from iotdb_cluster.apps.import_export.importer.sources.table import SAMPLE_ROWS
@@ -56,7 +57,7 @@ def find_devices(layout: Layout, sample: Sequence[pa.Array], has_choice: bool) -
         for name in given
         if name
     }
-    free = {layout.name_of(place): place for place in range(len(layout.headings)) if place not in taken}
+    free = {name: place for place, name in enumerate(layout.column_names()) if place not in taken}
     extras = [
         name for name, place in free.items() if sample and _counts_rows(layout.headings[place], place, sample[place])
     ]
@@ -129,22 +130,24 @@ def _candidates(layout: Layout, columns: dict[str, pa.Array], free_count: int) -
         is_plain = pa.types.is_string(column.type) or pa.types.is_integer(column.type)
         if free_count < 2 or not is_plain or _VALUE_WORD.fullmatch(name) or 2 * column.null_count >= len(column):
             continue
+        if begins_with_readings(column, needs_fraction=True):
+            continue
         distinct = column.drop_null().unique()
         texts = as_texts([distinct[:50]]).to_pylist()
-        has_unit = len(texts) > 1 and are_quantities(texts) and all(re.match(r"\S*\d \D", text) for text in texts)
-        if has_unit or are_times_or_prices(texts):
+        is_ids = all(text.strip().isdecimal() for text in texts)
+        has_unit = len(texts) > 1 and all(re.match(r"\S*\d \D", text) for text in texts) and are_quantities(texts)
+        if not is_ids and (has_unit or are_times_or_prices(texts)):
             continue
         is_paths = all(text.startswith(WHOLE) for text in texts)
         if is_paths and not layout.prefix:
             layout.device_columns = [name]
             return []
-        is_names = not is_paths and 2 * sum(
+        is_names = not (is_paths or is_ids) and 2 * sum(
             bool(re.match(r"\s*(?:[-+.]? *\d[^a-zA-Z]*|true|false)$", text, re.IGNORECASE)) for text in texts
         ) < len(texts)
         is_likely = is_names and has_value_word and _NAME_WORD.fullmatch(name) is not None
         # A file that is sorted by name may show only one in its first rows.
         may_vary = len(distinct) > 1 or len(column) == SAMPLE_ROWS or is_likely
-        is_ids = all(text.strip().isdecimal() for text in texts)
         if may_vary and (
             is_names or is_paths or (is_ids and (2 * len(distinct) <= len(column) or _NAME_WORD.fullmatch(name)))
         ):

@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 import numpy as np
 import pyarrow as pa
 
-from iotdb_cluster.apps.import_export.importer.cells.values import is_placeholder
+from iotdb_cluster.apps.import_export.importer.cells.values import begins_with_readings, is_placeholder
 from iotdb_cluster.apps.import_export.importer.columns import is_series_heading
 from iotdb_cluster.apps.import_export.importer.device_columns import (
     are_quantities,
@@ -69,10 +69,12 @@ def possible_ids(layout: Layout, sample: Sequence[pa.Array], declared: Mapping[i
     is_narrow = len(free) <= NARROW_COLUMNS_MAX + 1 and any(map(is_plain_value_heading, free.values()))
     found = {}
     for place, heading in free.items():
+        is_named = is_sensor_heading(heading) or (layout.is_of_influxdb and declared.get(place) == "TEXT")
+        if not (is_named or is_narrow or is_id_heading(heading)) and begins_with_readings(sample[place]):
+            continue
         texts = _first_texts(heading, sample[place])
         if texts is None:
             continue
-        is_named = is_sensor_heading(heading) or (layout.is_of_influxdb and declared.get(place) == "TEXT")
         are_ids = is_id_heading(heading) or (is_named and all(map(str.isdecimal, texts)))
         may_be_measured = not are_ids and are_quantities(texts)
         if not may_be_measured or is_named or is_narrow:

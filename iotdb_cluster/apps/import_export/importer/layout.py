@@ -2,6 +2,7 @@
 
 import re
 import shlex
+from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass, field, fields
 from typing import Any, Self
@@ -201,6 +202,11 @@ class Layout(ImportOptions):
         if number and 0 < int(number[1]) <= len(self.headings):
             return int(number[1]) - 1
         raise ValueRefused(f"{option}: {self.file} has no column '{shown(name)}'; it has {listed(self.headings)}")
+
+    def column_names(self) -> list[str]:
+        """Name each column as `name_of` does."""
+        counts = Counter(self.headings)
+        return [name if name and counts[name] == 1 else self.number_of(at) for at, name in enumerate(self.headings)]
 
     def name_of(self, place: int) -> str:
         """Name a column so that `place_of` finds it: by its heading if that is unique, and otherwise by its number."""

@@ -7,6 +7,7 @@ from datetime import timedelta
 import pyarrow as pa
 
 from iotdb_cluster.apps.import_export.importer.cells.times import Parts, TimeReader, as_texts
+from iotdb_cluster.apps.import_export.importer.cells.values import begins_with_readings
 from iotdb_cluster.apps.import_export.importer.cells.zones import ABBREVIATION, is_zone_name, offset_in
 from iotdb_cluster.apps.import_export.importer.columns import is_series_heading
 from iotdb_cluster.apps.import_export.importer.layout import Layout, quoted, shown, time_options
@@ -106,10 +107,9 @@ def _is_offset(text: str) -> bool:
 
 def _names_in(layout: Layout, place: int, column: pa.Array) -> list[str]:
     """Return the first strings of a column, unless it plainly has none that could be a part of a time."""
-    if column.type != pa.string() or is_series_heading(layout.headings[place]):
+    if column.type != pa.string() or is_series_heading(layout.headings[place]) or begins_with_readings(column):
         return []
-    first = column[0].as_py() or "?"
-    return [] if re.fullmatch(r" *-?\d+[.,]\d+", first) else first_texts(column)
+    return first_texts(column)
 
 
 def _mostly(verdicts: Sequence[object]) -> bool:

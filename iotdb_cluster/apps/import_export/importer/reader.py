@@ -7,7 +7,7 @@ keys.
 from bisect import bisect_left
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import partial
 
 import numpy as np
@@ -34,7 +34,7 @@ from iotdb_cluster.apps.import_export.importer.layout import INFLUX, IOTDB, STOR
 from iotdb_cluster.apps.import_export.importer.part_columns import part_cells
 from iotdb_cluster.apps.import_export.importer.sources.iotdb_export import NAN
 from iotdb_cluster.apps.import_export.importer.sources.later_parts import LaterParts
-from iotdb_cluster.apps.import_export.importer.sources.table import BadRow, Batch, Table, UnreadableRow
+from iotdb_cluster.apps.import_export.importer.sources.table import BadRow, Batch, Positions, Table, UnreadableRow
 from iotdb_cluster.apps.import_export.importer.sources.unread_lines import UnreadLine, UnreadLines
 from iotdb_cluster.apps.import_export.importer.time_formats import time_cells, time_reader
 from iotdb_cluster.apps.import_export.tool_form import unquoted
@@ -63,6 +63,8 @@ class Values:
     column: ValueColumn
     reading: Reading
     array: pa.Array
+    at: Positions
+    """The rows that `array` has."""
 
     @property
     def type_name(self) -> str:
@@ -81,13 +83,26 @@ class Rows:
     """For each row, a position in `Reader.keys`."""
     values: Sequence[Values]
 
-    def cells(self, column: ValueColumn) -> pa.Array:
-        """Return the cells of a column in these rows, as the file has them."""
-        cells = self.batch.columns[column.place]
-        return cells if len(cells) == len(self.places) else cells.take(self.places)
+    def cells(self, column: ValueColumn) -> tuple[Positions, pa.Array]:
+        """Return the cells of a column as the file has them, with their rows. These rows must be in file order."""
+        at, cells = self.batch.filled(column.place)
+        if len(self.places) == len(self.batch.columns[0]):
+            return at, cells
+        if isinstance(at, slice):
+            return at, cells.take(self.places)
+        own = self.places.searchsorted(at).clip(max=len(self.places) - 1)
+        is_kept = self.places[own] == at
+        return own[is_kept], cells.filter(is_kept)
 
     def take(self, rows: NDArray[np.intp]) -> "Rows":
-        values = [replace(each, array=each.array.take(rows)) for each in self.values]
+        moved = np.full(len(self.places), -1)
+        moved[rows] = np.arange(len(rows))
+        indices, values = pa.array(rows), []
+        for each in self.values:
+            if isinstance(each.at, slice):
+                values.append(Values(each.column, each.reading, each.array.take(indices), each.at))
+            elif (is_kept := moved[each.at] >= 0).any():
+                values.append(Values(each.column, each.reading, each.array.filter(is_kept), moved[each.at][is_kept]))
         return Rows(self.batch, self.places[rows], self.times[rows], self.keys[rows], values)
 
 
@@ -263,19 +278,21 @@ class Reader:
         self, column: ValueColumn, batch: Batch, keys: NDArray[np.intp], faults: dict[int, str]
     ) -> Iterator[Values]:
         readings = self.readings[column]
-        for place, reading in enumerate(readings.distinct):
+        at, all_cells = batch.filled(column.place)
+        for place, reading in enumerate(readings.distinct if len(all_cells) else ()):
             if reading is None:
                 continue
-            cells = batch.columns[column.place]
+            cells = all_cells
             if len(readings.distinct) > 1:
-                cells = pc.if_else(pa.array(readings.of_key[keys] == place), cells, None)
+                cells = pc.if_else(pa.array(readings.of_key[keys[at]] == place), cells, None)
             array, bad = self._converted(cells, reading)
-            for row in np.flatnonzero(bad).tolist():
+            for cell in bad.nonzero()[0].tolist():
+                row = cell if isinstance(at, slice) else int(at[cell])
                 if row not in faults:
-                    problem = f"'{shown(_cell_text(cells, row))}' is not of type {reading.type_name}"
+                    problem = f"'{shown(_cell_text(cells, cell))}' is not of type {reading.type_name}"
                     faults[row] = f"column '{shown(column.heading)}': {problem}{readings.remedies.get(keys[row], '')}"
             if array.null_count < len(array):
-                yield Values(column, reading, array)
+                yield Values(column, reading, array, at)
 
     def _converted(self, cells: pa.Array, reading: Reading) -> tuple[pa.Array, Mask]:
         stored, no_value = STORED_AS[reading.type_name], self.layout.no_value

@@ -46,7 +46,7 @@ def are_rounded_cells(reader: Reader, rows: Rows, values: Values) -> Mask:
     Only FLOAT values, DOUBLE values that were read from strings, and timestamps are checked.
     """
     stored = values.array.drop_null()
-    cells = rows.cells(values.column).filter(values.array.is_valid())
+    cells = rows.cells(values.column)[1].filter(values.array.is_valid())
     is_text = cells.type == pa.string()
     if values.type_name == "FLOAT":
         numbers = (plain_numbers(cells, values.reading) if is_text else cells).cast(pa.float64(), safe=False)

@@ -79,7 +79,13 @@ class SeriesTypes:
                         self._detected[series] = _type_for_both(name, self._detected.get(series, name))
                         if given := given_type(survey, column, key):
                             self._given[series] = _type_for_both(given, self._given.get(series, given))
-        all_series = {column.series_of(key) for each in surveys for column in each.columns for key in each.reader.keys}
+        all_series = {
+            column.series_of(key)
+            for survey in surveys
+            for column in survey.columns
+            for key, kinds in zip(survey.reader.keys, survey.kinds(column), strict=True)
+            if kinds or layout.types or survey.reader.readings
+        }
         all_series |= {field.series for field in fields}
         self.existing = _existing_types(session, all_series) if session else {}
         unknown = set(layout.types) - {name_of(field.name) for field in fields}
@@ -132,12 +138,17 @@ class SeriesTypes:
         reader, layout = survey.reader, survey.reader.layout
         # The numbers of workbooks, JSON and Parquet always have a point.
         shown_marks = _marks_in(survey) if layout.form else {"."}
-        reader.readings = {}
+        # After a pass that has converted the values, a series may lack cells because they did not fit its type.
+        are_all_seen, reader.readings = not reader.readings, {}
         for column, found in survey.columns.items():
             distinct: dict[Reading | None, int] = {}
             of_key, remedies, unasked_floats = [], {}, []
             detected = _detected_types(survey, column)
             for key, kinds in enumerate(survey.kinds(column)):
+                if are_all_seen and not kinds:
+                    # Any conversion does for a series without cells.
+                    of_key.append(0)
+                    continue
                 name, remedy = self._type_of(survey, column, key, kinds, detected[key])
                 reading = Reading(name) if name else None
                 if name and STORED_AS[name] not in (DataType.TEXT, DataType.BOOLEAN):
@@ -154,7 +165,9 @@ class SeriesTypes:
                     self.needs_check = True
                     remedies[key] = remedy
                 of_key.append(distinct.setdefault(reading, len(distinct)))
-            reader.readings[column] = Readings(list(distinct), np.array(of_key, np.intp), remedies, unasked_floats)
+            reader.readings[column] = Readings(
+                list(distinct) or [None], np.array(of_key, np.intp), remedies, unasked_floats
+            )
 
     def _type_of(self, survey: ImportProfile, column: ValueColumn, key: int, kinds: int, own: str) -> tuple[str, str]:
         """Return the type of a series, or "" if nothing shows it, and the advice for a value that does not fit."""
@@ -327,7 +340,7 @@ def _decimal_mark(layout: Layout, heading: str, unclear: str, kinds: int, in_fil
 def _marks_in(survey: ImportProfile) -> set[str]:
     """Find the decimal marks that the numbers of a file certainly have."""
     layout = survey.reader.layout
-    all_kinds = {kinds for found in survey.columns.values() for kinds in np.unique(found.kinds).tolist()}
+    all_kinds = {kinds for found in survey.columns.values() for kinds in found.kinds.tolist()}
     numbers = [kinds for kinds in all_kinds if type_for(kinds, layout.separator, layout.decimal) == "DOUBLE"]
     return {mark for mark, shows in SHOWS_MARK.items() if any(kinds & shows for kinds in numbers)}
 

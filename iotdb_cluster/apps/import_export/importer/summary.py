@@ -219,8 +219,9 @@ def _preview(reader: Reader) -> dict[str, list[Any]]:
         columns.append(("Series", [path_text(key.measurement) for key in keys]))
     cells = {column: [""] * len(keys) for column in reader.columns.measured}
     for each in rows.values:
-        texts = as_digits(each.array).cast(pa.string()).fill_null("").to_pylist()
-        cells[each.column] = [a or b[:PREVIEW_CHARACTERS] for a, b in zip(cells[each.column], texts, strict=True)]
+        texts = as_digits(each.array).cast(pa.string()).to_pylist()
+        for row, text in zip(np.arange(len(keys))[each.at].tolist(), texts, strict=True):
+            cells[each.column][row] = cells[each.column][row] or (text or "")[:PREVIEW_CHARACTERS]
     columns += [(path_text(column.series_of(Key()).lstrip(".")), texts) for column, texts in cells.items()]
     return {
         "columns": [name for name, _ in columns],

@@ -21,6 +21,7 @@ from iotdb_cluster.apps.import_export.importer.id_columns import IdColumn
 from iotdb_cluster.apps.import_export.importer.layout import shown
 from iotdb_cluster.apps.import_export.importer.reader import Reader, Rows
 from iotdb_cluster.apps.import_export.importer.rounding import are_rounded_cells
+from iotdb_cluster.apps.import_export.importer.sources.table import Positions
 from iotdb_cluster.storage.columns.frames import Mask
 
 _USUAL = kind.NUMBERS | kind.BOOLEAN
@@ -112,11 +113,13 @@ class ImportProfile:
         for id_column in self.id_columns:
             id_column.take(rows)
         row_counts = np.bincount(rows.keys, minlength=len(self.reader.keys))
-        keys = np.flatnonzero(row_counts)
-        self.used_keys.update(keys.tolist())
+        self.used_keys.update(np.flatnonzero(row_counts).tolist())
         for column, found in self.columns.items():
-            self._cover_keys(found)
-            self._take_cells(rows, keys, row_counts, column, found)
+            at, cells = rows.cells(column)
+            if cells.null_count < len(cells):
+                self._cover_keys(found)
+                counts = row_counts if isinstance(at, slice) else np.bincount(rows.keys[at], minlength=len(row_counts))
+                self._take_cells(rows, at, cells, counts, column)
 
     def kinds(self, column: ValueColumn) -> list[int]:
         """Return for each series of a column the union of the bit flags that describe its cells.
@@ -152,7 +155,7 @@ class ImportProfile:
             unasked_floats = self.reader.readings[values.column].unasked_floats
             if values.type_name != "FLOAT" or not unasked_floats:
                 continue
-            keys = rows.keys[mask_of(values.array.is_valid())]
+            keys = rows.keys[values.at][mask_of(values.array.is_valid())]
             is_rounded = are_rounded_cells(self.reader, rows, values) & np.isin(keys, unasked_floats)
             for key, count in zip(*np.unique(keys[is_rounded], return_counts=True), strict=True):
                 self.rounded[values.column.series_of(self.reader.keys[key])] += int(count)
@@ -167,43 +170,49 @@ class ImportProfile:
 
     def _cover_keys(self, found: ColumnSurvey) -> None:
         if missing := len(self.reader.keys) - len(found.kinds):
-            found.kinds = np.pad(found.kinds, (0, missing))
-            found.has_prose = np.pad(found.has_prose, (0, missing))
-            found.counts = np.pad(found.counts, ((0, missing), (0, 0)))
+            found.kinds, found.has_prose, found.counts = (
+                np.concatenate([each, np.zeros((missing, *each.shape[1:]), each.dtype)])
+                for each in (found.kinds, found.has_prose, found.counts)
+            )
 
     def _take_cells(
-        self, rows: Rows, keys: NDArray[np.intp], row_counts: NDArray[np.intp], column: ValueColumn, found: ColumnSurvey
+        self, rows: Rows, at: Positions, cells: pa.Array, row_counts: NDArray[np.intp], column: ValueColumn
     ) -> None:
-        cells, before = rows.cells(column), found.kinds.copy()
+        """Note what the `cells` of a column in the rows `at` are. `row_counts` has the number of cells of each key."""
+        found, row_keys, keys = self.columns[column], rows.keys[at], row_counts.nonzero()[0]
+        before = found.kinds.copy()
         if "\\N" in self.reader.layout.no_value and cells.type == pa.string() and not found.escaped:
             escaped = cells.filter(pc.match_substring_regex(cells, r"\\[\\bfnrtv]"))
             found.escaped = shown(escaped[0].as_py()) if len(escaped) else ""
         if column.declared and not (cells.type == pa.string() and column.declared == "TEXT"):
-            found.kinds[rows.keys[mask_of(cells.is_valid())]] = kind.TEXT
+            found.kinds[row_keys[mask_of(cells.is_valid())]] = kind.TEXT
             return
         # Most columns show all that they are in their first batch.
         is_text_so_far = has(before[keys], kind.TEXT).all() and not has(before[keys], _USUAL).any()
         if is_text_so_far and not column.given and _has_no_new_words(cells, keys, found):
-            found.counts[:, 1] += _filled_counts(cells, rows.keys, row_counts)
+            found.counts[:, 1] += _filled_counts(cells, row_keys, row_counts)
             return
         is_decimal = has(before[keys], kind.POINT).all() and has(before[keys], kind.NO_UNIT).all()
         if is_decimal and cast_or_none(cells, pa.float64()) is not None:
-            found.counts[:, 0] += _filled_counts(cells, rows.keys, row_counts)
+            found.counts[:, 0] += _filled_counts(cells, row_keys, row_counts)
             return
         kinds = kinds_of(cells, self.reader.layout.no_value, found.units)
         if len(keys) == 1:
             found.kinds[keys] |= np.bitwise_or.reduce(kinds)
         else:
-            np.bitwise_or.at(found.kinds, rows.keys, kinds)
+            np.bitwise_or.at(found.kinds, row_keys, kinds)
         found.unclear = found.unclear or _first_unclear(cells, kinds)
-        is_text = has(kinds, kind.TEXT)
-        _take_words(cells, rows.keys, is_text, found)
-        usual, texts = (np.bincount(rows.keys[each], minlength=len(before)) for each in (has(kinds, _USUAL), is_text))
-        found.counts += np.column_stack([usual, texts])
-        if found.odd is None and is_text.any():
+        usual = np.bincount(row_keys[has(kinds, _USUAL)], minlength=len(before))
+        found.counts[:, 0] += usual
+        if not (is_text := has(kinds, kind.TEXT)).any():
+            return
+        _take_words(cells, row_keys, is_text, found)
+        texts = np.bincount(row_keys[is_text], minlength=len(before))
+        found.counts[:, 1] += texts
+        if found.odd is None:
             is_mostly_usual = ((usual >= texts) | has(before, _USUAL)) & ~has(before, kind.TEXT)
-            if len(odd := np.flatnonzero(is_text & is_mostly_usual[rows.keys])):
-                found.odd = rows.batch.record(rows.places[odd[0]])[0], shown(str(cells[odd[0]]))
+            if len(odd := np.flatnonzero(is_text & is_mostly_usual[row_keys])):
+                found.odd = rows.batch.record(rows.places[at][odd[0]])[0], shown(str(cells[odd[0]]))
 
 
 def _first_unclear(cells: pa.Array, kinds: Kinds) -> str:

@@ -1,7 +1,7 @@
 """Offers the rows of a table to the import in batches, which can be checked, written and compared."""
 
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace
 
 import numpy as np
@@ -14,7 +14,7 @@ from iotdb_cluster.apps.import_export.importer.parts import TimeFilter, Written
 from iotdb_cluster.apps.import_export.importer.points import OF_TABLE, POINT, Names, Points, no_points
 from iotdb_cluster.apps.import_export.importer.reader import Reader, Rows, Values
 from iotdb_cluster.apps.import_export.importer.rounding import are_rounded_cells
-from iotdb_cluster.apps.import_export.importer.sources.table import BadRow
+from iotdb_cluster.apps.import_export.importer.sources.table import ALL_ROWS, BadRow, spread
 from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.client.tables.arrow import TYPE_NAME
 from iotdb_cluster.client.tables.collisions import fingerprints
@@ -23,6 +23,8 @@ from iotdb_cluster.storage.columns.frames import Mask
 
 TIME, DEVICE = "\0time", "\0device"
 """The names of the time and device columns in the tables that are passed to `insert_table`. No series can have them."""
+_SPARSE_COLUMNS_MAX = 100
+"""The most sparse columns in one table. More would save requests, but each adds an empty cell to all other rows."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,7 +56,8 @@ class TablePart:
         else:
             devices = np.tile(self.names.numbers_of({column.device for column in columns.measured}), (len(used), 1))
         keys = (is_used.cumsum() - 1)[self.rows.keys]
-        overlaps.take(self.rows.times, keys, devices, self.row_count * len(columns.measured))
+        cell_count = sum(len(self.rows.batch.filled(column.place)[1]) for column in columns.measured)
+        overlaps.take(self.rows.times, keys, devices, cell_count)
 
     def points(self, wanted: TimeFilter | None = None) -> Points:
         rows = self.rows if wanted is None else self.rows.take(np.flatnonzero(wanted(self.rows.times)))
@@ -65,14 +68,18 @@ class TablePart:
         columns = [no_points()]
         for values in rows.values:
             is_valid = mask_of(values.array.is_valid())
-            devices = self.names.numbers_of(key.device or values.column.device for key in keys)
-            measurements = self.names.numbers_of(key.measurement or values.column.measurement for key in keys)
+            own: Iterable[int] = range(len(keys))
+            own_codes = codes
+            if not isinstance(values.at, slice):
+                own, own_codes = np.unique(codes[values.at], return_inverse=True)
+            devices = self.names.numbers_of(keys[code].device or values.column.device for code in own)
+            measurements = self.names.numbers_of(keys[code].measurement or values.column.measurement for code in own)
             array = values.array.drop_null()
             array = array.cast(pa.binary()) if pa.types.is_string(array.type) else array
             points = np.empty(len(array), POINT)
-            points["device"] = devices[codes[is_valid]]
-            points["measurement"] = measurements[codes[is_valid]]
-            points["time"] = rows.times[is_valid]
+            points["device"] = devices[own_codes[is_valid]]
+            points["measurement"] = measurements[own_codes[is_valid]]
+            points["time"] = rows.times[values.at][is_valid]
             points["value"] = fingerprints(array.to_numpy(zero_copy_only=False))
             points["rest_ns"] = OF_TABLE
             points["type"] = STORED_AS[values.type_name]
@@ -88,7 +95,7 @@ class TablePart:
         places_by_reason: dict[str, set[int]] = {}
         refused_points = [no_points()]
         count = 0
-        for rows, table in _tables(self.reader, self.rows):
+        for rows, table in (each for part in _dense_parts(self.rows) for each in _tables(self.reader, part)):
             try:
                 count += session.insert_table(table, device=DEVICE, time=TIME)
             except RowsRefused as refused:
@@ -118,6 +125,18 @@ class TableSource:
 
     def parts(self, on_bad: BadRow) -> Iterator[TablePart]:
         return (TablePart(self.reader, rows, self.names) for rows in self.reader.rows(on_bad))
+
+
+def _dense_parts(rows: Rows) -> Iterator[Rows]:
+    """Divide the values into parts whose columns span all their rows. A part of sparse columns has few rows."""
+    sparse = [each for each in rows.values if not isinstance(each.at, slice)]
+    yield replace(rows, values=[each for each in rows.values if isinstance(each.at, slice)])
+    for start in range(0, len(sparse), _SPARSE_COLUMNS_MAX):
+        group = sparse[start : start + _SPARSE_COLUMNS_MAX]
+        own = np.unique(np.concatenate([np.asarray(each.at) for each in group]))
+        arrays = [spread(each.array, own.searchsorted(np.asarray(each.at)), len(own)) for each in group]
+        values = [Values(each.column, each.reading, array, ALL_ROWS) for each, array in zip(group, arrays, strict=True)]
+        yield Rows(rows.batch, rows.places[own], rows.times[own], rows.keys[own], values)
 
 
 def _tables(reader: Reader, rows: Rows) -> Iterator[tuple[Rows, pa.Table]]:

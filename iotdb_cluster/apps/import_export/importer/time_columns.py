@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterator, Sequence
 from datetime import UTC
 from enum import Enum, auto
 from functools import cache
-from itertools import pairwise
+from itertools import islice, pairwise
 
 import numpy as np
 import pyarrow as pa
@@ -25,6 +25,7 @@ from iotdb_cluster.apps.import_export.importer.cells.times import (
     is_pattern,
     parse_time,
 )
+from iotdb_cluster.apps.import_export.importer.cells.values import begins_with_readings
 from iotdb_cluster.apps.import_export.importer.cells.zones import ABBREVIATION
 from iotdb_cluster.apps.import_export.importer.columns import is_series_heading
 from iotdb_cluster.apps.import_export.importer.compact_clocks import with_places
@@ -154,7 +155,7 @@ def _by_content(
 ) -> list[int]:
     headings = layout.headings
     dates = [at for at in free if content(at) is Content.DATE]
-    pairs = [pair for date in dates for pair in _with_clock(date, headings, sample, free, content)]
+    pairs = list(islice((pair for date in dates for pair in _with_clock(date, headings, sample, free, content)), 1))
     whole = [at for at in named if content(at) in (Content.MOMENT, Content.DATE, Content.EPOCH)]
     if pairs and (not whole or pairs[0][0] in whole or _CLOCK_NAME.fullmatch(headings[pairs[0][1]])):
         return pairs[0]
@@ -305,6 +306,8 @@ def _clock_columns(first: int, headings: Sequence[str], sample: Sequence[pa.Arra
 def content_of(column: pa.Array, heading: str) -> Content:
     if pa.types.is_timestamp(column.type) or pa.types.is_date(column.type):
         return Content.MOMENT if pa.types.is_timestamp(column.type) else Content.DATE
+    if column.null_count < len(column) and begins_with_readings(column):
+        return Content.NUMBER
     texts = first_texts(column)
     if not texts:
         # One stray cell gives a sheet thousands of empty columns.
@@ -339,7 +342,7 @@ def are_excel_days(numbers: Sequence[float], heading: str) -> bool:
 
 
 def first_texts(column: pa.Array) -> list[str]:
-    if pa.types.is_nested(column.type) or pa.types.is_binary(column.type):
+    if column.null_count == len(column) or pa.types.is_nested(column.type) or pa.types.is_binary(column.type):
         return []
     return [text.strip() for text in as_texts([column.drop_null()[:LOOKED_AT]]).to_pylist() if text.strip()]
 

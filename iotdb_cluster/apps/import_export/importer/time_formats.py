@@ -87,7 +87,7 @@ def _use_first_times(
     """Fill in what depends on the first times of a file: its zone, and the columns with other parts of the time."""
     # In UTC, the reader gives each local time as the clock shows it.
     clock = time_reader(layout, UTC, Precision.MS)
-    times_ms, bad = clock.read_columns(time_cells(layout, [column[:LOOKED_AT] for column in sample]))
+    times_ms, bad = clock.read_columns([column[:LOOKED_AT] for column in time_cells(layout, sample)])
     has_first = clock.is_local and not bad[0] and int(times_ms[0]) // 1_000 in SECONDS
     first = datetime_at(int(times_ms[0]) / 1_000, UTC).replace(tzinfo=None) if has_first else None
     find_zone(layout, description, zone, first)

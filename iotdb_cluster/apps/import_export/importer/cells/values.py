@@ -51,6 +51,7 @@ _NO_VALUE = re.compile(
 """Matches the strings that stand for a missing value, in lower case. Among signs, one must repeat, unlike in `<=`."""
 _ERROR_VALUE = re.compile(r"#(?:n/?[avd]|[\w/¡¿]+[!?]|#+)|err:\d+")
 
+_READING = re.compile(r"-?[0-9]{1,4}(?:[.,][0-9]+)?")
 _GROUPING = " '’\u00a0\u202f"
 _MINUS = "-−–"
 _UNIT = (
@@ -118,7 +119,8 @@ def kinds_of(texts: pa.Array, no_value: Sequence[str], units: list[str]) -> Kind
             units.append(unit)
         unit_bit = NO_UNIT << (units.index(unit) + 1) if unit in units else TEXT if unit else NO_UNIT
         found.append(kind | (unit_bit if kind & NUMBERS else 0))
-    kinds: Kinds = np.array([*found, 0], np.uint64)[shapes.indices.fill_null(len(found)).to_numpy()]
+    indices = shapes.indices.fill_null(len(found)) if shapes.null_count else shapes.indices
+    kinds: Kinds = np.array([*found, 0], np.uint64)[indices.to_numpy()]
     if any(kind & BEYOND_DOUBLE for kind in found):
         rows = np.flatnonzero(has(kinds, BEYOND_DOUBLE))
         numbers = [int(text) for text in _plain(texts.take(rows), kinds[rows], ".").to_pylist()]
@@ -127,6 +129,17 @@ def kinds_of(texts: pa.Array, no_value: Sequence[str], units: list[str]) -> Kind
     if no_value:
         kinds[are_given_marks(texts, no_value)] = MARK
     return kinds
+
+
+def begins_with_readings(column: pa.Array, *, needs_fraction: bool = False) -> bool:
+    """Tell quickly whether a column is empty, or begins with numbers that are too small for timestamps.
+
+    Nearly all columns of a wide table do, and need no closer look in the search for times and devices.
+    """
+    if column.type != pa.string():
+        return False
+    texts = (column.drop_null() if column.null_count else column).slice(0, 3).to_pylist()
+    return all(map(_READING.fullmatch, texts)) and not (needs_fraction and any(map(str.isdecimal, texts)))
 
 
 def is_placeholder(text: str) -> bool:
@@ -156,7 +169,7 @@ def _shapes(texts: pa.Array) -> pa.Array:
 
     A 0 that begins a number stays, and so does a digit that is alone or follows a letter.
     """
-    texts = pa.concat_arrays([texts]) if texts.offset else texts
+    texts = pa.concat_arrays([texts])  # A slice shares the buffers of a longer column.
     valid, ends, content = texts.buffers()
     offsets = np.frombuffer(ends, np.int32, len(texts) + 1)
     data = np.frombuffer(content or b"", np.uint8)
@@ -247,7 +260,7 @@ def _plain(texts: pa.Array, kinds: Kinds, decimal: str) -> pa.Array:
 
 def mask_of(booleans: pa.Array) -> Mask:
     """Convert Arrow booleans to a numpy mask. Null becomes False."""
-    found: Mask = booleans.fill_null(False).to_numpy(zero_copy_only=False)
+    found: Mask = (booleans.fill_null(False) if booleans.null_count else booleans).to_numpy(zero_copy_only=False)
     return found
 
 

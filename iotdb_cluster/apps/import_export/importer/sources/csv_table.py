@@ -79,8 +79,7 @@ class CsvTable:
         self.declared = declared
         self._path = path
         self._header = header
-        self.header = header if header.data_line == layout.data_line else None
-        """The header of the file. None for JSON, which has a header only in its temporary copy as CSV."""
+        self.header = header
         self._headings = layout.headings
         self._layout = layout
         self._has_quotes = layout.has_quotes
@@ -137,11 +136,13 @@ class CsvTable:
 
     def _batches_of(self, file: IO[bytes], section: Section, before_bytes: int, on_bad: BadRow) -> Iterator[Batch]:
         file.seek(section.start)
+        # Each column of each piece has a fixed cost, so a wide table needs larger pieces.
+        piece_bytes = PIECE_BYTES * min(1 + len(self._headings) // 2_000, RECORD_MAX_BYTES // 2**21)
         data, line, is_last = b"", section.first_line, False
         while data or not is_last:
             # A logger may append to the file. All passes must see the same rows.
             before = len(data)
-            data += file.read(max(0, min(PIECE_BYTES, section.end - file.tell())))
+            data += file.read(max(0, min(piece_bytes, section.end - file.tell())))
             is_last = len(data) == before or file.tell() >= section.end
             end = self._end_of_records(data, is_last=is_last)
             is_unclosed = end == 0 and bool(data) and (is_last or len(data) > RECORD_MAX_BYTES)
@@ -203,7 +204,7 @@ class CsvTable:
             )
         except pa.ArrowInvalid:
             return None
-        return [column.combine_chunks() for column in table.columns]
+        return [column.chunk(0) if column.num_chunks == 1 else column.combine_chunks() for column in table.columns]
 
     def _records(self, piece: bytes, first_line: int, on_bad: BadRow) -> Iterator[tuple[int, list[str]]]:
         """Yield each good record with its first line, and pass the others to `on_bad`.

@@ -1,17 +1,23 @@
-"""Converts JSON to CSV. Each object is a row, unless it has a list of objects: then those are the rows."""
+"""Reads JSON as a table. Each object is a row, unless it has a list of objects: then those are the rows."""
 
 import json
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
+from functools import partial
 from itertools import chain, islice
 from pathlib import Path
 from typing import Any, TypeAlias
 
+import numpy as np
+import pyarrow as pa
+import pyarrow.ipc
+
+from iotdb_cluster.apps.import_export.importer.cells.values import cast_each
 from iotdb_cluster.apps.import_export.importer.layout import Layout, listed, quoted, shown
-from iotdb_cluster.apps.import_export.importer.sources.as_csv import csv_chunks
 from iotdb_cluster.apps.import_export.importer.sources.containers import CHUNK_BYTES, Spool
 from iotdb_cluster.apps.import_export.importer.sources.csv_table import RECORD_MAX_BYTES
+from iotdb_cluster.apps.import_export.importer.sources.table import BadRow, Batch, SparseColumns
 from iotdb_cluster.apps.import_export.importer.time_columns import TIME_WORD, is_time_name
 from iotdb_cluster.errors import MalformedInput, ValueRefused
 
@@ -33,6 +39,11 @@ VALUES_MAX = 500_000
 A decoded value takes about 100 bytes, however short it is.
 """
 
+BATCH_VALUES = 250_000
+_BATCH_BYTES = 8 * 1024 * 1024
+_CELLS = pa.schema({"row": pa.int64(), "place": pa.int64(), "cell": pa.binary()})
+"""The temporary file has one record for each value, so that its size does not grow with the number of keys."""
+
 Row: TypeAlias = dict[str, str | None]
 
 
@@ -42,32 +53,94 @@ class _Literal(str):
     __slots__ = ()
 
 
-def json_as_csv(path: Path, member: str, layout: Layout, spool: Spool) -> tuple[Path, dict[int, str]]:
-    """Convert a JSON file to CSV. It may have JSON Lines, a list of objects, or an object around such a list.
+class JsonTable:
+    """A JSON file as a `Table` of strings. It has JSON Lines, a list of objects, or an object around such a list."""
 
-    `member` chooses among several lists by its keys, as in `energy.values`. Returns the new file, and the columns that
-    have only strings.
-    """
-    rows = _JsonRows(path, layout.file, member)
-    is_text: dict[str, bool | None] = {}
-    for row in rows:
-        for key, value in row.items():
-            if isinstance(value, _Literal):
-                is_text[key] = False
-            elif value is not None and not _NOT_ONLY_TEXT.fullmatch(value):
-                is_text[key] = is_text.get(key) is not False
-            else:
-                is_text.setdefault(key, None)
-        if len(is_text) > KEYS_MAX:
-            raise _too_many_keys(layout.file)
-    if member and member not in rows.row_lists:
-        raise ValueRefused(f"--member: {layout.file} has no list of objects '{shown(member)}'")
-    if rows.row_lists:
-        left_out = f"; left out around them: {listed(rows.left_out)}" if rows.left_out else ""
-        layout.notes.append(f"the rows are the objects in '{shown(max(sorted(rows.row_lists), key=len))}'{left_out}")
-    cells = ([row.get(key) or "" for key in is_text] for row in rows)
-    converted = spool.write(csv_chunks(chain([list(is_text)], cells), spool, layout.file))
-    return converted, {place: "TEXT" for place, found in enumerate(is_text.values()) if found}
+    unit = "row"
+
+    def __init__(self, path: Path, member: str, layout: Layout, spool: Spool) -> None:
+        """Read the file into a temporary one. `member` chooses among several lists, as in `energy.values`."""
+        self._path = spool.new_path()
+        self._places: dict[str, int] = {}
+        self._is_text: dict[int, bool] = {}
+        self._ends: list[int] = []
+        """The number of rows up to the end of each batch."""
+        rows = _JsonRows(path, layout.file, member)
+        self._convert(rows, layout.file, spool)
+        if not rows.row_lists.isdisjoint(rows.empty_lists):
+            # An empty list was taken for a value before a later object showed that it has the rows.
+            self._convert(rows, layout.file, spool)
+        if member and member not in rows.row_lists:
+            raise ValueRefused(f"--member: {layout.file} has no list of objects '{shown(member)}'")
+        if len(self._places) < 2:
+            raise ValueRefused(f"{layout.file}: its objects must have a time and at least one value")
+        if rows.row_lists:
+            left_out = f"; left out around them: {listed(rows.left_out)}" if rows.left_out else ""
+            longest = max(sorted(rows.row_lists), key=len)
+            layout.notes.append(f"the rows are the objects in '{shown(longest)}'{left_out}")
+        self.size = self._ends[-1]
+        self.headings = [key.strip() for key in self._places]
+        self.declared: Mapping[int, str] = {place: "TEXT" for place, is_text in self._is_text.items() if is_text}
+
+    def _convert(self, rows: "_JsonRows", name: str, spool: Spool) -> None:
+        self._places, self._is_text, self._ends = {}, {}, []
+        remaining = enumerate(rows, 1)
+        with pa.ipc.new_stream(str(self._path), _CELLS) as writer:
+            while (batch := self._next_batch(remaining, name)) is not None:
+                spool.count_unpacked(name, batch["cell"].nbytes)
+                writer.write_batch(batch)
+
+    def _next_batch(self, rows: Iterator[tuple[int, Row]], name: str) -> pa.RecordBatch | None:
+        numbers, places, cells = list[int](), list[int](), list[bytes]()
+        number = size = 0
+        for count, (number, row) in enumerate(rows):
+            for key, value in row.items():
+                place = self._places.setdefault(key, len(self._places))
+                if not value:
+                    continue
+                if isinstance(value, _Literal):
+                    self._is_text[place] = False
+                elif place not in self._is_text and not _NOT_ONLY_TEXT.fullmatch(value):
+                    self._is_text[place] = True
+                numbers.append(number)
+                places.append(place)
+                cells.append(value.encode(errors="surrogatepass"))
+                size += len(value)
+            if len(self._places) > KEYS_MAX:
+                raise _too_many_keys(name)
+            if max(count, len(cells)) >= BATCH_VALUES or size >= _BATCH_BYTES:
+                break
+        if not number:
+            return None
+        self._ends.append(number)
+        return pa.record_batch([numbers, places, cells], schema=_CELLS)
+
+    def batches(self, on_bad: BadRow) -> Iterator[Batch]:
+        with pa.OSFile(str(self._path)) as file:
+            for before, end, values in zip([0, *self._ends], self._ends, pa.ipc.open_stream(file), strict=False):
+                rows, places = values["row"].to_numpy(), values["place"].to_numpy()
+                cells, is_bad = cast_each(values["cell"], pa.string())
+                for number, place in dict(zip(rows[is_bad].tolist(), places[is_bad].tolist(), strict=True)).items():
+                    fault = f"column '{shown(self.headings[place])}': a string is not valid Unicode; see --encoding"
+                    on_bad(*self._record(values, [number], 0), fault)
+                numbers = np.setdiff1d(np.arange(before + 1, end + 1), rows[is_bad])
+                order = np.argsort(places, kind="stable")
+                order = order[~np.isin(rows[order], rows[is_bad])]
+                used, starts, counts = np.unique(places[order], return_index=True, return_counts=True)
+                positions, cells = numbers.searchsorted(rows[order]), cells.take(order)
+                filled = {
+                    place: (positions[start : start + count], cells.slice(start, count))
+                    for place, start, count in zip(used.tolist(), starts.tolist(), counts.tolist(), strict=True)
+                }
+                columns = SparseColumns(len(numbers), len(self.headings), filled)
+                yield Batch(columns, end, partial(self._record, values, numbers.tolist()))
+
+    def _record(self, values: pa.RecordBatch, numbers: list[int], row: int) -> tuple[int, list[str]]:
+        start, end = values["row"].to_numpy().searchsorted([numbers[row], numbers[row] + 1])
+        cells = [""] * len(self.headings)
+        for value in values[start:end].to_pylist():
+            cells[value["place"]] = value["cell"].decode(errors="surrogateescape")
+        return numbers[row], cells
 
 
 @dataclass(slots=True)
@@ -86,6 +159,8 @@ class _JsonRows:
     def __init__(self, path: Path, name: str, member: str) -> None:
         self.row_lists: set[str] = set()
         """The key paths of the lists in which rows were found."""
+        self.empty_lists: set[str] = set()
+        """The key paths of the empty lists that were taken for values."""
         self.left_out: list[str] = []
         """The keys of an object around the whole table, whose values are not imported."""
         self._path = path
@@ -140,6 +215,8 @@ class _JsonRows:
             elif isinstance(value, list) and (isinstance(value[0], dict) if value else path + key in self.row_lists):
                 content.lists[path + key] = value
             else:
+                if value == []:
+                    self.empty_lists.add(path + key)
                 content.cells[above + key] = _Literal(self._text(value, depth))
             if len(content.cells) + len(content.lists) > KEYS_MAX:
                 raise _too_many_keys(self._name)

@@ -20,7 +20,7 @@ from iotdb_cluster.apps.import_export.importer.sources.containers import PARQUET
 from iotdb_cluster.apps.import_export.importer.sources.csv_table import RECORD_MAX_BYTES, CsvTable
 from iotdb_cluster.apps.import_export.importer.sources.header import Header, find_header, time_above, zone_above
 from iotdb_cluster.apps.import_export.importer.sources.influx_csv import Annotations, InfluxTable, influx_tables
-from iotdb_cluster.apps.import_export.importer.sources.json_rows import JSON_BEGIN, json_as_csv
+from iotdb_cluster.apps.import_export.importer.sources.json_rows import JSON_BEGIN, JsonTable
 from iotdb_cluster.apps.import_export.importer.sources.parquet_table import ParquetTable
 from iotdb_cluster.apps.import_export.importer.sources.published_table import PublishedTable, is_published
 from iotdb_cluster.apps.import_export.importer.sources.table import Table, sample_of
@@ -68,13 +68,15 @@ def open_tables(source: Input, layout: Layout, spool: Spool) -> list[tuple[Table
     if not layout.separator and is_line_protocol(head):
         found(LINE_PROTOCOL)
         return [(path, layout)]
-    declared: dict[int, str] = {}
-    if is_json := bool(JSON_BEGIN.match("".join(head[:10]))):
-        path, declared = json_as_csv(path, "" if "zip" in source.archives else layout.member, layout, spool)
-        head, layout.separator, layout.header_line, layout.guard = _head_of(path), ",", 1, False
-    found(JSON if is_json else WORKBOOK if source.kind == WORKBOOK else CSV)
+    if JSON_BEGIN.match("".join(head[:10])):
+        found(JSON)
+        objects = JsonTable(path, "" if "zip" in source.archives else layout.member, layout, spool)
+        layout.separator, layout.guard = ",", False
+        _name_columns(layout, _checked_headings(Header(",", 1, objects.headings), layout).to_pylist())
+        return [(objects, layout)]
+    found(WORKBOOK if source.kind == WORKBOOK else CSV)
     has_iotdb_headings = iotdb_export.begins_like_export(head)
-    reads_annotations = not layout.form and not is_json
+    reads_annotations = not layout.form
     if layout.format.startswith(CSV):
         if tables := influx_tables(path, head, layout):
             return [*_open_influx_tables(path, tables, layout)]
@@ -87,9 +89,7 @@ def open_tables(source: Input, layout: Layout, spool: Spool) -> list[tuple[Table
         if layout.form == IOTDB:
             return [(_iotdb_table(path, layout, spool, has_iotdb_headings=has_iotdb_headings), layout)]
     header = find_header(head, layout)
-    if is_json:
-        header = Header(",", 1, header.headings, 2, has_comments=False)
-    layout.separator, layout.header_line, layout.data_line = header.separator, header.line, header.data_line - is_json
+    layout.separator, layout.header_line, layout.data_line = header.separator, header.line, header.data_line
     lines_above = head[: (header.line or header.data_line) - 1]
     annotations = Annotations.of(lines_above if reads_annotations else (), header.separator, len(header.headings))
     header = replace(header, defaults=annotations.defaults)
@@ -108,9 +108,8 @@ def open_tables(source: Input, layout: Layout, spool: Spool) -> list[tuple[Table
     headings = _checked_headings(header, layout)
     _name_columns(layout, (unguarded(headings) if layout.guard else headings).to_pylist())
     if reads_annotations:
-        declared = annotations.types
         _apply_annotations(layout, annotations)
-    rows = CsvTable(path, header, layout, declared, "row" if is_json or source.kind == WORKBOOK else "line")
+    rows = CsvTable(path, header, layout, annotations.types, "row" if source.kind == WORKBOOK else "line")
     if layout.form == PLAIN:
         rows.find_single_quotes()
     if header.line and not layout.names and (stray := rows.stray_quotes.cells_in(head[header.line - 1])):

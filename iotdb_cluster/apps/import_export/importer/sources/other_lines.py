@@ -34,7 +34,7 @@ _TITLE_MAX_CHARACTERS = 2_000
 class TextTable(Protocol):
     """A table from a text file, which may also have lines that are not rows, such as comments and repeated headers."""
 
-    header: Header | None
+    header: Header
 
 
 class OtherLines:

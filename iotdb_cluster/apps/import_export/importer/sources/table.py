@@ -3,9 +3,11 @@
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Protocol, TypeAlias
+from typing import Any, Protocol, TypeAlias
 
+import numpy as np
 import pyarrow as pa
+from numpy.typing import NDArray
 
 from iotdb_cluster.apps.import_export.importer.fates import Fates
 from iotdb_cluster.errors import ValueRefused
@@ -16,6 +18,56 @@ BadRow: TypeAlias = Callable[[int, Sequence[str], str], None]
 SAMPLE_ROWS = 2_000
 SAMPLE_BYTES = 16 * 1024 * 1024
 """The size at which sampling stops, so that a sample of very long rows has fewer of them."""
+
+
+Positions: TypeAlias = NDArray[np.intp] | slice
+"""Selects some rows. A slice always selects all of them."""
+ALL_ROWS = slice(None)
+_NO_CELLS = np.zeros(0, np.intp), pa.array([], pa.string())
+_SPARSE_FACTOR = 20
+"""A column is sparse if it has this many times more rows than values."""
+
+
+def spread(cells: pa.Array, positions: NDArray[np.intp], rows: int) -> pa.Array:
+    """Make a column of this many rows that has `cells` at `positions`, and nulls elsewhere."""
+    sources = np.full(rows, -1)
+    sources[positions] = np.arange(len(positions))
+    return cells.take(pa.array(sources, mask=sources < 0))
+
+
+class SparseColumns(Sequence[pa.Array]):
+    """Columns of strings that keep only their filled cells, so that an empty cell costs nothing.
+
+    Indexing gives an ordinary column. Code that looks at every column must use `Batch.filled` instead.
+    """
+
+    def __init__(self, rows: int, width: int, filled: Mapping[int, tuple[NDArray[np.intp], pa.Array]]) -> None:
+        """`filled` has the ascending positions and the cells of each column that is not empty."""
+        self.filled = filled
+        self._rows = rows
+        self._width = width
+        self._whole: dict[int, pa.Array] = {}
+        self._empty = pa.nulls(rows, pa.string())
+
+    def __len__(self) -> int:
+        return self._width
+
+    def __getitem__(self, place: Any) -> Any:
+        if range(self._width)[place] not in self.filled:
+            return self._empty
+        if place not in self._whole:
+            positions, cells = self.filled[place]
+            self._whole[place] = spread(cells, positions, self._rows)
+        return self._whole[place]
+
+    def head(self, rows: int) -> "SparseColumns":
+        ends = {place: positions.searchsorted(rows) for place, (positions, _) in self.filled.items()}
+        filled = {
+            place: (at[: ends[place]], cells[: ends[place]])
+            for place, (at, cells) in self.filled.items()
+            if ends[place]
+        }
+        return SparseColumns(min(rows, self._rows), self._width, filled)
 
 
 class UnreadableRow(ValueRefused):
@@ -36,6 +88,14 @@ class Batch:
     """Returns the number in the file and the cells of the row at a position. It is slow, and meant for messages."""
     fates: Fates = field(default_factory=Counter)
     """The counts of the lines that begin no record: empty ones, and those inside a string."""
+
+    def filled(self, place: int) -> tuple[Positions, pa.Array]:
+        """Return the cells of a column with their rows. Empty cells are left out only if most cells are empty."""
+        if isinstance(self.columns, SparseColumns):
+            positions, cells = self.columns.filled.get(place, _NO_CELLS)
+            if _SPARSE_FACTOR * len(cells) < len(self.columns[0]):
+                return positions, cells
+        return ALL_ROWS, self.columns[place]
 
 
 class Table(Protocol):
@@ -61,9 +121,11 @@ def sample_of(table: Table) -> list[pa.Array]:
     batches: list[Sequence[pa.Array]] = []
     rows = size = 0
     for batch in table.batches(ignore_row):
-        batches.append(batch.columns)
-        rows += len(batch.columns[0])
-        size += sum(column.nbytes for column in batch.columns)
+        columns = batch.columns.head(SAMPLE_ROWS) if isinstance(batch.columns, SparseColumns) else batch.columns
+        batches.append(columns)
+        rows += len(columns[0])
+        size += sum(column.nbytes for column in columns) if rows < SAMPLE_ROWS else 0
         if rows >= SAMPLE_ROWS or size >= SAMPLE_BYTES:
             break
-    return [pa.concat_arrays(parts)[:SAMPLE_ROWS] for parts in zip(*batches, strict=True)] if rows else []
+    whole = (parts[0] if len(parts) == 1 else pa.concat_arrays(parts) for parts in zip(*batches, strict=True))
+    return [column[:SAMPLE_ROWS] for column in whole] if rows else []
