@@ -81,7 +81,8 @@ def _publish(broker: Mosquitto, count: int) -> None:
 
 def _rate_of(command: Sequence[str], cluster: Cluster, count: int) -> float:
     """Messages a second, from the connection until the last message can be read."""
-    last = f"SELECT s0 FROM root.plant.hall.d{(count - 1) % DEVICES} WHERE time = {BEGIN_MS + count - 1}"
+    # Unlike a name, `**` may match nothing before the first message.
+    last = f"SELECT ** FROM root.plant.hall.d{(count - 1) % DEVICES} WHERE time = {BEGIN_MS + count - 1}"
     with subprocess.Popen(command, stderr=subprocess.PIPE) as process:
         assert process.stderr is not None
         try:

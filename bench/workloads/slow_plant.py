@@ -104,7 +104,7 @@ def _wait_for_points(cluster: Cluster, device: str, points: int) -> None:
 
 
 def _count(cluster: Cluster, devices: str) -> int:
-    return sum(sum(row) for row in cluster.session.query(f"SELECT count(*) FROM {devices}"))
+    return sum(sum(row) for row in cluster.session.query(f"SELECT count(**) FROM {devices}"))
 
 
 def _command(cluster: Cluster, *words: str) -> list[str]:

@@ -4,6 +4,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any
 
+from iotdb_cluster.errors import StatusError
 from tests.nodes.rig import RPC, LoggedIn, RunningNode, code, logged_in, wait_for
 from tests.nodes.sql_player import Decoded
 
@@ -71,8 +72,18 @@ def rows(session, text):
     return [tuple(row) for row in session.query(text)]
 
 
+def rows_so_far(session, text):
+    """The rows of a query whose series may not exist yet, in which case there are none."""
+    try:
+        return rows(session, text)
+    except StatusError as error:
+        if "matches no series" not in error.message:
+            raise
+        return []
+
+
 def becomes(session, text, expected):
     try:
-        wait_for(lambda: rows(session, text) == expected, text)
+        wait_for(lambda: rows_so_far(session, text) == expected, text)
     finally:
-        assert expected == rows(session, text), rows(session, "SHOW CQS")
+        assert expected == rows_so_far(session, text), rows(session, "SHOW CQS")

@@ -96,7 +96,7 @@ def _points_at(node: LocalNode) -> np.ndarray:
     found = no_points()
     for number, database in enumerate(DATABASES):
         with _session(node) as session:
-            table = session.query(f"SELECT v FROM {database}.*").to_arrow()
+            table = session.query(f"SELECT ** FROM {database}").to_arrow()
         minutes, rests = np.divmod(table["Time"].cast(pa.int64()).to_numpy() - BEGIN_MS, MINUTE_MS)
         if rests.any() or not ((minutes >= 0) & (minutes < MINUTES)).all():
             raise DataHarmed(f"at {node.name}, {database} has points at times that nobody has written")

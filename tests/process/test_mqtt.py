@@ -14,6 +14,7 @@ from iotdb_cluster.cli.main import app
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import CommandRefused
 from tests.apps.mqtt.mosquitto import Mosquitto
+from tests.nodes.asking import rows_so_far
 from tests.nodes.rig import free_ports
 from tests.process.clusters import leader_of_most
 from tests.process.conftest import COMMAND, wait_for
@@ -104,7 +105,7 @@ def test_no_point_is_lost_when_the_subscriber_the_broker_and_a_leader_are_killed
     stop, pause = threading.Event(), threading.Lock()
 
     def stored():
-        return sum(sum(row) for row in session.query("SELECT count(v) FROM root.plant.hall.*"))
+        return sum(sum(row) for row in rows_so_far(session, "SELECT count(v) FROM root.plant.hall.*"))
 
     def wait_for_progress():
         before = stored()
@@ -163,7 +164,7 @@ def test_a_collector_stores_odd_devices_and_a_backlog_while_a_node_dies(cluster,
     count = 6_000
 
     def stored(series):
-        return sum(sum(row) for row in session.query(f"SELECT count({series}) FROM root.plant.hall"))
+        return sum(sum(row) for row in rows_so_far(session, f"SELECT count({series}) FROM root.plant.hall"))
 
     def job():
         with session.query("SHOW JOBS") as result:
