@@ -234,6 +234,12 @@ class NotAuthenticated(RequestError):
     code = StatusCode.NO_PERMISSION_ERROR
 
 
+class DefaultPasswordRefused(RequestError):
+    """The main account still has the default password, and the client is not on the node's own machine."""
+
+    code = StatusCode.WRONG_LOGIN_PASSWORD_ERROR
+
+
 class NotReady(RequestError):
     """The node cannot serve the request yet.
 

@@ -17,6 +17,7 @@ from iotdb_cluster.errors import RequestError, StatusCode
 from iotdb_cluster.protocol.wire import structs
 from iotdb_cluster.tls import Tls
 from iotdb_cluster.types.devices import STRONG_READS, DeviceScan
+from iotdb_cluster.types.dialect import ENDS_WITH_PASSWORD, REMOTE_CLIENT
 from iotdb_cluster.types.paths import ROOT
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.status.jobs import JobStatus
@@ -59,6 +60,8 @@ class InternalSession(BaseSession):
         reports_refusals: bool = False,
         only_writes: bool = False,
         has_strong_reads: bool = False,
+        ends_with_password: bool = False,
+        is_remote: bool = False,
     ) -> None:
         """Replace the options of all later logins.
 
@@ -66,6 +69,8 @@ class InternalSession(BaseSession):
         - With `reports_refusals`, the node neither lists nor counts refused writes. The caller uses `report_refusal`.
         - With `only_writes`, the node lists a failed login as a refused write.
         - With `has_strong_reads`, the node's default level of consistency does not apply.
+        - With `ends_with_password`, the node ends the session when the user's password changes.
+        - With `is_remote`, the session acts for a client on another machine, so the default password is refused.
         """
         configuration = dict(forwarded)
         if reports_refusals:
@@ -74,6 +79,10 @@ class InternalSession(BaseSession):
             configuration[ONLY_WRITES] = "true"
         if has_strong_reads:
             configuration[STRONG_READS] = "true"
+        if ends_with_password:
+            configuration[ENDS_WITH_PASSWORD] = "true"
+        if is_remote:
+            configuration[REMOTE_CLIENT] = "true"
         self._forwarded = forwarded
         self._account.configuration = configuration
 

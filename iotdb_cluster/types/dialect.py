@@ -23,6 +23,18 @@ GUARDED = "guarded"
 
 `Session`, DB-API, the commands and the console send it. IoTDB's clients, REST, MQTT and pipes do not.
 """
+ENDS_WITH_PASSWORD = "ends_with_password"
+"""The key with which a gateway asks the node to end the session when its password changes.
+
+Each HTTP request stands for a login, but the gateway reuses its sessions. Nodes of format 12 ignore this key.
+"""
+REMOTE_CLIENT = "remote_client"
+"""The key with which a gateway or the PostgreSQL port says that its own client is on another machine.
+
+The default password is then refused. The key needs no proof, because it only takes something away.
+"""
+DEFAULT_PASSWORD_REFUSED = "default_password_refused"
+"""The key in the response to `openSession` that tells `DefaultPasswordRefused` from a wrong password."""
 DIALECT_VARIABLE = "IOTDB_DIALECT"
 
 

@@ -87,6 +87,14 @@ def caller_ip(ip: str) -> str:
     return ip.removeprefix("::ffff:") if "." in ip else ip
 
 
+def is_same_machine(peer_ip: str, own_ip: str) -> bool:
+    """Tell whether a connection comes from this machine, given the IP addresses of its two ends.
+
+    That is so if the peer is on loopback, or at the address to which it has connected.
+    """
+    return peer_ip == own_ip or ipaddress.ip_address(caller_ip(peer_ip)).is_loopback
+
+
 @dataclass(frozen=True, slots=True)
 class Node:
     """The identifier, address and ports of a node, as in the Thrift struct `Node`."""

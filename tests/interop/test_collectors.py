@@ -13,7 +13,6 @@ from typing import Any
 
 import pytest
 
-from iotdb_cluster.apps.gateway import sessions
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import RequestError
 from tests.apps.gateway.rig import Http
@@ -165,10 +164,9 @@ COUNTER = """\
 @pytest.mark.long
 @pytest.mark.timeout(TELEGRAF_INSTALL_S + 120)
 def test_telegraf_loses_no_permitted_point_in_a_change_of_passwords(
-    http: Http, session: Session, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    http: Http, session: Session, tmp_path: Path
 ) -> None:
     """The steps of docs/security.md, "An account for a collector". Most batches have only forbidden lines."""
-    monkeypatch.setattr(sessions, "LOGIN_MAX_S", 0.5)
     config = tmp_path / "telegraf.conf"
 
     def create(user: str) -> None:

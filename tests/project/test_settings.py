@@ -11,7 +11,7 @@ from iotdb_cluster.__main__ import main
 from iotdb_cluster.cluster.controllers.startup.group_maker import raft_settings
 from iotdb_cluster.cluster.raft.settings import RaftSettings
 from iotdb_cluster.errors import Fault, StartRefused
-from iotdb_cluster.server.node.configuration.config import check_address, load
+from iotdb_cluster.server.node.configuration.config import check_address, default_password_warning, load
 from iotdb_cluster.settings import SeedNode, Settings, parse_seed_nodes
 
 PROJECT = Path(__file__).resolve().parents[2]
@@ -371,7 +371,9 @@ def test_a_name_that_leads_to_loopback_is_refused_if_other_machines_need_it(tmp_
     ("text", "warned"),
     [
         ("bind_address: 0.0.0.0", True),
-        ("bind_address: 0.0.0.0\npassword: x", False),
+        ("http_bind_address: 0.0.0.0", True),
+        ("http_bind_address: 0.0.0.0\nhttp_port: 0", False),
+        ("pg_bind_address: 10.0.0.1", True),
         ("local_ip: 10.0.0.1", True),
         ("bind_address: 127.0.0.2", False),
         ("bind_address: '::1'", False),
@@ -380,7 +382,7 @@ def test_a_name_that_leads_to_loopback_is_refused_if_other_machines_need_it(tmp_
 )
 def test_the_well_known_password_on_an_open_port_is_a_warning(tmp_path, text, warned):
     text = f"{text}\ncluster_secret: {SECRET}"
-    assert warned == any("root/root" in notice for notice in load(written(tmp_path, text)).notices)
+    assert warned == bool(default_password_warning(load(written(tmp_path, text)).settings))
 
 
 @pytest.mark.parametrize(

@@ -5,6 +5,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from functools import partial
 
+from tests.sim.bugs.cluster.access_bugs import BUGS as ACCESS_BUGS
 from tests.sim.bugs.cluster.bugs import BUGS as CLUSTER_BUGS
 from tests.sim.bugs.cluster.bugs import SNAPSHOT_BUG
 from tests.sim.bugs.cluster.handover_bugs import BUGS as HANDOVER_BUGS
@@ -132,6 +133,8 @@ def all_hunts() -> Iterator[partial[Hunt]]:
     for bug in OLD_TABLE_BUGS:
         yield partial(hunt, bug, fault_of_old_tables)
     for bug, fault_of_scene in HANDOVER_BUGS:
+        yield partial(hunt, bug, fault_of_scene)
+    for bug, fault_of_scene in ACCESS_BUGS:
         yield partial(hunt, bug, fault_of_scene)
     for bug, fault_of_scene in SLOW_DISK_BUGS:
         yield partial(hunt, bug, fault_of_scene)

@@ -26,6 +26,7 @@ from iotdb_cluster.apps.standard_sql.protocol.rows import text_cells
 from iotdb_cluster.client.connections.cluster_secrets import tls_for
 from iotdb_cluster.client.connections.statuses import is_transient
 from iotdb_cluster.errors import MalformedInput, RequestError
+from iotdb_cluster.types.dialect import REMOTE_CLIENT
 from iotdb_cluster.types.processes.gateway_proof import forwarded_for
 
 ROW_LIMIT = 10_000
@@ -119,6 +120,8 @@ def _connected(call: Call) -> Iterator[ArrowClient]:
         text = "this gateway has no PostgreSQL port to ask: check pg_port of its node, or pass --pg-address"
         raise HttpRefused(HTTPStatus.NOT_IMPLEMENTED, text)
     options = {"database": call.parameter("database", ALL_DATABASES), "timezone": _time_zone(call)}
+    if account.is_remote:
+        options[REMOTE_CLIENT] = "true"
     tls = tls_for(settings.nodes[0])
     if settings.key:
         # The port is that of the gateway's own node. It may listen on loopback, which the certificate does not name.

@@ -12,14 +12,14 @@ import subprocess
 import sys
 import time
 from collections.abc import Callable, Generator, Mapping, Sequence
-from contextlib import closing
+from contextlib import closing, suppress
 from functools import partial
 from pathlib import Path
 
 from iotdb_cluster.cli.local.node_orders import START_REFUSED, NodeOrders
 from iotdb_cluster.cli.local.single_node import note_on_new_database
 from iotdb_cluster.cli.local.stop_node import STOP_OUTLOOK, running_pid, stop_node, written_pid
-from iotdb_cluster.client.admin.calls import ask_report, refusal_at
+from iotdb_cluster.client.admin.calls import ask_has_default_password, ask_report, refusal_at
 from iotdb_cluster.client.admin.node_changes import JoinWatch, how_to_watch, start_progress
 from iotdb_cluster.client.connections.cluster_secrets import remember_configuration
 from iotdb_cluster.client.connections.failover import Address
@@ -27,7 +27,7 @@ from iotdb_cluster.errors import ClusterError, CommandRefused, Corruption, NodeE
 from iotdb_cluster.protocol.network.dialer import redirect
 from iotdb_cluster.protocol.network.listening_socket import bound_socket
 from iotdb_cluster.protocol.network.local_node import known_members, members_text, own_redirects
-from iotdb_cluster.server.node.configuration.config import load, sql_port_notice
+from iotdb_cluster.server.node.configuration.config import default_password_warning, load, sql_port_notice
 from iotdb_cluster.server.node.configuration.paths import as_named
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.storage.logstore.disk import LOCK_FILE, RealDisk, is_in_use
@@ -171,6 +171,11 @@ class BackgroundNode:
             self._say(self._console_line())
         if self.settings.pg_port:
             self._say(sql_port_notice(self.settings, report))
+        if warning := default_password_warning(self.settings):
+            # A node without a majority cannot tell yet. It logs the warning when it can.
+            with suppress(ClusterError):
+                if ask_has_default_password([(self.settings.local_ip, self.settings.local_client_port)]):
+                    self._say(f"warning: {warning}")
 
     def _console_line(self) -> str:
         """Wait for the node to print the address of its HTTP gateway, and return that line, or else a warning."""

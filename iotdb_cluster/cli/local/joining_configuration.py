@@ -183,7 +183,7 @@ class _Growth:
             raise CommandRefused(f"the node of {self.existing.source} does not run; start it first")
         if has_default_password and _accepts_default_password(self._settings):
             raise CommandRefused(
-                "root still has the password root, which the new machines would accept from the network. Change it "
+                "root still has the password root, which a node accepts only from its own machine. Change it "
                 """first: iotdb-cluster sql -e "ALTER USER root SET PASSWORD 'NEW_PASSWORD'" (clients that log in as """
                 "root then need the new one)"
             )

@@ -9,11 +9,26 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from iotdb_cluster.client.connections.failover import OVERLOAD_WAIT_SHARE, Address, Failover
 from iotdb_cluster.client.connections.routes import RouteFinder, Routes
 from iotdb_cluster.client.connections.statuses import check
-from iotdb_cluster.errors import ClusterError, MalformedInput, OutcomeUnknown, RequestError, Unreachable
+from iotdb_cluster.errors import (
+    ClusterError,
+    DefaultPasswordRefused,
+    MalformedInput,
+    OutcomeUnknown,
+    RequestError,
+    Unreachable,
+)
 from iotdb_cluster.protocol.rpc.caller import ThriftClient, liveness_at
 from iotdb_cluster.protocol.wire import structs
 from iotdb_cluster.tls import Tls
-from iotdb_cluster.types.dialect import GUARDED, NODE_FORMAT, PROGRESS_NOTES, SQL, WAIT_MAX, SqlDialect
+from iotdb_cluster.types.dialect import (
+    DEFAULT_PASSWORD_REFUSED,
+    GUARDED,
+    NODE_FORMAT,
+    PROGRESS_NOTES,
+    SQL,
+    WAIT_MAX,
+    SqlDialect,
+)
 from iotdb_cluster.types.identity import address_text
 from iotdb_cluster.types.precision import Precision
 
@@ -246,6 +261,8 @@ class Logins:
                 },
             )
             answer = _retryable(lambda: client.call("openSession", (request,), timeout_ms))
+            if DEFAULT_PASSWORD_REFUSED in (answer.configuration or {}):
+                raise DefaultPasswordRefused(answer.status.statusType.message)
             check(answer.status)
             zone = structs.TSSetTimeZoneReq(sessionId=answer.sessionId, timeZone=account.time_zone)
             asked_at_s = monotonic()

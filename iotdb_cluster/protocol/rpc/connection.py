@@ -96,6 +96,9 @@ class Connection:
         if callback not in self._on_close:
             self._on_close.append(callback)
 
+    def is_from_this_machine(self) -> bool:
+        return self._stream.is_from_this_machine()
+
     def has_hung_up(self) -> bool:
         """Tell whether the caller has closed the connection, or `end` has shut it down.
 

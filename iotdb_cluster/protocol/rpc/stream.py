@@ -16,6 +16,7 @@ from typing import Any
 from iotdb_cluster.protocol.rpc.patience import Patience
 from iotdb_cluster.tls import ALERT, HANDSHAKE
 from iotdb_cluster.types.disk import Bytes
+from iotdb_cluster.types.identity import is_same_machine
 
 if sys.platform == "linux":
     import fcntl
@@ -194,6 +195,13 @@ class Stream:
         with suppress(OSError):
             while time.monotonic() < ends_at_s and self._receive(1 << 20, ends_at_s):
                 pass
+
+    def is_from_this_machine(self) -> bool:
+        """Tell whether the other side is on this machine. The result is False once the connection is lost."""
+        try:
+            return is_same_machine(self.socket.getpeername()[0], self.socket.getsockname()[0])
+        except OSError:
+            return False
 
     def has_hung_up(self) -> bool:
         """Tell whether either side has closed the connection, even if some received bytes are unread."""

@@ -28,6 +28,7 @@ from iotdb_cluster.cluster.controllers.startup.named_cluster import check_named_
 from iotdb_cluster.cluster.controllers.startup.options import StartOptions
 from iotdb_cluster.cluster.datagroup.groups import DataGroups
 from iotdb_cluster.cluster.datagroup.readers import Readers
+from iotdb_cluster.cluster.metagroup.confirmations import Confirmations
 from iotdb_cluster.cluster.metagroup.peers.introductions import Introductions
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.cluster.metagroup.view import ClusterView
@@ -48,6 +49,7 @@ from iotdb_cluster.errors import (
 from iotdb_cluster.metrics import Metrics
 from iotdb_cluster.pending import Pending
 from iotdb_cluster.protocol.rpc.transport import Transport
+from iotdb_cluster.server.node.configuration.config import default_password_warning
 from iotdb_cluster.server.node.directory import NodeDirectory
 from iotdb_cluster.server.node.meta_start import MetaStart
 from iotdb_cluster.server.node.ordering_keeper import OrderingKeeper
@@ -71,7 +73,7 @@ from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.topology.roster import Roster
 from iotdb_cluster.types.damage import with_advice
 from iotdb_cluster.types.disk import Disk
-from iotdb_cluster.types.helpers.passwords import Hasher, matches_secret
+from iotdb_cluster.types.helpers.passwords import DEFAULT_PASSWORD, Hasher, matches_secret
 from iotdb_cluster.types.identity import META_GROUP, GroupId, Node, NodeId, address_text, is_host_name
 from iotdb_cluster.types.introduction import Introduction
 from iotdb_cluster.types.status.report import ProcessReport, Report
@@ -148,6 +150,7 @@ class ClusterNode:
         `NodeProcess`, which has a real resolver, sets this function.
         """
         self._end: Pending[None] = Pending()
+        self._confirmations = Confirmations(self.context, self.cluster)
         self._controllers = Controllers(
             self.context,
             self.cluster,
@@ -191,6 +194,7 @@ class ClusterNode:
             time_ns,
             self._refusals,
             self._overwrites,
+            self._confirmations,
         )
         writes = Writes(self.context, self.cluster, self.group_client)
         reachability = self._controllers.loop.reachability
@@ -403,6 +407,7 @@ class ClusterNode:
             "summaries": lambda: SummaryKeeper(*parts, self._end).run(),
             "ordering": lambda: OrderingKeeper(*parts, self.offered_files, self._end).run(),
             "continuous_queries": self._run_retention,
+            "confirmations": partial(self._confirmations.keep_renewed, self._end),
         }
         return {name: partial(self._controllers.gate.run, task, self._end) for name, task in tasks.items()}
 
@@ -514,6 +519,9 @@ class ClusterNode:
             self._identity.acknowledge_start(start)
             if start == self.identity.start:
                 log.info("start_known", count=start.count)
+                # The accounts are now at least as new as this start.
+                if warning := default_password_warning(self._settings):
+                    self.context.submit(partial(self._warn_of_default_password, after.accounts.main_secret, warning))
 
     def _compare_precision(self, state: MetaState) -> None:
         """Warn if this node's `timestamp_precision` differs from the cluster's. The cluster's unit applies."""
@@ -534,6 +542,11 @@ class ClusterNode:
                 reason="the setting of this node is not the password of the cluster",
                 remedy="log in with the cluster's password; ALTER USER changes it on all nodes",
             )
+
+    def _warn_of_default_password(self, secret: str, warning: str) -> None:
+        """Log the warning if the main account's hash is that of the default password. A new cluster has none yet."""
+        if matches_secret(DEFAULT_PASSWORD, secret) if secret else self._settings.password == DEFAULT_PASSWORD:
+            log.warning("default_password", why=warning)
 
     def meta_applied(self) -> None:
         self.require_format(self.cluster.state.format)

@@ -7,6 +7,7 @@ from typing import TypeVar
 
 from iotdb_cluster.cluster.datagroup.groups import DataGroups
 from iotdb_cluster.cluster.datagroup.readers import Readers
+from iotdb_cluster.cluster.metagroup.confirmations import Confirmations
 from iotdb_cluster.cluster.metagroup.view import ClusterView
 from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.cluster.replication.group_client import GroupClient
@@ -40,6 +41,7 @@ class NodeParts:
     """A function that estimates the time on which most nodes agree, while there are jobs or continuous queries."""
     refusals: RefusalLog
     overwrites: OverwriteLog
+    confirmations: Confirmations
     caches: QueryCaches = field(default_factory=QueryCaches)
     remote_query_ids: Iterator[int] = field(default_factory=lambda: count(1))
     """A source of ids for the readers that this node opens on other nodes."""

@@ -7,22 +7,31 @@ from typing import cast
 import numpy as np
 
 from iotdb_cluster.cluster.controllers.own_node import OwnNode
-from iotdb_cluster.errors import NotReady, RequestError
+from iotdb_cluster.errors import DefaultPasswordRefused, NotReady, RequestError
 from iotdb_cluster.server.query.node_parts import NodeParts
+from iotdb_cluster.server.requests.account_checks import AccountChecks
 from iotdb_cluster.server.requests.ingest.layout import RowBlocks, with_exact_texts
 from iotdb_cluster.server.requests.ingest.parts import region_numbers
 from iotdb_cluster.server.requests.ingest.prepared_writes import PreparedRow, PreparedWrites
 from iotdb_cluster.server.requests.ingest.time_units import with_likely_times
 from iotdb_cluster.server.requests.logins import Logins, WrongLogin
 from iotdb_cluster.server.requests.permissions import Permissions, permitted_rows
-from iotdb_cluster.server.requests.refusals import record_causes, record_failed_login
+from iotdb_cluster.server.requests.refusals import record_causes, record_failed_login, record_refused_login
 from iotdb_cluster.server.requests.sessions import Caller, Session, Sessions
 from iotdb_cluster.server.requests.statements.executor import Statements
 from iotdb_cluster.server.requests.writes import Writes
 from iotdb_cluster.sql.rules import rules_at_login
 from iotdb_cluster.types.block import database_runs
 from iotdb_cluster.types.dates.time_zones import normalised
-from iotdb_cluster.types.dialect import GUARDED, PROGRESS_NOTES, SQL, WAIT_MAX, ClientProtocol
+from iotdb_cluster.types.dialect import (
+    ENDS_WITH_PASSWORD,
+    GUARDED,
+    PROGRESS_NOTES,
+    REMOTE_CLIENT,
+    SQL,
+    WAIT_MAX,
+    ClientProtocol,
+)
 from iotdb_cluster.types.identity import GroupId, host_of
 from iotdb_cluster.types.processes.gateway_proof import forwarded_address
 from iotdb_cluster.types.status.refused_writes import ONLY_WRITES, REPORTS_REFUSALS
@@ -51,11 +60,12 @@ class Clients:
             time_zone=normalised(settings.time_zone),
             idle_ms=settings.session_idle_ms,
         )
+        self.account_checks = AccountChecks(node, self.sessions)
         self.statements = Statements(node, writes, self.sessions)
-        self.prepared_writes = PreparedWrites(node.cluster)
+        self.prepared_writes = PreparedWrites(node.cluster, self.account_checks.allows_write_at_once)
         self._logins = Logins(node.context, node.cluster, node.group_client)
         self._knows_accounts = False
-        """True once this node has caught up with the meta group. Until then, the node may not know a new password."""
+        """True once this node has heard from the meta group since its start, and the cluster is set up."""
 
     async def log_in(
         self,
@@ -65,13 +75,23 @@ class Clients:
         configuration: Mapping[str, str],
         protocol: ClientProtocol,
     ) -> Session:
-        """Open a session; raises `WrongLogin`."""
+        """Open a session; raises `WrongLogin` or `DefaultPasswordRefused`.
+
+        If the accounts cannot be confirmed, the session is opened all the same, and `AccountChecks` limits it.
+        """
         await self._learn_accounts()
         address = forwarded_address(configuration, self._gateway_key) or host_of(caller.name)
         try:
             if ONLY_WRITES in configuration and not username:
                 raise WrongLogin("the write has no user name")  # This is no guess, so it needs no hash and no delay.
-            login = await self._logins.check(address, username or "", password or "")
+            is_confirmed = await self.account_checks.before_login()
+            login = await self._logins.check(address, username or "", password or "", is_confirmed=is_confirmed)
+            if REMOTE_CLIENT in configuration or not caller.is_from_this_machine():
+                self._logins.refuse_default_password(login, password or "")
+        except DefaultPasswordRefused as refusal:
+            if ONLY_WRITES in configuration:
+                record_refused_login(self.node, username or "", address, refusal.message)
+            raise
         except WrongLogin:
             if ONLY_WRITES in configuration:
                 record_failed_login(self.node, username or "", address)
@@ -80,6 +100,10 @@ class Clients:
         session.password = password or ""
         session.has_current_password = lambda: self._logins.is_current(login, session.password)
         session.is_guarded = GUARDED in configuration
+        session.is_confirmed = is_confirmed
+        session.ends_with_password = ENDS_WITH_PASSWORD in configuration
+        is_limited = not Permissions(self.node, session).is_unlimited
+        session.depends_on_accounts = is_limited or session.ends_with_password or not is_confirmed
         session.reports_refusals = REPORTS_REFUSALS in configuration
         caller.reads_progress_notes = PROGRESS_NOTES in configuration
         session.is_before_0_8 = not caller.reads_progress_notes
@@ -98,9 +122,10 @@ class Clients:
         record_causes(self.node, session, address, list(causes))
 
     async def has_default_password(self, caller: Caller) -> bool:
-        """True if `root` can log in with the password `root`."""
+        """True if the caller can log in as `root` with the password `root`."""
         await self._learn_accounts()
-        return self._logins.has_default_password(host_of(caller.name))
+        await self.account_checks.before_login()
+        return caller.is_from_this_machine() and self._logins.has_default_password(host_of(caller.name))
 
     async def _learn_accounts(self) -> None:
         cluster = self.node.cluster
@@ -110,7 +135,8 @@ class Clients:
                 raise NotReady(f"this node has no cluster yet: it waits for {waits_for}")
             cluster.ready_state()
             deadline = self.node.context.write_deadline()
-            await cluster.catch_up(deadline)
+            if cluster.member is not None and not cluster.member.raft.has_heard_leader:
+                await cluster.catch_up(deadline)
             await cluster.wait_until_set_up(self.node.context.clock, deadline)
             self._knows_accounts = True
 
@@ -120,7 +146,11 @@ class Clients:
         Return the errors of refused rows and values, by position in the request.
         """
         rows = with_exact_texts(rows, session.rules)
-        permitted = permitted_rows(with_likely_times(rows, self.node.precision), Permissions(self.node, session))
+        rows, permissions = with_likely_times(rows, self.node.precision), Permissions(self.node, session)
+        permitted = permitted_rows(rows, permissions)
+        if len(permitted.refusals) > len(rows.refusals):
+            await permissions.confirm()
+            permitted = permitted_rows(rows, permissions)
         return await self.writes.of(session).insert_rows(permitted, self.node.context.write_deadline())
 
     def insert_prepared(self, row: PreparedRow, session: Session) -> Awaitable[RequestError | None]:

@@ -19,13 +19,14 @@ from iotdb_cluster.cluster.metagroup.member import plan_of
 from iotdb_cluster.cluster.metagroup.view import ClusterView
 from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.cluster.replication.group_client import GroupClient
-from iotdb_cluster.errors import RequestError, StatusCode
+from iotdb_cluster.errors import DefaultPasswordRefused, RequestError, StatusCode
 from iotdb_cluster.pending import pause
 from iotdb_cluster.server.requests.sessions import Login
 from iotdb_cluster.types.entries import EntryKind, Payload
 from iotdb_cluster.types.helpers.bounded_cache import BoundedCache
-from iotdb_cluster.types.helpers.passwords import cost_of, matches_secret
+from iotdb_cluster.types.helpers.passwords import cost_of, is_default_password, matches_secret
 from iotdb_cluster.types.identity import META_GROUP
+from iotdb_cluster.types.messages.remedies import how_to_set_password
 
 log = structlog.get_logger()
 
@@ -98,18 +99,19 @@ class Logins:
         self._renew_at_ms: BoundedCache[str, int] = BoundedCache(REMEMBERED_MAX_COUNT)
         """For each weak password hash, the earliest time for another attempt to replace it by a stronger one."""
 
-    async def check(self, address: str, user: str, password: str) -> Login:
+    async def check(self, address: str, user: str, password: str, *, is_confirmed: bool = False) -> Login:
         """Check a user name and password, and return the login.
 
-        A failure raises `WrongLogin`, in the same way and after the same time whether the user exists or not. But if
-        this node cannot catch up with the meta log to confirm the failure, that error is raised instead.
+        A failure raises `WrongLogin`, in the same way and after the same time whether the user exists or not. Unless
+        the caller has just confirmed the accounts (`is_confirmed`), a failure is first confirmed with the meta group.
+        If that is not possible, its error is raised instead.
         """
         clock, name = self._context.clock, user[:NAME_MAX_CHARACTERS]
         begun_at_ms, known = clock.now_ms(), self._address(address)
         accounts, is_right = self._cluster.state.accounts, False
         try:
             is_right = self._is_right(accounts, user, password, known)
-            if not is_right:
+            if not is_right and not is_confirmed:
                 # The user or the password may be newer than this node's copy of the meta log.
                 await self._cluster.catch_up(self._context.write_deadline())
                 accounts = self._cluster.state.accounts
@@ -129,6 +131,15 @@ class Logins:
             raise WrongLogin("Authentication failed: user name or password is wrong; names are case-sensitive")
         await self._renew_weak_hash(user, password, self._secret_of(accounts, user))
         return Login(user, self._identity_of(accounts, user), address)
+
+    def refuse_default_password(self, login: Login, password: str) -> None:
+        """Raise `DefaultPasswordRefused` if a login from another machine has passed with the default password."""
+        if login.user == self._context.settings.username and is_default_password(password):
+            log.warning("login_failed", user=login.user, address=login.address, reason="the default password")
+            raise DefaultPasswordRefused(
+                f"{login.user} still has the default password, which works only from the node's own machine. "
+                f"{how_to_set_password(login.user)}"
+            )
 
     def is_current(self, login: Login, password: str) -> bool:
         """True if a user who has logged in still has this password."""

@@ -13,7 +13,7 @@ from iotdb_cluster.cluster.metagroup.privileges import (
     READ_SCHEMA,
     SET_TTL,
 )
-from iotdb_cluster.errors import RequestError, StatusCode
+from iotdb_cluster.errors import NoLeader, RequestError, StatusCode
 from iotdb_cluster.server.query.node_parts import NodeParts
 from iotdb_cluster.server.requests.ingest.layout import PlacedBlock, RowBlocks
 from iotdb_cluster.server.requests.sessions import NotLoggedIn, Session
@@ -70,7 +70,11 @@ class NotPermitted(RequestError):
 
 
 class Permissions:
-    """Checks the privileges of a session's user, according to the meta log as far as this node has applied it."""
+    """Checks the privileges of a session's user, according to the meta log as far as this node has applied it.
+
+    `AccountChecks` has made sure that this is far enough to allow a request. A write needs more than that before it is
+    refused, because a collector drops a refused batch: see `confirm`.
+    """
 
     def __init__(self, node: NodeParts, session: Session) -> None:
         self._node = node
@@ -78,11 +82,35 @@ class Permissions:
         self._login = session.login
         self._user = session.user
         self._has_current_names = session.rules.has_current_privileges
+        self._has_asked, self._unconfirmed_because = False, ""
 
     @property
     def is_unlimited(self) -> bool:
         """True for the main account, which may do everything."""
         return self._user == self._node.context.settings.username
+
+    async def confirm(self) -> None:
+        """Wait for all grants that were acknowledged so far. Raises `NoLeader`, which clients retry.
+
+        Call this, and check again, before refusing a request that has not waited for the latest accounts. Only the
+        first call waits, and later ones have its outcome, so that a batch with many refusals pays once.
+        """
+        if not self._has_asked:
+            self._has_asked = True
+            try:
+                await self._node.confirmations.confirm()
+            except NoLeader as error:
+                self._unconfirmed_because = error.message
+        if self._unconfirmed_because:
+            raise NoLeader(self._unconfirmed_because)
+
+    async def confirming_refusal(self, check: Callable[[], None]) -> None:
+        """Run a check of privileges. If it raises `NotPermitted`, run it again after `confirm`."""
+        try:
+            check()
+        except NotPermitted:
+            await self.confirm()
+            check()
 
     def has(self, privilege: str, path: str) -> bool:
         return self.is_unlimited or self.on_paths(privilege)(path)

@@ -54,6 +54,10 @@ def record_failed_login(node: NodeParts, name: str, address: str) -> None:
         user, cause = "", "the login failed, because there is no such user: correct the writer's user name"
     else:
         user, cause = "", "the request has no login: send a user and a password, or the token USER:PASSWORD"
+    record_refused_login(node, user, address, cause)
+
+
+def record_refused_login(node: NodeParts, user: str, address: str, cause: str) -> None:
     node.refusals.add(Writer.unproven(user), address, [cause], node.context.clock.wall_ns() // 1_000_000)
 
 

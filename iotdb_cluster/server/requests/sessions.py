@@ -19,7 +19,7 @@ SESSION_ID_MAX = (1 << 63) - 1
 
 
 class NotLoggedIn(RequestError):
-    """The call has no usable session: its id or its connection has no open one, or the session's user was dropped."""
+    """The call has no usable session: its id or its connection has no open one, or `Sessions.check` has ended it."""
 
     code = StatusCode.NOT_LOGIN_ERROR
 
@@ -45,6 +45,9 @@ class Caller(Protocol):
 
     def add_close_callback(self, callback: Callable[[Any], None]) -> None:
         """Register a function to be called when the connection ends."""
+
+    def is_from_this_machine(self) -> bool:
+        """Return True if the client is on loopback, or at the address to which it has connected."""
 
     def has_hung_up(self) -> bool:
         """Return True if the client has closed the connection."""
@@ -92,6 +95,17 @@ class Session:
     """
     has_current_password: Callable[[], bool] = lambda: True
     """A function that returns False if `password` is no longer the user's password."""
+    ends_with_password: bool = False
+    """True if the session ends when its password changes, because a gateway uses it in place of new logins."""
+    is_confirmed: bool = True
+    """False if the login was checked only against accounts of unknown age, until it has been checked again."""
+    depends_on_accounts: bool = False
+    """True if a change of accounts could end the session or change its rights.
+
+    That is not so for an ordinary session of the main account, which can neither be dropped nor lose a right.
+    """
+    checked_accounts: Accounts | None = None
+    """The accounts with which `Sessions.check` has last passed."""
 
     @property
     def user(self) -> str:
@@ -157,10 +171,22 @@ class Sessions:
         return session
 
     def check(self, session: Session) -> None:
-        """If the session's user was dropped, end the session and raise `NotLoggedIn`."""
-        if not session.login.is_valid(self._accounts()):
-            self.close(session.id)
-            raise NotLoggedIn(f"the session has ended, because the user {session.user} was dropped")
+        """End the session and raise `NotLoggedIn` if its user was dropped, as far as this node knows.
+
+        A new password ends only a session that `ends_with_password`, or whose login is not confirmed yet.
+        """
+        accounts = self._accounts()
+        if accounts is session.checked_accounts:
+            return
+        if not session.login.is_valid(accounts):
+            cause = f"the user {session.user} was dropped"
+        elif (session.ends_with_password or not session.is_confirmed) and not session.has_current_password():
+            cause = f"the password of {session.user} has changed"
+        else:
+            session.checked_accounts = accounts
+            return
+        self._end(session.id)
+        raise NotLoggedIn(f"the session has ended, because {cause}")
 
     def close(self, session_id: int) -> None:
         """Log out; raises `NotLoggedIn`, also when closed twice."""

@@ -5,10 +5,12 @@ from typing import Any, Generic, TypeVar
 
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.protocol.rpc.dispatch import PartsRefused, UncountedRefusal
+from iotdb_cluster.server.requests.account_checks import Freshness
 from iotdb_cluster.server.requests.clients import Clients
 from iotdb_cluster.server.requests.refusals import record_refusals
 from iotdb_cluster.server.requests.sessions import Caller, Session
 from iotdb_cluster.server.requests.statements.updates import UpdateExecutor
+from iotdb_cluster.server.services.prepared_calls import PreparedRequest
 from iotdb_cluster.sql import statements as sql
 from iotdb_cluster.types.messages.wording import warning_text
 from iotdb_cluster.types.paths import stored_path
@@ -29,18 +31,21 @@ class ClientCalls(Generic[Status]):
         `done` is the status after a change, and `success` that of other calls. `saying` builds a success with a
         `message`.
         """
-        self.sessions = clients.sessions
+        self.sessions, self.account_checks = clients.sessions, clients.account_checks
         self._clients, self._node, self._statements = clients, clients.node, clients.statements
         self._success, self._done, self._saying = success, done, saying
 
-    def recording_refusals(self, handler: RowHandler) -> RowHandler:
-        """Wrap a handler that writes rows, so that its errors are recorded for SHOW REFUSED WRITES.
+    def writing(self, handler: RowHandler) -> RowHandler:
+        """Wrap a handler that writes rows, so that it waits for recent accounts, and its errors are recorded.
 
-        Errors that clients retry are left out. Nothing is recorded for a session whose client reports its refusals
-        itself.
+        SHOW REFUSED WRITES lists these errors, except those that clients retry. Nothing is recorded for a session whose
+        client reports its refusals itself.
         """
 
         async def write(request: Any, session: Session) -> Any:
+            # A prepared row was permitted when it was recognized, and by recent accounts.
+            if session.depends_on_accounts and type(request) is not PreparedRequest:
+                await self.account_checks.before_request(session, Freshness.RECENT)
             try:
                 return await handler(request, session)
             except RequestError as error:

@@ -11,6 +11,8 @@ from collections.abc import Callable
 from typing import NamedTuple
 
 SALT_BYTES = 16
+DEFAULT_PASSWORD = "root"
+"""The first password of the main account, unless a setting names another. It works only from a node's own machine."""
 
 
 class Cost(NamedTuple):
@@ -67,6 +69,11 @@ def salt_of(secret: str) -> bytes:
     """Return the salt of a stored password hash. Empty if the hash is malformed."""
     parts = _STORED_FORM.fullmatch(secret)
     return b"" if parts is None else bytes.fromhex(parts["salt"])
+
+
+def is_default_password(password: str) -> bool:
+    # scrypt pads a password with zero bytes, so additional ones give the same hash.
+    return password.rstrip("\0") == DEFAULT_PASSWORD
 
 
 def has_parameters(secret: str) -> bool:

@@ -13,3 +13,11 @@ NO_TSFILES = (
     "TsFiles cannot be read: export the points as CSV with IoTDB's export-data tool, "
     "and import those files; see docs/moving.md"
 )
+
+
+def how_to_set_password(user: str) -> str:
+    """Return the advice for a main account that still has the default password."""
+    return (
+        f"Run 'iotdb-cluster sql' there, enter ALTER USER {user} SET PASSWORD 'NEW_PASSWORD', and give the clients "
+        "that password"
+    )

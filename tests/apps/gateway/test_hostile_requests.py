@@ -127,7 +127,7 @@ def test_an_old_password_and_a_dropped_user_stop_working_soon(node: RunningNode,
     log_in("first")
     for change in ("ALTER USER leaver SET PASSWORD 'second'", "DROP USER leaver"):
         session.execute(change)
-        now_s += 31
+        now_s += 5
         with pytest.raises(StatusError, match="password is wrong"):
             log_in("first")
         if "ALTER" in change:

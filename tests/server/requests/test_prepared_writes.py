@@ -16,7 +16,7 @@ ANNA, BERT = (Session(1, Login(name, b"identity", "address"), "UTC") for name in
 class Node:
     def __init__(self):
         self.cluster = SimpleNamespace(state=MetaState(databases=("root.a",)))
-        self.writes = PreparedWrites(self.cluster)
+        self.writes = PreparedWrites(self.cluster, lambda session: True)
 
     def prepare(self, checked):
         write = PreparedWrite(1, b"", b"", lambda *_: (b"time", b"values"))

@@ -167,6 +167,8 @@ class Client:
         """Of its logins. Without one it is a plain client of 2020, whose new databases are not spread."""
         self.only_host: str | None = None
         """If set, it logs in at this node only."""
+        self.keeps_session = False
+        """If set, it never logs in again by chance."""
         self._host: str | None = None
         self._session: tuple[Connection, int] | None = None
         self._data: dict[str, Connection] = {}
@@ -585,7 +587,8 @@ class Client:
 
     async def _open_session(self) -> tuple[Connection, int] | None:
         """The session of this client, on another node now and then."""
-        if self._session is not None and not self._session[0].is_broken and self.random.random() < 0.9:
+        is_open = self._session is not None and not self._session[0].is_broken
+        if is_open and (self.keeps_session or self.random.random() < 0.9):
             return self._session
         self._leave()
         self._host = self.only_host or self.random.choice(list(self.around.hosts()))

@@ -90,6 +90,14 @@ class HandoverScene(MovingScene):
         for client in self.clients:
             client.only_host = None
 
+    def log_in_at(self, node: SimNode) -> Client:
+        """The first client opens a session that it keeps, so its later writes need no confirmation of the login."""
+        client = self.clients[0]
+        client.hang_up()
+        client.only_host, client.keeps_session = node.host, True
+        self.write_until_taken(self.database)
+        return client
+
     def waiting_at(self, node: SimNode) -> list[Attempt]:
         """The writes through this node that have no response yet."""
         clients = {client.place for client in self.clients if client.only_host == node.host}
@@ -153,12 +161,13 @@ def fault_of_stop(seed: int, nodes: int = 3) -> str | None:
 def fault_of_stop_without_leader(seed: int) -> str | None:
     """What is wrong if a node stops while its clients' writes wait for a leader, because the other nodes are off."""
     scene = HandoverScene(seed=f"alone/{seed}", write_deadline_ms=20_000).begin()
-    with scene.writing():
-        pass  # The first login at a node needs the leader of the meta group.
+    client = scene.log_in_at(scene.first)
     scene.stop(scene.header, *scene.others)
     scene.run_ms(2 * scene.knobs.election_timeout_max_ms)
-    with scene.writing():
-        waiting = scene.waiting_at(scene.first)
-        scene.stop(scene.first)
+    client.run(client.insert_row(scene.database), lambda attempt, error: None)
+    scene.run_ms(20)
+    waiting = scene.waiting_at(scene.first)
+    scene.stop(scene.first)
+    scene.until(lambda: all(attempt.is_over for attempt in waiting))
     codes = {attempt.answer.partition(" ")[0] for attempt in waiting}
     return None if codes == {str(StatusCode.NODE_READ_ONLY.value)} else f"not refused: {list(map(str, waiting))}"

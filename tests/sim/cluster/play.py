@@ -5,6 +5,7 @@ from contextlib import nullcontext
 from unittest.mock import patch
 
 from iotdb_cluster.storage.columns import sparse
+from tests.sim.cluster.access import AccessWorld
 from tests.sim.cluster.crowd import CrowdWorld
 from tests.sim.cluster.growth import MovingWorld, ReplacementWorld, ReplicaWorld
 from tests.sim.cluster.spreading import MoveCrashWorld, SpreadWorld
@@ -33,6 +34,9 @@ CROWD_EVERY = 16
 WIDENING_EVERY = 16
 """Of so many seeds one widens series while they are written."""
 
+ACCESS_EVERY = 16
+"""Of so many seeds one has users that get rights and lose them."""
+
 SPARSE_EVERY = 3
 """Of so many seeds one stores all rows with a gap as sparse rows. Its few series would never be sparse otherwise."""
 
@@ -52,6 +56,8 @@ def world_of(seed: int) -> type[World]:
         world = CrowdWorld
     if seed % WIDENING_EVERY == WIDENING_EVERY - 5:
         world = WideningWorld
+    if seed % ACCESS_EVERY == ACCESS_EVERY - 7:
+        world = AccessWorld
     return world
 
 

@@ -2,7 +2,7 @@
 
 from starlette.responses import JSONResponse, Response
 
-from iotdb_cluster.apps.gateway.requests import Call
+from iotdb_cluster.apps.gateway.requests import Call, is_remote
 from iotdb_cluster.client.admin.calls import ask_has_default_password
 
 
@@ -15,4 +15,6 @@ def is_needed(call: Call) -> Response:
     if call.browser is not None and call.browser.foreign_name:
         # The default password does not work under such a name, and the page may be that of another site.
         return JSONResponse({"is_needed": True})
-    return JSONResponse({"is_needed": not ask_has_default_password(call.gateway.settings.nodes)})
+    return JSONResponse(
+        {"is_needed": is_remote(call.request.scope) or not ask_has_default_password(call.gateway.settings.nodes)}
+    )

@@ -23,7 +23,14 @@ from iotdb_cluster.client.base_session import first_words
 from iotdb_cluster.client.connections.statuses import is_transient
 from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.client.result import Result
-from iotdb_cluster.errors import MalformedInput, OutcomeUnknown, RequestError, RowsRefused, StatusCode
+from iotdb_cluster.errors import (
+    DefaultPasswordRefused,
+    MalformedInput,
+    OutcomeUnknown,
+    RequestError,
+    RowsRefused,
+    StatusCode,
+)
 from iotdb_cluster.types.messages.remedies import NO_TABLE_MODEL
 from iotdb_cluster.types.paths import stored_node
 
@@ -75,6 +82,13 @@ def answer_error(error: HttpRefused | RequestError) -> Response:
     elif is_transient(error):
         status = HTTPStatus.SERVICE_UNAVAILABLE
     return ErrorResponse({"code": code, "message": message}, status)
+
+
+def answer_write_error(error: HttpRefused | RequestError) -> Response:
+    """Like `answer_error`, but a writer with the default password gets the status 503, so that it keeps its rows."""
+    if isinstance(error, DefaultPasswordRefused):
+        return ErrorResponse({"code": CODES[error.code], "message": error.message}, HTTPStatus.SERVICE_UNAVAILABLE)
+    return answer_error(error)
 
 
 def refuse_table_model(call: Call) -> Response:

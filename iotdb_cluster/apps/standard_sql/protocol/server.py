@@ -7,6 +7,7 @@ import threading
 import time
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
+from dataclasses import replace
 from pathlib import Path
 
 import structlog
@@ -33,6 +34,7 @@ from iotdb_cluster.protocol.rpc.stream import Stream
 from iotdb_cluster.server.node.certificates import node_certificates
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.tls import Tls
+from iotdb_cluster.types.dialect import REMOTE_CLIENT
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.identity import caller_ip
 from iotdb_cluster.types.processes.gateway_proof import forwarded_address
@@ -142,6 +144,8 @@ class SqlServer:
             if isinstance(request, CancelRequest):
                 self._cancel(request.key)
             else:
+                if not stream.is_from_this_machine():
+                    request = replace(request, options={**request.options, REMOTE_CLIENT: "true"})
                 # The node's gateway has the key, too, and names its own client.
                 self._serve_login(channel, request, forwarded_address(request.options, self._key) or client)
         except PgError as error:

@@ -34,6 +34,7 @@ from iotdb_cluster.system.secret_files import read_secret
 from iotdb_cluster.types.helpers.passwords import DEFAULT_COST, ROUNDS_MAX_COUNT, Cost
 from iotdb_cluster.types.helpers.placeholders import NOT_REPLACED, has_placeholder
 from iotdb_cluster.types.identity import address_text
+from iotdb_cluster.types.messages.remedies import how_to_set_password
 from iotdb_cluster.types.processes.exits import sql_not_served
 from iotdb_cluster.types.status.report import Report
 
@@ -110,7 +111,7 @@ def load(place: Path, *, to_start: bool = True, environment: Mapping[str, str] =
     elif chosen_zone and file is not None and "time_zone" not in variables and is_default_in(file, chosen_zone):
         notices += notices_about_default(settings)
         chosen_zone = None
-    return Configuration(settings, file, (*notices, *warnings_about(settings)), chosen, tuple(variables), chosen_zone)
+    return Configuration(settings, file, tuple(notices), chosen, tuple(variables), chosen_zone)
 
 
 def load_file(place: Path) -> Configuration:
@@ -292,11 +293,18 @@ def _loopback_of(host: str) -> str | None:
     return address if ipaddress.ip_address(address).is_loopback else None
 
 
-def warnings_about(settings: Settings) -> tuple[str, ...]:
-    if settings.is_loopback_only or (settings.username, settings.password) != ("root", "root"):
-        return ()
-    way_out = "set password before the first start, or run ALTER USER root SET PASSWORD"
-    return (f"listening on {settings.bind_address} with the account root/root that everybody knows: {way_out}",)
+def default_password_warning(settings: Settings) -> str:
+    """Return the warning for a node whose main account has the default password, or "" if it serves only loopback."""
+    hosts = [settings.bind_address]
+    hosts += [settings.http_bind_address] if settings.http_port else []
+    hosts += [settings.pg_bind_address] if settings.pg_port else []
+    if all(map(is_loopback, hosts)):
+        return ""
+    return (
+        f"{settings.username} still has the default password, so clients on other machines cannot log in as "
+        f"{settings.username}. That password works only from the node's own machine. "
+        f"{how_to_set_password(settings.username)}"
+    )
 
 
 def files_in(directory: Path) -> list[Path]:

@@ -70,7 +70,7 @@ class ContinuousQueryRun:
         context.rise_gap = query.reach.rise_gap or node.precision.per_day
         self._reader = WindowReader(node, context, self._statement)
         self._writes = Writes(
-            node.context, node.cluster, node.group_client.guarded(partial(check_current, node, query))
+            node.context, node.cluster, node.group_client.guarded(partial(_check_before_write, node, query))
         )
         self._into = SelectInto(node, self._writes, context, RESULT_WRITES)
 
@@ -202,6 +202,12 @@ class ContinuousQueryRun:
         for plan in plans[:_TAG_CHANGES_MAX]:
             deadline = self._node.context.write_deadline()
             await self._writes.execute(PlanKind.CHANGE_PROPERTIES, plan.path, encode_plan(plan), deadline)
+
+
+async def _check_before_write(node: NodeParts, query: ContinuousQuery) -> None:
+    """Raise unless the query is still current, and its user still has the rights, according to the latest meta log."""
+    await check_current(node, query)
+    _check_privileges(node, query)
 
 
 def _check_privileges(node: NodeParts, query: ContinuousQuery) -> None:

@@ -63,14 +63,18 @@ class PreparedRow(NamedTuple):
 class PreparedWrites:
     """The prepared writes of a node. Any thread may call it."""
 
-    def __init__(self, cluster: ClusterView) -> None:
+    def __init__(self, cluster: ClusterView, are_accounts_fresh: Callable[[Session], bool]) -> None:
+        """`are_accounts_fresh` tells whether a session may write by this node's accounts without confirming them."""
         self._cluster = cluster
+        self._are_accounts_fresh = are_accounts_fresh
         self._writes: VersionedCache[tuple[str, bytes], PreparedWrite] = VersionedCache(WRITES_MAX_BYTES)
         self._latest = cluster.state, object()
         """A meta state and its version. States with the same version differ only in `UNREAD_PARTS`."""
 
     def row_of(self, session: Session, head: bytes, request: bytes, at: int) -> PreparedRow | None:
         """Return the row of a request whose head ends at the offset `at`, or None if it must take the usual path."""
+        if session.depends_on_accounts and not self._are_accounts_fresh(session):
+            return None
         state = self._cluster.state
         write = self._writes.get(self._version_of(state), (session.login.user, head))
         if write is None or (plan := write.plan_of(request, at, session, state)) is None:

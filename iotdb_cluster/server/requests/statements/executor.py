@@ -24,11 +24,12 @@ from iotdb_cluster.server.query.rows import Rows
 from iotdb_cluster.server.query.scan.catalog import CatalogReader
 from iotdb_cluster.server.query.show.schema import SchemaListing
 from iotdb_cluster.server.query.show.server import show_server
+from iotdb_cluster.server.requests.account_checks import AccountChecks, Freshness
 from iotdb_cluster.server.requests.audit import audited
 from iotdb_cluster.server.requests.into.changes import IntoChanges
 from iotdb_cluster.server.requests.into.select_into import SelectInto
 from iotdb_cluster.server.requests.jobs import show_jobs
-from iotdb_cluster.server.requests.permissions import READ_TIMESERIES, Permissions
+from iotdb_cluster.server.requests.permissions import READ_TIMESERIES, NotPermitted, Permissions
 from iotdb_cluster.server.requests.pipes.statements import show_pipe_losses, show_pipes
 from iotdb_cluster.server.requests.refusals import record_refusals, show_refused_writes
 from iotdb_cluster.server.requests.sessions import Session, Sessions
@@ -57,6 +58,8 @@ This limits the memory, because parsed values take 60 times as much as their tex
 """
 
 _INSERT = re.compile(r"\s*insert\b", re.IGNORECASE)
+_STATUS_SUBJECTS = frozenset({"version", "cluster", "datanodes", "available urls"})
+"""The subjects of SHOW with which people and clients find the nodes that still work. They need no privilege."""
 
 
 class QueryInBatch(RequestError):
@@ -85,6 +88,7 @@ class Statements:
         )
         self._running = RunningQueries(node, self.queries)
         self._heavy = HeavyStatements(node.context.admission)
+        self._account_checks = AccountChecks(node, sessions)
         sessions.on_end = self.queries.end_session
 
     def parsed(self, text: str, session: Session, *, tree_code: StatusCode | None = None) -> sql.Statement:
@@ -111,6 +115,10 @@ class Statements:
                 refusal.code = tree_code
             _extend(refusal, advice_on_dialect(parse_with, session.rules, is_guarded=session.is_guarded))
             raise
+
+    async def admit(self, statement: sql.Statement, session: Session) -> None:
+        """Wait until the accounts are fresh enough for a statement. Raises like `AccountChecks.before_request`."""
+        await self._account_checks.before_request(session, freshness_of(statement))
 
     def new_context(self, session: Session, timeout_ms: int | None = None, *, is_change: bool = False) -> QueryContext:
         """Create the context of a new statement: its id, deadline, memory limit and consistency level.
@@ -156,7 +164,14 @@ class Statements:
         async def begin() -> tuple[int, Answer, Sequence[Rows]]:
             if query.answer is not None:
                 query.answer.close()
-            answer = query.answer = await self._answer(statement, text, context, session)
+            try:
+                answer = await self._answer(statement, text, context, session)
+            except NotPermitted:
+                if context.is_strong:
+                    raise  # `admit` has waited for the latest accounts.
+                await Permissions(self._node, session).confirm()
+                answer = await self._answer(statement, text, context, session)
+            query.answer = answer
             first_page = await query.page(fetch_size or 0, self._node.result_page_bytes)
             return query.id, _with_assumptions(answer, context, session), first_page
 
@@ -293,8 +308,12 @@ class Statements:
     async def batch(self, texts: Sequence[str], session: Session) -> BatchResult:
         """Run statements in order, and return the outcome of each.
 
-        Successive INSERTs are written together, about `PART_VALUES` values at a time.
+        Successive INSERTs are written together, about `PART_VALUES` values at a time. The accounts are confirmed before
+        the first statement runs, so that a failure to do so has no effect, and the client can repeat the whole batch.
         """
+        only_inserts = all(map(_INSERT.match, texts))
+        await self._account_checks.before_request(session, Freshness.RECENT if only_inserts else Freshness.LATEST)
+        permissions = Permissions(self._node, session)
         self._heavy.before_parsing(texts, session.user)
         result = BatchResult([None] * len(texts), [])
         inserts: dict[int, sql.InsertRows] = {}
@@ -308,7 +327,7 @@ class Statements:
             try:
                 statement = self._parsed(text, session)
                 if isinstance(statement, sql.InsertRows):
-                    Permissions(self._node, session).check(statement)
+                    await permissions.confirming_refusal(partial(permissions.check, statement))
                     inserts[number] = statement
                     continue
                 if statement.is_query:
@@ -344,6 +363,21 @@ class Statements:
         for number, outcome in zip(inserts, outcomes, strict=True):
             result.outcomes[number] = outcome and _without_frames(outcome)
         inserts.clear()
+
+
+def freshness_of(statement: sql.Statement) -> Freshness:
+    """Return which changes of accounts a statement must see."""
+    match statement:
+        case sql.InsertRows():
+            return Freshness.RECENT
+        case sql.SetTimeZone() | sql.SetConsistencyLevel():
+            return Freshness.ANY
+        case sql.ShowInfo(what) if what in _STATUS_SUBJECTS:
+            return Freshness.ANY
+        case _ if statement.is_query and not _plans_change(statement):
+            return Freshness.OF_READS
+        case _:
+            return Freshness.LATEST
 
 
 def _plans_change(statement: sql.Statement) -> bool:

@@ -5,6 +5,7 @@ The kinds of statement in `_AUDITED` are also written to the audit log.
 
 from collections.abc import Sequence
 from contextlib import AbstractContextManager, nullcontext
+from functools import partial
 
 from iotdb_cluster.cluster.replication.waiting import Outcome
 from iotdb_cluster.errors import RequestError, Unsupported
@@ -112,7 +113,10 @@ class UpdateExecutor:
         if isinstance(statement, account_sql.AccountChange):
             # On a node that is behind, a dropped user could change the password of a new user of that name.
             await self._node.cluster.catch_up(self._update.deadline)
-        self._permissions.check(statement)
+        if isinstance(statement, sql.InsertRows):
+            await self._permissions.confirming_refusal(partial(self._permissions.check, statement))
+        else:
+            self._permissions.check(statement)
         if isinstance(statement, account_sql.GrantPrivileges | account_sql.RevokePrivileges):
             check_privileges(statement.privileges)
 

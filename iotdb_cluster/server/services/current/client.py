@@ -197,6 +197,7 @@ class CurrentClientService(ClientCalls[structs.TSStatus]):
     async def execute(self, request: structs.TSExecuteStatementReq, session: Session) -> _Executed:
         """Execute any SQL statement. For a query, the response has the first page of rows."""
         statement = self._statements.parsed(request.statement, session)
+        await self._statements.admit(statement, session)
         if statement.is_query:
             return await self._query(statement, request.statement, request, session)
         return structs.TSExecuteStatementResp(status=await self._carry_out(statement, session, request.statement))

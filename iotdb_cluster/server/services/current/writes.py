@@ -1,6 +1,7 @@
 """Handles the inserts of rows and tablets by current official clients."""
 
 from collections.abc import Sequence
+from functools import partial
 from typing import Any
 
 from iotdb_cluster.errors import RequestError
@@ -109,8 +110,9 @@ class CurrentWriteService:
         tablet = Tablet(request.prefixPath, *columns)
         if request.isCompressed:
             # A few encoded bytes can stand for millions of rows, so only a user who may write can cause that work.
+            permissions = Permissions(self._clients.node, session)
             try:
-                check_privilege(tablet, Permissions(self._clients.node, session))
+                await permissions.confirming_refusal(partial(check_privilege, tablet, permissions))
             except RequestError as refusal:
                 return await self._insert(RowBlocks(1, [], [(refusal, [0])]), session)
             max_bytes = self._clients.node.context.settings.frame_max_mb * MIB

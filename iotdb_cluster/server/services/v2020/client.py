@@ -25,6 +25,7 @@ from iotdb_cluster.server.query.answer import Answer
 from iotdb_cluster.server.query.context import CONSISTENCY_STRONG
 from iotdb_cluster.server.query.rows import Rows
 from iotdb_cluster.server.query.show.metadata import MetadataQueries
+from iotdb_cluster.server.requests.account_checks import Freshness
 from iotdb_cluster.server.requests.audit import audited_statement
 from iotdb_cluster.server.requests.clients import Clients
 from iotdb_cluster.server.requests.ingest.layout import PlacedBlock, Refused, RowBlocks, blocks_of_plans
@@ -173,9 +174,9 @@ class ClientService(ClientCalls[structs.TSStatus]):
         that the user may see are returned.
         """
         path = paths.stored_path(path)
-        await self._writes.databases.claim_tag_keys(
-            [self._claim(path, keys, session)] if keys else [], self._deadline()
-        )
+        if keys:
+            await self.account_checks.before_request(session, Freshness.LATEST)
+            await self._writes.databases.claim_tag_keys([self._claim(path, keys, session)], self._deadline())
         found = await visible_tag_keys(self._node, session, path)
         return structs.TagKeysAnswer(status=self._done, found=_path_keys(found))
 
@@ -191,17 +192,21 @@ class ClientService(ClientCalls[structs.TSStatus]):
         """Register tag keys for many paths, and return the database's tag keys unless they still have `known_version`.
 
         Tag keys name the levels of device paths. This call is our extension of the interface. If `claims` is empty, the
-        node responds from its own state, and asks no other node.
+        node responds from its own state.
 
         A claim that is invalid, is not permitted or does not fit into memory is skipped without an error. With
         `require_read_schema`, only a user who may write in the database gets its keys. With `takes_additions`, the
         response may have only the keys that this call has added.
         """
         database = paths.stored_path(database)
+        permissions = Permissions(self._node, session)
+        if not permissions.may_write_in(database):
+            await permissions.confirm()
         allowed: list[PathKeys] = []
         for each in claims:
             if each.keys:
-                # The client sees that the claim had no effect, and gets the reason from `tag_keys`.
+                # The client sees that the claim had no effect, and repeats it with `tag_keys`. That call gives the
+                # reason, or succeeds after a new grant.
                 with suppress(RequestError):
                     allowed.append(self._claim(paths.stored_path(each.path), each.keys, session))
         before = self._node.cluster.ready_state().tag_keys
@@ -210,7 +215,7 @@ class ClientService(ClientCalls[structs.TSStatus]):
                 await self._writes.databases.claim_tag_keys(allowed, self._deadline())
         known = self._node.cluster.ready_state().tag_keys
         # A gateway shares the answer among its users. So it is never filtered: it has all keys of the database or none.
-        may_write = Permissions(self._node, session).may_write_in(database)
+        may_write = permissions.may_write_in(database)
         is_told = known.version != known_version and (may_write or not self._node.context.settings.require_read_schema)
         added = None
         if is_told and takes_additions and before.version == known_version:
@@ -239,7 +244,7 @@ class ClientService(ClientCalls[structs.TSStatus]):
                 raise error
             return self._row_written
         checked = self._node.cluster.state
-        device = self._writable(session, request)
+        device = await self._writable(session, request)
         plan = row_plan(device, request.timestamp, request.measurements, request.values)
         if session.rules.rounds_integers or not any(map(is_large_integer, request.values)):
             encoded = encode_plan(plan)
@@ -257,7 +262,7 @@ class ClientService(ClientCalls[structs.TSStatus]):
         An error refuses all rows, except that rows older than the TTL are refused one by one while the others are
         written.
         """
-        device, rows = self._writable(session, request), request.size
+        device, rows = await self._writable(session, request), request.size
         plan = tablet_plan(
             Tablet(device, request.measurements, request.types, rows, request.timestamps, request.values)
         )
@@ -421,6 +426,7 @@ class ClientService(ClientCalls[structs.TSStatus]):
     async def _query(
         self, statement: sql.Statement, request: structs.TSExecuteStatementReq, session: Session
     ) -> tuple[int, Answer, Sequence[Rows]]:
+        await self._statements.admit(statement, session)
         return await self._statements.query(
             statement, request.statement, session, request.statementId, request.fetchSize
         )
@@ -431,6 +437,7 @@ class ClientService(ClientCalls[structs.TSStatus]):
         The response has a query id even if the execution fails (docs/internals/wire/client-2020.md). It has none for an
         admin command, or if the statement is refused before its execution begins.
         """
+        await self._statements.admit(statement, session)
         change = self._statements.change(session, text)
         query_id = None if statement.is_admin else change.id
         try:
@@ -482,13 +489,16 @@ class ClientService(ClientCalls[structs.TSStatus]):
         Permissions(self._node, session).require(privilege, [path])
         return path
 
-    def _writable(self, session: Session, request: structs.TSInsertReq | structs.TSBatchInsertionReq) -> str:
+    async def _writable(self, session: Session, request: structs.TSInsertReq | structs.TSBatchInsertionReq) -> str:
         """Return the request's device path as the database stores it.
 
         Raises `NotPermitted` unless the user may write all measurements of the request.
         """
         device = paths.stored_path(request.deviceId)
-        Permissions(self._node, session).check_row(device, map(paths.stored_node, request.measurements))
+        permissions = Permissions(self._node, session)
+        await permissions.confirming_refusal(
+            lambda: permissions.check_row(device, map(paths.stored_node, request.measurements))
+        )
         return device
 
 

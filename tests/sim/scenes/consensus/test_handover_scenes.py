@@ -2,6 +2,7 @@
 
 import pytest
 
+from iotdb_cluster.server.requests.account_checks import LOGIN_TIMEOUT_MS
 from tests.sim.cluster.handover_scene import (
     HandoverScene,
     fault_of_lagging_header,
@@ -61,14 +62,17 @@ def test_a_stopping_node_refuses_the_writes_that_wait_for_a_leader() -> None:
     assert fault_of_stop_without_leader(0) is None
 
 
-def test_a_stopping_node_refuses_a_write_that_waits_for_the_meta_group() -> None:
+@pytest.mark.parametrize("is_new_login", [False, True], ids=["for a new database", "to confirm its login"])
+def test_a_stopping_node_refuses_a_write_that_waits_for_the_meta_group(is_new_login: bool) -> None:
     scene = HandoverScene(write_deadline_ms=20_000).begin()
-    scene.write_via(scene.first, scene.database)  # The first login at a node needs the leader of the meta group.
+    client = scene.log_in_at(scene.first)
+    if is_new_login:
+        client.hang_up()
     scene.stop(scene.header, *scene.others)
     scene.run_ms(2 * scene.knobs.election_timeout_max_ms)
-    scene.first.in_ms(100, scene.first.stop_politely)
+    scene.first.in_ms(LOGIN_TIMEOUT_MS + 100, scene.first.stop_politely)
     new_database = next(path for path in scene.space.databases if path != scene.database)
-    attempt = scene.write_via(scene.first, new_database)
+    attempt = scene.do(lambda client: client.insert_row(new_database))
     assert attempt is not None
     assert (Fate.REFUSED, True) == (attempt.fate, "this node stops" in attempt.answer)
 
