@@ -183,6 +183,7 @@ def test_a_bad_line_of_yaml_is_named(tmp_path, text, expected):
         ("LOCAL_META_PROT=9003", "LOCAL_META_PROT = 9003: there is no such setting; did you mean local_meta_port?"),
         ("LOCAL_META_PORT=9oo3", "LOCAL_META_PORT = '9oo3': must be a whole number"),
         ("ENABLE_AUTO_CREATE_SCHEMA=yes", "ENABLE_AUTO_CREATE_SCHEMA = 'yes': must be true or false"),
+        ("DATA_DIR=C:\\users", "write a backslash as"),
         ("REPLICA_NUM=-1", "replica_num = -1: must be from 1 to 99"),
         ("LOCAL_IP=0.0.0.0", "local_ip = '0.0.0.0': must be an address that other nodes can connect to"),
     ],
@@ -240,8 +241,7 @@ def test_a_value_is_read_by_the_type_of_its_setting(tmp_path, line, expected):
         ("yaml", "utf-8-sig"),
         ("yml", "utf-16"),
         ("properties", "utf-8"),
-        ("properties", "utf-8-sig"),
-        ("PROPERTIES", "latin-1"),
+        ("PROPERTIES", "utf-8-sig"),
     ],
 )
 def test_names_and_encodings_of_other_editors_are_read(tmp_path, suffix, encoding):
@@ -253,7 +253,16 @@ def test_names_and_encodings_of_other_editors_are_read(tmp_path, suffix, encodin
 
 def test_yaml_in_an_unknown_code_page_is_not_guessed(tmp_path):
     (tmp_path / "iotdb-cluster.yaml").write_bytes("replica_num: 1\npassword: Küche".encode("cp1252"))
-    with pytest.raises(StartRefused, match="line 2 is not UTF-8; save the file as UTF-8"):
+    with pytest.raises(StartRefused, match="line 2 is not UTF-8.*; save the file as UTF-8"):
+        load(tmp_path)
+
+
+def test_a_code_page_is_accepted_only_in_the_comments_of_properties(tmp_path):
+    file = tmp_path / "iotdb-cluster.properties"
+    file.write_bytes("# Küche\nCLUSTER_NAME=hall \n".encode("cp1252"))
+    assert "hall" == load(tmp_path).settings.cluster_name
+    file.write_bytes("PASSWORD=Küche".encode("cp1252"))
+    with pytest.raises(StartRefused, match="'PASSWORD' or its value is not UTF-8; save the file as UTF-8"):
         load(tmp_path)
 
 

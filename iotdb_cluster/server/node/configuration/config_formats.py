@@ -1,14 +1,14 @@
-"""Parses the settings of a YAML or Java properties file, in the encodings and styles in which people save them.
+"""Parses the settings of a YAML or Java properties file, in the styles in which people write them.
 
 A setting's type decides how its value is read. So `password: 0123` and `time_zone: +10:00` are strings as typed.
 """
 
-import codecs
 import re
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, ClassVar
 
+import javaproperties
 import yaml
 
 from iotdb_cluster.errors import StartRefused
@@ -45,9 +45,10 @@ def settings_in(file: Path, data: bytes, notices: list[str]) -> dict[str, Any]:
 def from_yaml(data: bytes, notices: list[str]) -> dict[str, Any]:
     """The settings in a YAML file. Those without effect are added to `notices`. Raises `StartRefused`."""
     try:
-        found = yaml.load(_decoded(data), Loader=_StringLoader)
-    except UnicodeDecodeError as error:
-        raise StartRefused(f"line {_line_at(data, error.start)} is not UTF-8; save the file as UTF-8") from error
+        found = yaml.load(data, Loader=_StringLoader)
+    except yaml.reader.ReaderError as error:
+        line = _line_at(data, error.position)
+        raise StartRefused(f"line {line} is not UTF-8, or has a control character; save the file as UTF-8") from error
     except yaml.MarkedYAMLError as error:
         if (place := data.find("\N{NO-BREAK SPACE}".encode())) >= 0:
             raise StartRefused(f"line {_line_at(data, place)} has a no-break space; type a plain one") from error
@@ -80,12 +81,8 @@ def from_yaml(data: bytes, notices: list[str]) -> dict[str, Any]:
 
 def from_properties(data: bytes, notices: list[str]) -> dict[str, Any]:
     """The settings in a Java properties file. Those without effect are added to `notices`. Raises `StartRefused`."""
-    try:
-        text = _decoded(data)
-    except UnicodeDecodeError:
-        text = data.decode("latin-1")  # Java's own encoding for these files
     values: dict[str, Any] = {}
-    for key, value in _properties(text):
+    for key, value in _properties(data):
         name = RENAMED.get(key.lower(), key.lower())
         if name in WITHOUT_EFFECT:
             notices.append(f"{key} = {value}: has no effect here")
@@ -109,10 +106,6 @@ def value_of(key: str, name: str, text: str) -> object:
 
 def _line_at(data: bytes, place: int) -> int:
     return data.count(b"\n", 0, place) + 1
-
-
-def _decoded(data: bytes) -> str:
-    return data.decode("utf-16" if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)) else "utf-8-sig")
 
 
 def _converted(key: str, name: str, value: str) -> object:
@@ -160,43 +153,16 @@ class _StringLoader(yaml.SafeLoader):
         return super().construct_mapping(node, deep=deep)
 
 
-def _properties(text: str) -> Iterator[tuple[str, str]]:
-    """Yield the keys and values of a properties file in order, much as `java.util.Properties.load` reads them.
+def _properties(data: bytes) -> Iterator[tuple[str, str]]:
+    """Yield the keys and values of a properties file in order. Comments may have any encoding, settings need UTF-8.
 
-    A repeated key is yielded each time, and the caller keeps the last value. Unlike Java, this drops the spaces at the
-    end of a value.
+    Unlike Java, this drops the spaces at the end of a value, which would silently name another `data_dir`.
     """
-    for line in _logical_lines(text):
-        if stripped := line.strip(" \t\f"):
-            match = re.match(r"((?:\\.|[^\\=: \t\f])+)[ \t\f]*(?:[=:][ \t\f]*)?(.*)", stripped, re.DOTALL)
-            if match is None:
-                raise StartRefused(f"{stripped}: is not KEY=VALUE")
-            yield _unescaped(match[1]), _unescaped(match[2])
-
-
-def _logical_lines(text: str) -> Iterator[str]:
-    """Yield the lines of a properties file without its comments. A backslash continues any line but a comment."""
-    begun = ""
-    for line in re.split(r"\r\n|\r|\n", text):
-        content = line.lstrip(" \t\f")
-        if not begun and content.startswith(("#", "!")):
-            continue
-        backslashes = len(content) - len(content.rstrip("\\"))
-        if backslashes % 2:
-            begun += content[:-1]
-        else:
-            yield begun + content
-            begun = ""
-    yield begun
-
-
-def _unescaped(text: str) -> str:
-    special = {"t": "\t", "n": "\n", "r": "\r", "f": "\f"}
-
-    def one(match: re.Match[str]) -> str:
-        code = match[1]
-        return chr(int(code[1:], 16)) if len(code) == 5 else special.get(code, code)
-
-    unescaped = re.sub(r"\\(u[0-9A-Fa-f]{4}|.)", one, text)
-    # Java writes a character beyond U+FFFF, such as an emoji, as the escapes of its two UTF-16 surrogates.
-    return unescaped.encode("utf-16", "surrogatepass").decode("utf-16", "surrogatepass")
+    try:
+        pairs = javaproperties.loads(data.decode("utf-8-sig", "replace"), object_pairs_hook=list)
+    except javaproperties.InvalidUEscapeError as error:
+        raise StartRefused("a value has \\u without four hexadecimal digits; write a backslash as \\\\") from error
+    for key, value in pairs:
+        if "\N{REPLACEMENT CHARACTER}" in key + value:
+            raise StartRefused(f"{key!r} or its value is not UTF-8; save the file as UTF-8")
+        yield key, value.rstrip(" \t\f")
