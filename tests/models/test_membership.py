@@ -12,7 +12,6 @@ from iotdb_cluster.cluster.raft.events import Received
 from iotdb_cluster.cluster.raft.log import RaftLog
 from iotdb_cluster.cluster.raft.messages import AppendRequest, Verdict, VoteRequest
 from iotdb_cluster.cluster.raft.settings import RaftSettings
-from iotdb_cluster.errors import LogDiverged
 from iotdb_cluster.types.entries import Entry, EntryKind
 from iotdb_cluster.types.identity import EntryId, HardState, LeftMark, NodeId
 from iotdb_cluster.types.membership import Membership
@@ -178,10 +177,11 @@ def test_the_core_takes_an_append_as_the_model_does(
     raft = as_core(0, node)
     entries = as_log(leader_log).entries(1, len(leader_log))
     received = Received(AppendRequest(7, entries[behind - 1].id, entries[behind:]), None)
-    if fault is not None:
-        with pytest.raises(LogDiverged):
-            raft.step(received, 0)
-        return
     (reply,) = [effect for effect in raft.step(received, 0) if isinstance(effect, Reply)]
+    if fault is not None:
+        # The model counts an append that would replace a committed entry as a fault. The core keeps its log.
+        assert Verdict.DIVERGED is reply.answer.verdict
+        assert as_log(own_log).entries(1, len(own_log)) == raft.log.entries(1, raft.log.last_index)
+        return
     assert agreed is (reply.answer.verdict is Verdict.AGREE)
     assert as_log(after[2]).entries(1, len(after[2])) == raft.log.entries(1, raft.log.last_index)
