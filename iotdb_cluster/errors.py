@@ -63,6 +63,7 @@ class ErrorKind(IntEnum):
     NEEDS_QUOTES = 106
     TYPE_CHANGED = 107
     TOO_MANY_SERIES = 108
+    QUERY_KILLED = 109
 
 
 class DataWarning(UserWarning):
@@ -82,10 +83,14 @@ class RequestError(ClusterError):
 
     code: StatusCode = StatusCode.EXECUTE_STATEMENT_ERROR
     kind: ErrorKind | None = None
+    series_above: str | None = None
+    """With the kind `BELOW_SERIES`, the path of the series below which the new device would lie."""
 
     def __init__(self, message: str, *, code: StatusCode | None = None) -> None:
         super().__init__(message)
         self.message = message
+        self.reason = message
+        """The first message, without what callers add to `message` on its way, such as the number of attempts."""
         if code is not None:
             self.code = code
 
@@ -119,7 +124,7 @@ class SeriesExists(PathExists):
 
 
 class BelowSeries(PathExists):
-    """A new device would lie below a series. The message ends with the path of that series."""
+    """A new device would lie below the series `series_above`."""
 
     kind = ErrorKind.BELOW_SERIES
 

@@ -104,6 +104,8 @@ struct RefusedRows {
   3: required binary rows
   /** if the error has a kind; between nodes since format 7 */
   4: optional i32 error_kind
+  /** with the kind 105, the series below which the device would lie; between nodes since format 13 */
+  5: optional string series_above
 }
 
 struct ProposeAnswer {

@@ -88,6 +88,8 @@ class Feature(Enum):
 
     ORDERED_REPLACEMENTS = FORMAT_12, "records that say whether a person has ordered a replacement"
 
+    NAMED_SERIES_ABOVE = FORMAT_13, "refused rows that name the series below which their device would lie"
+
     def __init__(self, first_format: int, description: str) -> None:
         self.first_format = first_format
         self.description = description

@@ -179,13 +179,10 @@ class Placement:
         The level that is the series gets the suffix `_`, so `root.a.b.c` becomes `root.a.b_.c` if `root.a.b` is a
         series. Returns None if `error` has another cause, or if that level belongs to the prefix.
         """
-        if error.kind is not ErrorKind.BELOW_SERIES:
+        if error.series_above is None:
             return None
-        nodes = nodes_of(device)
-        for count in range(self._prefix_levels + 1, len(nodes) + 1):
-            if error.message.endswith(f" {'.'.join(nodes[:count])}"):
-                return _beside(nodes, count)
-        return None
+        levels = len(nodes_of(error.series_above))
+        return _beside(nodes_of(device), levels) if levels > self._prefix_levels else None
 
     def _tell(self, sent: Point, stored: Point, cause: RequestError) -> None:
         own, other = series_text(sent.device, sent.name), series_text(stored.device, stored.name)

@@ -265,6 +265,7 @@ class PipeClient(InternalSession):
             yield
         except RequestError as error:
             error.message = f"{self.label}: {error.message.replace(_CA_FLAG, self.ca_flag)}"
+            error.reason = f"{self.label}: {error.reason}"
             raise
 
 

@@ -408,9 +408,8 @@ class PipeSender:
             self._centre.pace.after_failure()
             with suppress(RequestError):  # The pieces are compared again.
                 self._lease.advance()
-        failure = error.message.partition(" (attempt")[0]
-        if failure != self._failure:
-            self._failure = failure
+        if error.reason != self._failure:
+            self._failure = error.reason
             log.warning("pipe_waits", name=self._options.name, reason=error.message)
         # A sender that waits for the lease is no fault of the pipe. The one that has the lease reports.
         if self._lease.was_opened and (self._lease.is_held or error.code != ChangeRunning.code):

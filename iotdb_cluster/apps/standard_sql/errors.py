@@ -2,8 +2,7 @@
 
 from enum import StrEnum
 
-from iotdb_cluster.errors import Busy, ClusterError, RequestError, StatusCode
-from iotdb_cluster.types.messages.old_wording import QUERY_KILLED
+from iotdb_cluster.errors import Busy, ClusterError, ErrorKind, RequestError, StatusCode
 
 
 class SqlState(StrEnum):
@@ -85,14 +84,6 @@ _STATES = {
 }
 
 
-def was_killed(error: RequestError) -> bool:
-    """Tell whether KILL QUERY stopped the request.
-
-    The status code cannot tell, because the node uses the same code for a statement that it refuses.
-    """
-    return error.message == QUERY_KILLED
-
-
 def pg_error_of(error: ClusterError) -> PgError:
     """Convert an error from the cluster client or from a node to a `PgError` with a suitable SQLSTATE."""
     if isinstance(error, PgError):
@@ -100,7 +91,7 @@ def pg_error_of(error: ClusterError) -> PgError:
     if isinstance(error, Busy):
         return PgError(SqlState.INSUFFICIENT_RESOURCES, error.message)
     if isinstance(error, RequestError):
-        if was_killed(error):
+        if error.kind is ErrorKind.QUERY_KILLED:
             return PgError(SqlState.QUERY_CANCELED, error.message)
         return PgError(_STATES.get(error.code, SqlState.SYSTEM_ERROR), error.message)
     return PgError(SqlState.SYSTEM_ERROR, str(error))

@@ -20,7 +20,7 @@ from iotdb_cluster.errors import (
     Unsupported,
 )
 from iotdb_cluster.types.formats import FIRST_RELEASES, MINIMUM_FORMAT
-from iotdb_cluster.types.messages.old_wording import QUERY_TIMEOUT
+from iotdb_cluster.types.messages.old_wording import QUERY_TIMEOUT, series_above_by_wording
 
 _KINDS: dict[int, type[RequestError]] = {
     kind.code: kind for kind in (DiskNearlyFull, NotReady, OutcomeUnknown, NoLeader, ReadOnly)
@@ -78,8 +78,14 @@ def error_of_status(status: Any) -> RequestError | None:
 def error_of_rows(refused: Any) -> RequestError:
     """Return the error of a `RefusedRows` struct."""
     error = error_of_status(refused.status) or MalformedInput("rows were refused without a reason")
-    error.kind = next((kind for kind in ErrorKind if kind == refused.error_kind), None)
+    error.kind = _known_kind(refused.error_kind)
+    if error.kind is ErrorKind.BELOW_SERIES:
+        error.series_above = refused.series_above or series_above_by_wording(error.message)
     return error
+
+
+def _known_kind(number: int | None) -> ErrorKind | None:
+    return next((kind for kind in ErrorKind if kind == number), None)
 
 
 def check(status: Any) -> None:
@@ -90,8 +96,7 @@ def check(status: Any) -> None:
 def check_query(found: Any) -> None:
     """Raise the error that the response to a query (a `QueryAnswer`) reports, if any."""
     if error := error_of_status(found.answer.status):
-        if found.errorKind == ErrorKind.QUERY_TIMED_OUT:
-            error.kind = ErrorKind.QUERY_TIMED_OUT
+        error.kind = _known_kind(found.errorKind)
         raise error
 
 

@@ -54,7 +54,7 @@ STRUCTS: dict[str, Any] = {
     'HelloAnswer': ((1, 'nonce', ('binary',), True, None), (2, 'proof', ('binary',), True, None), (3, 'introduction', 'Introduction', True, None)),
     'IdentifierRange': ((1, 'first', 8, True, None), (2, 'last', 8, True, None)),
     'ProposeRequest': ((1, 'header', 'Node', False, None), (2, 'plans', ('list', ('binary',)), True, None), (3, 'deadline_ms', 10, True, None)),
-    'RefusedRows': ((1, 'plan', 8, True, None), (2, 'status', 'TSStatus', True, None), (3, 'rows', ('binary',), True, None), (4, 'error_kind', 8, False, None)),
+    'RefusedRows': ((1, 'plan', 8, True, None), (2, 'status', 'TSStatus', True, None), (3, 'rows', ('binary',), True, None), (4, 'error_kind', 8, False, None), (5, 'series_above', 11, False, None)),
     'ProposeAnswer': ((1, 'statuses', ('list', 'TSStatus'), True, None), (2, 'not_leader', 2, True, None), (3, 'leader', 'Node', False, None), (4, 'refused', ('list', 'RefusedRows'), False, None), (5, 'error_kinds', ('map', 8, 8), False, None)),
     'DiskSpeed': ((1, 'usual_ms', 10, False, None), (2, 'stall_ms', 10, True, None), (3, 'is_in_doubt', 2, True, None)),
     'SeriesLoad': ((1, 'limit_bytes', 10, True, None), (2, 'group_bytes', ('map', 8, 10), True, None), (3, 'move_bytes', ('map', 10, 10), True, None)),

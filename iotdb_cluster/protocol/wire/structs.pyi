@@ -310,6 +310,7 @@ class RefusedRows(_Struct):
     status: TSStatus
     rows: bytes
     error_kind: int | None = ...
+    series_above: str | None = ...
 
 class RefusedWrite(_Struct):
     user: str

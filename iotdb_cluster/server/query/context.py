@@ -41,6 +41,8 @@ class QueryEnded(RequestError):
 class QueryKilled(QueryEnded):
     """The error for a query that KILL QUERY has stopped."""
 
+    kind = ErrorKind.QUERY_KILLED
+
     def __init__(self) -> None:
         super().__init__(QUERY_KILLED)
 

@@ -245,16 +245,24 @@ def heartbeat_response(given: HeartbeatAnswer, me: Node, header: structs.Node | 
     )
 
 
-def refused_rows(plan: int, refused: Mapping[int, RequestError]) -> list[structs.RefusedRows]:
+def refused_rows(
+    plan: int, refused: Mapping[int, RequestError], *, names_series: bool = True
+) -> list[structs.RefusedRows]:
     """Convert the errors of refused rows, given by row position, to one `RefusedRows` struct for each error.
 
-    `plan` is the position of the rows' plan in its request.
+    `plan` is the position of the rows' plan in its request. Without `names_series`, `series_above` is left out.
     """
     rows: dict[RequestError, list[int]] = {}
     for row, error in refused.items():
         rows.setdefault(error, []).append(row)
     return [
-        structs.RefusedRows(plan=plan, status=status_of(each), rows=encode_positions(rows[each]), error_kind=each.kind)
+        structs.RefusedRows(
+            plan=plan,
+            status=status_of(each),
+            rows=encode_positions(rows[each]),
+            error_kind=each.kind,
+            series_above=each.series_above if names_series else None,
+        )
         for each in rows
     ]
 

@@ -36,7 +36,15 @@ NEEDS_QUOTES = "is not a valid TEXT value"
 
 
 def below_series(device: str, series: str) -> BelowSeries:
-    return BelowSeries(f"device {device}: {BELOW_SERIES} {series}")
+    error = BelowSeries(f"device {device}: {BELOW_SERIES} {series}")
+    error.series_above = series
+    return error
+
+
+def series_above_by_wording(message: str) -> str | None:
+    """Return the series that the message of `below_series` names. Nodes of format 12 send only that message."""
+    # Delete when the minimum format is 13.
+    return message.partition(f": {BELOW_SERIES} ")[2] or None
 
 
 def kind_by_wording(code: int, message: str) -> ErrorKind | None:

@@ -34,7 +34,7 @@ def error_after(cause, timeout, *, hosts="a", stalls_below_ms=600, **options):
 @pytest.mark.parametrize("repeatable", [False, True])
 def test_an_attempt_that_had_only_a_moment_does_not_hide_the_cause(hosts, cause, repeatable):
     error = error_after(cause, Unreachable, hosts=hosts, repeatable=repeatable)
-    assert (cause, "the cause") == (type(error), error.message.partition(" (attempt ")[0])
+    assert (cause, "the cause") == (type(error), error.reason)
 
 
 @pytest.mark.parametrize("repeatable", [False, True])

@@ -66,5 +66,6 @@ def test_other_errors_have_no_class(code, message, kind):
     assert typed_error(code, message, kind) is None
 
 
-def test_each_kind_has_a_class():
-    assert list(ErrorKind) == [typed_error(400, "", kind).kind for kind in ErrorKind]
+def test_each_kind_between_nodes_has_a_class():
+    kinds = [kind for kind in ErrorKind if kind is not ErrorKind.QUERY_KILLED]
+    assert kinds == [typed_error(400, "", kind).kind for kind in kinds]
