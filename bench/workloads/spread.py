@@ -18,7 +18,7 @@ from bench.systems.cluster import TIMEOUT_MS, Cluster
 from bench.systems.system import wait_for
 from iotdb_cluster.cli.local.cluster import LocalNode
 from iotdb_cluster.client.admin.calls import ask_report
-from iotdb_cluster.client.admin.node_changes import Removal, RemovalResult
+from iotdb_cluster.client.admin.changes.removal import Removal, RemovalResult
 from iotdb_cluster.client.session import Session
 
 REPLICAS, GROWN = 3, 6

@@ -14,15 +14,9 @@ from thriftpy2.rpc import make_client
 from thriftpy2.thrift import TApplicationException, TException
 
 from iotdb_cluster.cli.local.cluster import LocalCluster, LocalNode, last_output
-from iotdb_cluster.client.admin.node_changes import (
-    AGREE,
-    ASK_AGAIN,
-    CALL_TIMEOUT_MS,
-    POLL_S,
-    JoinWatch,
-    Removal,
-    RemovalResult,
-)
+from iotdb_cluster.client.admin.changes.joining import JoinWatch
+from iotdb_cluster.client.admin.changes.removal import AGREE, ASK_AGAIN, Removal, RemovalResult
+from iotdb_cluster.client.admin.changes.watch import CALL_TIMEOUT_MS, POLL_S
 from iotdb_cluster.demo.progress import StallGuard, wait_until_ready
 from iotdb_cluster.demo.time_line import TimeLine
 from iotdb_cluster.errors import CommandRefused

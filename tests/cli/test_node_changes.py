@@ -16,15 +16,17 @@ from typer.testing import CliRunner
 from iotdb_cluster import __main__ as node_program
 from iotdb_cluster.cli.local import background_node, node_orders, safe_restart, stop_node
 from iotdb_cluster.cli.main import app
-from iotdb_cluster.client.admin import node_changes
+from iotdb_cluster.client.admin.changes.joining import is_arriving
+from iotdb_cluster.client.admin.changes.readmission import Readmission
 from iotdb_cluster.errors import CommandRefused, NodeEnded
 from iotdb_cluster.server.node.configuration.config_text import as_yaml
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.storage.logstore.disk import LOCK_FILE, RealDisk, is_in_use
+from iotdb_cluster.system import polling
 from iotdb_cluster.system.launcher import command_for
 from iotdb_cluster.types.identity import address_text
 from iotdb_cluster.types.status.report import MoveReport
-from tests.client.changing_cluster import LEAVER, ME, OTHER, Clock, report
+from tests.client.changing_cluster import LEAVER, ME, OTHER, Clock, patch_reports, report
 from tests.nodes.rig import new_nodes, running, wait_for
 from tests.sim.cluster.commands import advised_commands
 
@@ -68,10 +70,10 @@ def press_ctrl_c(seconds):
     raise KeyboardInterrupt
 
 
-def interrupt(monkeypatch, module, command):
-    """Press Ctrl-C in the first pause of a module. `command` returns its standard error, which must be one line."""
+def interrupt(monkeypatch, command):
+    """Press Ctrl-C in the first pause of a wait. `command` returns its standard error, which must be one line."""
     with monkeypatch.context() as patch:
-        patch.setattr(module, "time", SimpleNamespace(monotonic=time.monotonic, sleep=press_ctrl_c))
+        patch.setattr(polling, "time", SimpleNamespace(monotonic=time.monotonic, sleep=press_ctrl_c))
         (line,) = command().splitlines()
     assert line.startswith("iotdb-cluster: interrupted; ")
     return line
@@ -103,13 +105,13 @@ def test_a_node_is_added_restarted_and_removed_although_each_command_is_interrup
     meta = f"--meta {address_text(old.meta_address)}"
     with running([old]):
         adding = f"the new node keeps running in the background, and continues to join. {RESUMES}"
-        assert adding in interrupt(monkeypatch, background_node, command(f"add -d -c {conf}"))
+        assert adding in interrupt(monkeypatch, command(f"add -d -c {conf}"))
         wait_for(lambda: is_in_use(new.directory / LOCK_FILE), "the node has started")
         add_script = script(background_node.main, ["-a", "-c", str(conf)], capsys)
-        assert adding in interrupt(monkeypatch, background_node, add_script)
+        assert adding in interrupt(monkeypatch, add_script)
         assert " is in: " in run(f"add -d -c {conf}").stdout
 
-        assert f"2 replicas continues. {RESUMES}" in interrupt(monkeypatch, node_changes, command(f"replicas 2 {meta}"))
+        assert f"2 replicas continues. {RESUMES}" in interrupt(monkeypatch, command(f"replicas 2 {meta}"))
         assert "every data group has 2 replicas" in run(f"replicas 2 {meta}").stdout
         run(f"replicas 1 {meta}")
 
@@ -119,9 +121,9 @@ def test_a_node_is_added_restarted_and_removed_although_each_command_is_interrup
 
         removal = f"remove {address_text(new.meta_address)} {meta}"
         removing = f"the removal continues, so do not switch the node off yet. {RESUMES}"
-        assert removing in interrupt(monkeypatch, node_changes, command(removal))
+        assert removing in interrupt(monkeypatch, command(removal))
         remove_script = script(node_program.main, ["-r", *map(str, new.meta_address), "-c", str(conf)], capsys)
-        assert removing in interrupt(monkeypatch, node_changes, remove_script)
+        assert removing in interrupt(monkeypatch, remove_script)
         assert "removed" == run(removal).stdout.splitlines()[-1]
         wait_for(lambda: not is_in_use(new.directory / LOCK_FILE), "the removed node has exited")
 
@@ -145,7 +147,7 @@ def test_the_advice_of_each_refusal_leads_to_a_rejoin_which_survives_an_interrup
         second.start()
         wait_for(lambda: second.is_ready and first.is_ready, "the majority is back")
 
-        line = interrupt(monkeypatch, background_node, command(f"rejoin -c {conf}"))
+        line = interrupt(monkeypatch, command(f"rejoin -c {conf}"))
         assert f"continues to replace node {old}. {RESUMES}" in line
         wait_for(lambda: is_in_use(lost.directory / LOCK_FILE), "the new node has started")
         assert "removed" == run(f"rejoin -c {conf}").stdout.splitlines()[-1]
@@ -154,9 +156,9 @@ def test_the_advice_of_each_refusal_leads_to_a_rejoin_which_survives_an_interrup
         wait_for(lambda: (report := lost.report()) and not report.change, "the new node has its share")
         assert "that has finished, and you need not do anything" in refusal_of(f"rejoin -c {conf}")
         assert "has been removed already" in refusal_of(f"replace {old} -c {conf}")
-        assert "it still exits" in interrupt(monkeypatch, stop_node, command(f"stop -c {conf}"))
+        assert "it still exits" in interrupt(monkeypatch, command(f"stop -c {conf}"))
         wait_for(lambda: not is_in_use(lost.directory / LOCK_FILE), "the node has exited")
-        assert "continues to start" in interrupt(monkeypatch, background_node, command(f"start -d -c {conf}"))
+        assert "continues to start" in interrupt(monkeypatch, command(f"start -d -c {conf}"))
         wait_for(lost.report, "the node is back")
 
 
@@ -176,7 +178,7 @@ def test_the_same_command_continues_after_the_new_node_was_killed(tmp_path, conf
         words = f"rejoin -c {conf}" if name == "rejoin" else f"replace {old} -c {conf}"
         if name == "replace":
             lost.directory.rename(tmp_path / "lost")
-        interrupt(monkeypatch, background_node, command(words))
+        interrupt(monkeypatch, command(words))
         successor = wait_for(
             lambda: (own := lost.report()) and own.node.identifier in own.slots and own, "it takes over"
         )
@@ -210,9 +212,9 @@ def test_a_second_rejoin_by_address_watches_the_node_that_is_joining(monkeypatch
     Clock(monkeypatch)
     joining = report([1, 2], states={ME: "learner"}, slots={OTHER: 10})
     reports = iter([joining, joining, report([1, 2], states={ME: "voter"}, slots={ME: 5, OTHER: 5})])
-    monkeypatch.setattr(node_changes, "ask_report", lambda *_, **__: next(reports))
+    patch_reports(monkeypatch, lambda *_, **__: next(reports))
     said = []
-    node_changes.Readmission(("a", 1), said.append).run(60.0)
+    Readmission(("a", 1), said.append).run(60.0)
     assert ("node 1 is joining already, so this command only watches it", True) == (said[0], " is in: " in said[-1])
 
 
@@ -223,15 +225,15 @@ def test_a_second_rejoin_by_address_watches_the_node_that_is_joining(monkeypatch
 def test_a_rejoin_by_address_notices_that_its_node_dies_or_is_removed(monkeypatch, later, words):
     Clock(monkeypatch)
     reports = iter([report([1, 2], states={ME: "learner"}, slots={OTHER: 10})])
-    monkeypatch.setattr(node_changes, "ask_report", lambda *_, **__: next(reports, later))
+    patch_reports(monkeypatch, lambda *_, **__: next(reports, later))
     with pytest.raises(CommandRefused, match=words):
-        node_changes.Readmission(("a", 1), print).run(3_600.0)
+        Readmission(("a", 1), print).run(3_600.0)
 
 
 def test_an_old_member_that_receives_slots_is_not_taken_for_a_joining_node():
     receiving = report([1, 2], states={ME: "voter"}, moves=(MoveReport(1, OTHER, ME, 9, "copying"),))
-    assert not node_changes.is_arriving(receiving)
-    assert node_changes.is_arriving(replace(receiving, removed_members=(replace(receiving.node, identifier=7),)))
+    assert not is_arriving(receiving)
+    assert is_arriving(replace(receiving, removed_members=(replace(receiving.node, identifier=7),)))
 
 
 @pytest.mark.parametrize(("last_words", "expected"), [("", "no message"), ("the disk is full\n", "the disk is full")])

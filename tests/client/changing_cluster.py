@@ -1,6 +1,7 @@
-"""A clock and reports for tests of node changes."""
+"""A clock, reports and faked calls for tests of node changes."""
 
-from iotdb_cluster.client.admin import node_changes
+from iotdb_cluster.client.admin.changes import readmission, removal, replica_count, reports
+from iotdb_cluster.system import polling
 from iotdb_cluster.types.identity import Node, NodeId
 from iotdb_cluster.types.status.report import Report
 
@@ -12,13 +13,23 @@ class Clock:
 
     def __init__(self, monkeypatch):
         self.now = 0.0
-        monkeypatch.setattr(node_changes, "time", self)
+        monkeypatch.setattr(polling, "time", self)
 
     def monotonic(self):
         return self.now
 
     def sleep(self, seconds):
         self.now += seconds
+
+
+def patch_reports(monkeypatch, ask_report):
+    for module in (reports, readmission):
+        monkeypatch.setattr(module, "ask_report", ask_report)
+
+
+def patch_meta_client(monkeypatch, meta_client):
+    for module in (removal, replica_count, readmission):
+        monkeypatch.setattr(module, "MetaClient", meta_client)
 
 
 def report(members, me=1, **known):

@@ -12,7 +12,7 @@ import pytest
 
 from iotdb_cluster.cli.local import background_node
 from iotdb_cluster.cli.local.cluster import LocalCluster
-from iotdb_cluster.client.admin.node_changes import Removal
+from iotdb_cluster.client.admin.changes.removal import Removal
 from iotdb_cluster.client.session import Session
 from tests.process.clusters import Writer, all_written, has_settled, log_of, report_of
 from tests.process.conftest import wait_for

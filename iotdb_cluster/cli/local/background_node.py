@@ -10,7 +10,6 @@ import os
 import random
 import subprocess
 import sys
-import time
 from collections.abc import Callable, Generator, Mapping, Sequence
 from contextlib import closing, suppress
 from functools import partial
@@ -20,7 +19,9 @@ from iotdb_cluster.cli.local.node_orders import START_REFUSED, NodeOrders
 from iotdb_cluster.cli.local.single_node import note_on_new_database
 from iotdb_cluster.cli.local.stop_node import STOP_OUTLOOK, running_pid, stop_node, written_pid
 from iotdb_cluster.client.admin.calls import ask_has_default_password, ask_report, refusal_at
-from iotdb_cluster.client.admin.node_changes import JoinWatch, how_to_watch, start_progress
+from iotdb_cluster.client.admin.changes.joining import JoinWatch
+from iotdb_cluster.client.admin.changes.start_progress import start_progress
+from iotdb_cluster.client.admin.changes.watch import how_to_watch
 from iotdb_cluster.client.connections.cluster_secrets import remember_configuration
 from iotdb_cluster.client.connections.failover import Address
 from iotdb_cluster.errors import ClusterError, CommandRefused, Corruption, NodeEnded, NotAuthenticated, StartRefused
@@ -37,6 +38,7 @@ from iotdb_cluster.system.interruptions import NOTHING_CHANGED, explain_interrup
 from iotdb_cluster.system.launcher import command_for
 from iotdb_cluster.system.new_files import make_directories
 from iotdb_cluster.system.option_defaults import CONFIGURED
+from iotdb_cluster.system.polling import Timeout
 from iotdb_cluster.topology.zones import IDENTIFIERS
 from iotdb_cluster.types.identity import NodeId, address_text
 from iotdb_cluster.types.processes.exits import explain_exit
@@ -102,22 +104,20 @@ class BackgroundNode:
         is_http_port_taken = self._is_http_port_taken()
         self.outlook = "the node continues to start in the background. 'iotdb-cluster status' shows when it serves"
         process = self._run("-s", *(["--show-address"] if show_address else []))
-        ends_at_s = time.monotonic() + START_TIMEOUT_S
-        up_since_s = float("inf")
-        while time.monotonic() < ends_at_s:
+        election: Timeout | None = None
+        for _ in Timeout(START_TIMEOUT_S).polls(POLL_S):
             report = self.own_report(process)
             state = start_progress(report)
             if process.poll() is not None:
                 raise NodeEnded(self._cause_of_exit(process.returncode), process.returncode)
-            up_since_s = min(up_since_s, time.monotonic()) if state.is_up else float("inf")
-            if state.is_settled or time.monotonic() >= up_since_s + LEADER_TIMEOUT_S:
+            election = (election or Timeout(LEADER_TIMEOUT_S)) if state.is_up else None
+            if state.is_settled or (election is not None and election.has_passed):
                 self._say(f"node started as process {process.pid}: {state.words}")
                 if show_address and state.is_up and state.is_settled and report is not None:
                     self._show_addresses(report)
                 elif is_http_port_taken:
                     self._say(self._no_http_line())
                 return 0
-            time.sleep(POLL_S)
         self._say(
             f"process {process.pid} still starts after {START_TIMEOUT_S:.0f} s; its log is in {self.directory}/log"
         )
@@ -179,14 +179,12 @@ class BackgroundNode:
 
     def _console_line(self) -> str:
         """Wait for the node to print the address of its HTTP gateway, and return that line, or else a warning."""
-        ends_at_s = time.monotonic() + GATEWAY_TIMEOUT_S
-        while time.monotonic() < ends_at_s:
+        for _ in Timeout(GATEWAY_TIMEOUT_S).polls(POLL_S):
             lines = [line for path in self._logs() for line in self._new_lines(path)]
             if shown := [line for line in lines if line.startswith("open http")]:
                 return shown[0]
             if any("gateway_ended" in line or "node_ends" in line for line in lines):
                 break
-            time.sleep(POLL_S)
         return self._no_http_line()
 
     def _no_http_line(self) -> str:
@@ -289,13 +287,11 @@ class BackgroundNode:
             if process is None and not self.is_running:
                 raise NodeEnded(self._last_message(), 1)
 
-        ends_at_s = time.monotonic() + timeout_s
-        while self.own_report(process) is None:
+        for _ in Timeout(timeout_s).polls(POLL_S):
+            if self.own_report(process) is not None:
+                return JoinWatch(self.address, check_runs, self._say, replaces=replaces)
             check_runs()
-            if time.monotonic() >= ends_at_s:
-                raise CommandRefused(f"the node does not respond after {timeout_s:.0f} s: see {self.directory}/log")
-            time.sleep(POLL_S)
-        return JoinWatch(self.address, check_runs, self._say, replaces=replaces)
+        raise CommandRefused(f"the node does not respond after {timeout_s:.0f} s: see {self.directory}/log")
 
     def identity(self) -> Identity | None:
         """Load the directory's identity, or return None if the directory is new or the identity is damaged."""

@@ -2,7 +2,6 @@
 
 import os
 import signal
-import time
 from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
@@ -12,6 +11,7 @@ import psutil
 from iotdb_cluster.errors import CommandRefused
 from iotdb_cluster.server.node.configuration.config import PID_FILE, load
 from iotdb_cluster.storage.logstore.disk import LOCK_FILE, is_in_use
+from iotdb_cluster.system.polling import Timeout
 
 STOP_TIMEOUT_S = 60.0
 POLL_S = 0.05
@@ -33,13 +33,10 @@ def stop_node(confs: Sequence[Path]) -> str:
     if pid is None:
         raise CommandRefused(f"{directory}: the node is still starting, or is another user's; try again, or use sudo")
     os.kill(pid, signal.SIGTERM)
-    ends_at_s = time.monotonic() + STOP_TIMEOUT_S
-    while not has_exited(pid):
-        if time.monotonic() > ends_at_s:
-            raise CommandRefused(
-                f"process {pid} has not exited after {STOP_TIMEOUT_S:.0f} s; 'kill -KILL {pid}' loses no data"
-            )
-        time.sleep(POLL_S)
+    if not any(has_exited(pid) for _ in Timeout(STOP_TIMEOUT_S).polls(POLL_S)):
+        raise CommandRefused(
+            f"process {pid} has not exited after {STOP_TIMEOUT_S:.0f} s; 'kill -KILL {pid}' loses no data"
+        )
     return f"node stopped (process {pid})"
 
 

@@ -6,7 +6,6 @@ for done, and may raise `CommandRefused`. Only `already_installed` changes anyth
 returns the lines that say so.
 """
 
-import time
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
@@ -17,7 +16,7 @@ from iotdb_cluster.cli.local.new_configuration import REQUIRE_TLS, directory_set
 from iotdb_cluster.cli.local.systemd_units import UNITS
 from iotdb_cluster.cli.target import configured_node
 from iotdb_cluster.client.admin.calls import ask_report
-from iotdb_cluster.client.admin.node_changes import start_progress
+from iotdb_cluster.client.admin.changes.start_progress import start_progress
 from iotdb_cluster.client.admin.status import is_removed
 from iotdb_cluster.client.connections.failover import Address
 from iotdb_cluster.errors import ClusterError, CommandRefused
@@ -25,6 +24,7 @@ from iotdb_cluster.server.node.configuration.config import Configuration, files_
 from iotdb_cluster.settings import SECRETS, Settings, seed_nodes_text
 from iotdb_cluster.storage.logstore.disk import LOCK_FILE, is_in_use
 from iotdb_cluster.storage.logstore.identity import IDENTITY_FILE, decode_identity
+from iotdb_cluster.system.polling import Timeout
 from iotdb_cluster.types.identity import NodeId, address_text
 from iotdb_cluster.types.precision import Precision
 
@@ -121,15 +121,13 @@ def already_started(node: BackgroundNode) -> str | None:
 
     This waits for a node that is still starting, and raises `CommandRefused` if it never responds.
     """
-    ends_at_s = time.monotonic() + START_TIMEOUT_S
-    while node.is_running:
+    for _ in Timeout(START_TIMEOUT_S).polls(POLL_S):
+        if not node.is_running:
+            return None
         report = node.own_report()
         if report is not None and not report.is_stopping:
             return f"{UNCHANGED}: the node runs as process {report.pid}: {start_progress(report).words}"
-        if time.monotonic() >= ends_at_s:
-            raise CommandRefused(f"a process uses {node.directory}, but no node responds: see its log, or stop it")
-        time.sleep(POLL_S)
-    return None
+    raise CommandRefused(f"a process uses {node.directory}, but no node responds: see its log, or stop it")
 
 
 def already_stopped(confs: Sequence[Path]) -> str | None:

@@ -13,7 +13,7 @@ from iotdb_cluster.cli import main
 from iotdb_cluster.cli.status_tables import show_status
 from iotdb_cluster.client import dbapi
 from iotdb_cluster.client.admin.calls import ask_current_report
-from iotdb_cluster.client.admin.node_changes import JoinWatch
+from iotdb_cluster.client.admin.changes.joining import JoinWatch
 from iotdb_cluster.client.admin.status import ask_cluster
 from iotdb_cluster.client.session import Session
 from tests.apps.gateway.rig import gateway

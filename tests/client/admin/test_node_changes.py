@@ -4,19 +4,14 @@ from dataclasses import replace
 
 import pytest
 
-from iotdb_cluster.client.admin import node_changes
-from iotdb_cluster.client.admin.node_changes import (
-    JoinWatch,
-    Removal,
-    RemovalResult,
-    describe_join,
-    start_progress,
-)
+from iotdb_cluster.client.admin.changes.joining import JoinWatch, describe_join
+from iotdb_cluster.client.admin.changes.removal import Removal, RemovalResult
+from iotdb_cluster.client.admin.changes.start_progress import start_progress
 from iotdb_cluster.errors import CommandRefused, DiskNearlyFull, NodeEnded, OutcomeUnknown, RemoteError, Unreachable
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.identity import Node, NodeId
 from iotdb_cluster.types.status.report import GroupReport, MoveReport, Report
-from tests.client.changing_cluster import LEAVER, ME, OTHER, Clock, report
+from tests.client.changing_cluster import LEAVER, ME, OTHER, Clock, patch_meta_client, patch_reports, report
 
 SEEDS = [("a", 1), ("b", 1)]
 TARGET = ("c", 1)
@@ -61,8 +56,8 @@ def play(monkeypatch):
             last = next(reports, last) if is_accepted else last
             return last
 
-        monkeypatch.setattr(node_changes, "MetaClient", Client)
-        monkeypatch.setattr(node_changes, "ask_report", ask)
+        patch_meta_client(monkeypatch, Client)
+        patch_reports(monkeypatch, ask)
         asked = Removal(TARGET, SEEDS, said.append, **more)
         return asked.run(timeout_s, wait=wait), said
 
@@ -188,9 +183,9 @@ def test_a_removal_whose_response_was_lost_is_not_reported_as_refused(monkeypatc
         requests.append(address)
         raise OutcomeUnknown("no response")
 
-    monkeypatch.setattr(node_changes, "MetaClient", lose_response)
+    patch_meta_client(monkeypatch, lose_response)
     states = [{}, {LEAVER: "leaving"}]
-    monkeypatch.setattr(node_changes, "ask_report", lambda *_, **__: report([1, 2, 3], states=states[bool(requests)]))
+    patch_reports(monkeypatch, lambda *_, **__: report([1, 2, 3], states=states[bool(requests)]))
     assert RemovalResult.LEAVING == Removal(TARGET, SEEDS, print).run(0.0, wait=False)
 
 
@@ -199,7 +194,7 @@ def test_a_replacement_ends_with_the_obstacle_of_the_new_node(monkeypatch, slots
     Clock(monkeypatch)
     states = {ME: "voter" if slots else "learner", LEAVER: "voter"}
     held_up = report([1, 2, 3], states=states, slots=slots, obstacle="too many do not answer")
-    monkeypatch.setattr(node_changes, "ask_report", lambda *_, **__: held_up)
+    patch_reports(monkeypatch, lambda *_, **__: held_up)
     said = []
     outcome = Removal(TARGET, SEEDS, said.append, LEAVER).follow(JoinWatch(("a", 1), lambda: None, said.append), 60.0)
     assert RemovalResult.REFUSED == outcome
@@ -255,7 +250,7 @@ def test_what_is_left_for_a_joining_node(seen, words):
 
 def test_an_arrival_is_told_stage_by_stage(monkeypatch):
     reports = iter([seen for seen, _ in STAGES for _ in range(3)])
-    monkeypatch.setattr(node_changes, "ask_report", lambda address, *, timeout_ms: next(reports))
+    patch_reports(monkeypatch, lambda address, *, timeout_ms: next(reports))
     _, said = Clock(monkeypatch), []
     arrived = JoinWatch(("a", 1), lambda: None, said.append).wait(60.0)
     assert ME == arrived.node.identifier
@@ -264,7 +259,7 @@ def test_an_arrival_is_told_stage_by_stage(monkeypatch):
 
 
 def test_a_new_node_that_ends_is_quoted_at_once(monkeypatch):
-    monkeypatch.setattr(node_changes, "ask_report", lambda address, *, timeout_ms: None)
+    patch_reports(monkeypatch, lambda address, *, timeout_ms: None)
     clock = Clock(monkeypatch)
 
     def ended():

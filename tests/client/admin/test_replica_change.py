@@ -2,10 +2,9 @@
 
 import pytest
 
-from iotdb_cluster.client.admin import node_changes
-from iotdb_cluster.client.admin.node_changes import ReplicaChange
+from iotdb_cluster.client.admin.changes.replica_count import ReplicaChange
 from iotdb_cluster.errors import CommandRefused, RemoteError, Unreachable
-from tests.client.changing_cluster import Clock, report
+from tests.client.changing_cluster import Clock, patch_meta_client, patch_reports, report
 
 BUSY = RemoteError("201 STILL_EXECUTING_STATUS: node 4 is leaving: try again when that is done", type=6)
 REFUSED = RemoteError("303 METADATA_ERROR: 4 replicas are not possible on 3 nodes", type=6)
@@ -35,8 +34,8 @@ def play(monkeypatch):
                 if answer is not None:
                     raise answer
 
-        monkeypatch.setattr(node_changes, "MetaClient", Client)
-        monkeypatch.setattr(node_changes, "ask_report", lambda address, *, timeout_ms: next(reports))
+        patch_meta_client(monkeypatch, Client)
+        patch_reports(monkeypatch, lambda address, *, timeout_ms: next(reports))
         ReplicaChange(3, [("a", 1), ("b", 1)], said.append).run(timeout_s)
         return said
 

@@ -7,19 +7,22 @@ from dataclasses import replace
 from pathlib import Path
 
 from iotdb_cluster.cli.local.node_orders import START_REFUSED, NodeOrders
-from iotdb_cluster.client.admin import node_changes
+from iotdb_cluster.client.admin.changes.joining import JoinWatch
+from iotdb_cluster.client.admin.changes.removal import Removal, RemovalResult
+from iotdb_cluster.client.admin.changes.replica_count import ReplicaChange
 from iotdb_cluster.client.admin.health.checks import find_problems
 from iotdb_cluster.client.admin.health.survey import HealthSurvey
-from iotdb_cluster.client.admin.node_changes import JoinWatch, Removal, RemovalResult, ReplicaChange
 from iotdb_cluster.cluster.controllers.startup.options import StartOptions
 from iotdb_cluster.errors import CommandRefused, NodeEnded
 from iotdb_cluster.protocol.network.local_node import members_text
 from iotdb_cluster.protocol.rpc.nodes import node_struct
 from iotdb_cluster.storage.logstore.earlier_node import has_files_of_node, set_node_aside
 from iotdb_cluster.storage.logstore.identity import Identity, IdentityStore, LocalAddress
+from iotdb_cluster.system import polling
 from iotdb_cluster.topology.zones import IDENTIFIERS
 from iotdb_cluster.types.identity import Node
 from iotdb_cluster.types.status.report import Report
+from tests.client.changing_cluster import patch_meta_client, patch_reports
 from tests.sim.cluster.growth import META_PORT
 
 TIMEOUT_S = 60
@@ -42,9 +45,9 @@ class SimulatedCommands:
         """Each call that would change the cluster."""
         self.on_launch = lambda: None
         """Called before a command starts a node."""
-        monkeypatch.setattr(node_changes, "time", self)
-        monkeypatch.setattr(node_changes, "ask_report", self.report_at)
-        monkeypatch.setattr(node_changes, "MetaClient", lambda address, **_: nullcontext(_MetaCalls(self, address)))
+        monkeypatch.setattr(polling, "time", self)
+        patch_reports(monkeypatch, self.report_at)
+        patch_meta_client(monkeypatch, lambda address, **_: nullcontext(_MetaCalls(self, address)))
 
     def monotonic(self):
         return self._scene.scheduler.now_us / 1e6
