@@ -66,7 +66,7 @@ class Doors:
         self.open_sessions = {name: partial(use, log_in()) for name, (log_in, use) in sessions.items()}
         self.logins = {
             **{f"login, {name}": lambda pair=pair: pair[1](pair[0]()) for name, pair in sessions.items()},
-            "HTTP: line": lambda: 204 == self._post("/write", f"press bar=1.5 {next(TIMES)}000000", db="plant").status,
+            "HTTP: line": lambda: 204 == self._post("/write", "press bar=1.5", db="plant").status,
             "HTTP: read": lambda: self._post("/rest/v2/query", {"sql": SELECT}).json.get("timestamps"),
             "HTTP: delete": lambda: 200 == self._post("/rest/v2/nonQuery", {"sql": DELETE}).json["code"],
             "HTTP: console": lambda: self._post("/api/sql", SELECT).json.get("columns"),

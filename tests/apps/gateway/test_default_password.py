@@ -17,6 +17,7 @@ from tests.apps.gateway.rig import gateway
 from tests.nodes.rig import one_node
 
 REMEDY = "ALTER USER root SET PASSWORD"
+SECONDS = 1_700_000_000
 RECORD = {
     "devices": ["root.plant.press"],
     "timestamps": [1],
@@ -92,14 +93,18 @@ def test_writers_over_http_keep_their_batches(site, monkeypatch, remote_part):
 def test_a_remote_request_never_gets_the_session_of_a_local_one(site, monkeypatch):
     _, http, root = site
     query = json.dumps({"sql": "SHOW DATABASES"})
+
+    def write(value):
+        return http.post("/write", f"press bar={value} {SECONDS + value}", db="plant", precision="s").status
+
     # The later lines are prepared ones, which bypass the routes.
-    assert [204] * 3 == [http.post("/write", f"press bar=1 {time}000000", db="plant").status for time in (1, 2, 3)]
+    assert [204] * 3 == [write(1), write(2), write(3)]
     assert 200 == http.post("/rest/v2/query", query).status
     with monkeypatch.context() as remote:
         remote.setattr(requests, "is_same_machine", lambda peer, own: False)
-        assert 503 == http.post("/write", "press bar=1 4000000", db="plant").status
+        assert 503 == write(4)
         answer = http.post("/rest/v2/query", query)
         assert (401, True) == (answer.status, REMEDY.encode() in answer.body)
-    assert 204 == http.post("/write", "press bar=1 5000000", db="plant").status
-    assert [1, 2, 3, 5] == [time for time, _ in root.query("SELECT bar FROM root.plant.press")]
+    assert 204 == write(5)
+    assert [1, 2, 3, 5] == [value for _, value in root.query("SELECT bar FROM root.plant.press")]
     assert {"is_needed": False} == http.get("/api/login", headers={}).json

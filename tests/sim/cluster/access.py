@@ -152,6 +152,10 @@ class Visitor:
             self.leave()
         return code
 
+    async def call(self, method: str, arguments: Callable[[int], tuple[Any, ...]]) -> Any:
+        """Make any call in the open session, without a judgement. Return its response or its error."""
+        return await self._call(method, *arguments(self._session))
+
     def leave(self) -> None:
         self._connection.close()
         self._session = None
@@ -171,9 +175,9 @@ class Visitor:
         if code in _REFUSALS and user.granted_us < sent_us and self._world.scheduler.now_us < user.shutting_us:
             self._world.violated(f"40: {self._host} refuses a {kind} of {user.name} with {code} after the grant")
 
-    async def _call(self, method: str, argument: Any) -> Any:
+    async def _call(self, method: str, *arguments: Any) -> Any:
         answer: Pending[Any] = Pending()
-        self._connection.call(method, (argument,), self.client.around.call_timeout_ms, answer.resolve)
+        self._connection.call(method, arguments, self.client.around.call_timeout_ms, answer.resolve)
         return await answer
 
 

@@ -6,17 +6,22 @@ from unittest.mock import patch
 import pytest
 
 from iotdb_cluster.cluster.metagroup.confirmations import RENEW_AFTER_MS, Confirmations
-from iotdb_cluster.errors import NoLeader, StatusCode
+from iotdb_cluster.errors import NoLeader, RequestError, StatusCode
+from iotdb_cluster.pending import Pending
 from iotdb_cluster.protocol.wire.idl import STRUCTS
+from iotdb_cluster.server.requests.continuous.run import ContinuousQueryRun
+from iotdb_cluster.server.requests.sessions import Login, Session
+from iotdb_cluster.sql.rules import CURRENT
 from iotdb_cluster.types.dialect import SQL, SqlDialect
 from tests.sim.bugs.cluster.access_bugs import BUGS
-from tests.sim.cluster.access import DEVICE, REQUESTS, SHUT_OUTS, WRITES
+from tests.sim.cluster.access import DATABASE, DEVICE, REQUESTS, SHUT_OUTS, WRITES
 from tests.sim.cluster.access_scene import LAGS, AccessScene, play_grant, play_shut_out
 from tests.sim.hunt import hunt
 
 pytestmark = pytest.mark.slow
 
 SUCCESS = StatusCode.SUCCESS_STATUS
+Execute = STRUCTS["TSExecuteStatementReq"].make
 
 
 def confirmations_in(scene, work):
@@ -53,6 +58,56 @@ def test_a_new_grant_is_not_refused_at_a_node_that_lags(lag):
 @pytest.mark.parametrize(("bug", "fault_of"), BUGS, ids=[bug.name for bug, _ in BUGS])
 def test_a_planted_bug_is_found(bug, fault_of):
     assert hunt(bug, fault_of).fault.startswith("40: ")
+
+
+@pytest.mark.parametrize(
+    ("method", "arguments"),
+    [
+        ("claimTagKeys", lambda session: (session, DATABASE, [], 0, False)),
+        ("tagKeys", lambda session: (session, f"{DATABASE}.press", ["line"])),
+        ("executeStatement", lambda session: (Execute(session, f"SELECT s FROM {DEVICE}", 1),)),
+    ],
+    ids=["whether a collector may write", "the tag keys of its lines", "a weak read"],
+)
+def test_other_refusals_are_confirmed_too(method, arguments):
+    scene = AccessScene()
+    visitor = scene.visitor()
+    scene.do(lambda _: visitor.log_in())
+    scene.do(lambda _: visitor.call("executeStatement", lambda at: (Execute(at, "SET CONSISTENCY LEVEL WEAK", 1),)))
+    scene.lag("blocked")
+    scene.administer(scene.administrator.grant)
+    assert NoLeader.code == scene.do(lambda _: visitor.call(method, arguments)).status.statusType.code
+    scene.heal()
+    assert SUCCESS == scene.do(lambda _: visitor.call(method, arguments)).status.statusType.code
+
+
+def test_a_continuous_query_that_began_with_old_rights_writes_nothing():
+    scene = granted_scene()
+    scene.sql("GRANT ALL ON root.** TO USER anna")
+    identity = scene.newest_state().accounts.user("anna").identity
+    anna = Session(2, Login("anna", identity, ""), "Z", CURRENT)
+    compute, errors = ContinuousQueryRun.compute, []
+
+    async def revoke_and_compute(run, windows):
+        """The run has passed its first check, as it would on a node that lags."""
+        await scene_task(scene.administrator.shut_out(scene.user))
+        try:
+            return await compute(run, windows)
+        except RequestError as error:
+            errors.append(error.message)
+            raise
+
+    def scene_task(coroutine):
+        ended = Pending()
+        scene.administrator.client.run(coroutine, lambda value, error: ended.resolve(value))
+        return ended
+
+    create = f"CREATE CQ sums BEGIN SELECT sum(s) INTO {DEVICE}(total) FROM {DEVICE} GROUP BY(1h) END"
+    with patch.object(ContinuousQueryRun, "compute", revoke_and_compute):
+        assert scene.attempt(create, scene.leader(), anna) is None
+        scene.run_ms(20_000)
+    assert "the user anna was dropped" in errors
+    assert 0 == len(scene.sql(f"SHOW TIMESERIES {DEVICE}.total"))
 
 
 def test_steady_writes_share_a_confirmation_and_an_idle_node_makes_none():
@@ -97,10 +152,9 @@ def root_at_lagging_node(scene):
     client = scene.connect_client("root", Random(0))
     client.keeps_session = True
     client.only_host, client.configuration = scene.lagging.host, {SQL: SqlDialect.CURRENT.on_wire}
-    request = STRUCTS["TSExecuteStatementReq"].make
 
     def code_of(text):
-        answer = scene.do(lambda _: client.call_with_session("executeStatement", lambda at: (request(at, text, 1),)))
+        answer = scene.do(lambda _: client.call_with_session("executeStatement", lambda at: (Execute(at, text, 1),)))
         return answer.status.statusType.code
 
     return code_of
