@@ -1,16 +1,33 @@
 """The node as a whole, as controllers and services see it."""
 
 from collections.abc import Sequence
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
+from iotdb_cluster.errors import RequestError
 from iotdb_cluster.types.identity import Node
 from iotdb_cluster.types.introduction import Introduction
+from iotdb_cluster.types.replacements import ConfirmationMissing
 from iotdb_cluster.types.status.report import Report
+
+
+class Obstacle(NamedTuple):
+    """What keeps a node from taking its place in the cluster."""
+
+    text: str
+    """The cause and the remedy, for people."""
+    awaits_confirmation: bool = False
+    """True if the node goes on once a person has confirmed an earlier automatic replacement."""
+
+    @classmethod
+    def of(cls, error: RequestError) -> "Obstacle":
+        return cls(error.message, isinstance(error, ConfirmationMissing))
 
 
 class OwnNode(Protocol):
     waits_for: dict[str, str]
     """The seed nodes that this node waits for while it knows no cluster: each one's response or error, by address."""
+    silent_seeds: tuple[str, ...]
+    """The addresses in `waits_for` at which no node has responded yet, so that waiting may be enough."""
 
     def remember_address(self, node: Node) -> None:
         """Remember the address of a node until the meta log has it."""
@@ -36,7 +53,7 @@ class OwnNode(Protocol):
         It is safe to call this method again. Raises `StartRefused` if this directory has begun to bootstrap a cluster.
         """
 
-    def set_obstacle(self, obstacle: str | None) -> None:
+    def set_obstacle(self, obstacle: Obstacle | None) -> None:
         """Record why this node cannot take its place in the cluster, for its status report and its log."""
 
     def rejoin(self) -> None:

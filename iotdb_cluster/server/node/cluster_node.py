@@ -16,6 +16,7 @@ from iotdb_cluster.clock import Clock, Deadline
 from iotdb_cluster.cluster.controllers.members.predecessors import Predecessors
 from iotdb_cluster.cluster.controllers.members.unfit import cause_and_remedy
 from iotdb_cluster.cluster.controllers.moves.move_files import MoveSettings
+from iotdb_cluster.cluster.controllers.own_node import Obstacle
 from iotdb_cluster.cluster.controllers.retention.continuous_queries import ContinuousQueryController
 from iotdb_cluster.cluster.controllers.retention.expiry import ExpiryController, is_disk_low
 from iotdb_cluster.cluster.controllers.retention.expiry_rounds import ExpiryRounds
@@ -131,7 +132,8 @@ class ClusterNode:
             self.context, self.cluster, self._identity, self._directory, self._make_meta_member
         )
         self.waits_for: dict[str, str] = {}
-        self._obstacle: str | None = None
+        self.silent_seeds: tuple[str, ...] = ()
+        self._obstacle: Obstacle | None = None
         self._options = StartOptions()
         self._exit = removed
         self._stays_out = False
@@ -246,10 +248,13 @@ class ClusterNode:
             reachability=self._controllers.loop.reachability,
             is_under_repair=self._controllers.repairs.is_damaged,
         )
+        obstacle = self._obstacle
         return replace(
             report,
             groups=tuple(replace(each, leaderless_ms=self._leaderless_ms(each.header)) for each in report.groups),
-            obstacle=self._obstacle,
+            silent_seeds=self.silent_seeds,
+            obstacle=None if obstacle is None else obstacle.text,
+            awaits_confirmation=obstacle is not None and obstacle.awaits_confirmation,
             is_removed=self._stays_out,
             start_backlog=self._controllers.readiness.backlog,
             called_by=self._controllers.other_clusters.callers,
@@ -324,10 +329,11 @@ class ClusterNode:
         self._stays_out = True
         self._directory.become(self.identity.identifier)
         self.context.runtime.journal.recover()  # Turns need the log.
-        self.set_obstacle(
+        text = (
             f"node {self.identity.identifier} was removed from its cluster, and stays out. "
             f"'iotdb-cluster rejoin {address_text(self.context.me.meta_address)}' lets it join as a new node"
         )
+        self.set_obstacle(Obstacle(text))
 
     def _has_file(self, group: GroupId, path: str) -> bool:
         member = self.groups.get(group)
@@ -387,12 +393,12 @@ class ClusterNode:
         except ClusterExists:
             if not self._options.is_auto or self._meta_start.has_entries:
                 raise
-            self.waits_for = {}
+            self.waits_for, self.silent_seeds = {}, ()
             await joiner.run(self._end)
 
-    def set_obstacle(self, obstacle: str | None) -> None:
+    def set_obstacle(self, obstacle: Obstacle | None) -> None:
         if obstacle is not None and obstacle != self._obstacle:
-            log.warning("node_waits", reason=obstacle)
+            log.warning("node_waits", reason=obstacle.text)
         self._obstacle = obstacle
 
     def background_tasks(self) -> dict[str, Callable[[], Coroutine[Any, Any, None]]]:

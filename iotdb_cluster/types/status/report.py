@@ -486,10 +486,9 @@ class Report:
     change: str | None = None
     """The change that must end before nodes may be added or removed."""
     waits_for: dict[str, str] = field(default_factory=dict)
-    """The seed nodes that a node without a cluster has not met yet, by address, each with the reason.
-
-    For seed nodes that may still start, the reason begins with `NO_ANSWER_YET`.
-    """
+    """The seed nodes that a node without a cluster has not met yet, by address, each with the reason."""
+    silent_seeds: tuple[str, ...] = ()
+    """The addresses in `waits_for` at which no node has responded yet. These seed nodes may still start."""
     silent_ms: dict[NodeId, int] = field(default_factory=dict)
     """Only from the meta group's leader: time since the last answer of each other member."""
     moves: tuple[MoveReport, ...] = ()
@@ -501,6 +500,8 @@ class Report:
     """True if the node was removed from its cluster, and runs on without groups."""
     obstacle: str | None = None
     """What keeps the node from joining, or from having the member that it replaces removed, with the remedy."""
+    awaits_confirmation: bool = False
+    """True if the `obstacle` ends once a person has confirmed an earlier automatic replacement."""
     start_backlog: str | None = None
     """What the node still has to catch up with since its start, in words. None once it has, and before 0.7."""
     disk_free_bytes: int = 0
@@ -738,7 +739,8 @@ class Report:
     def from_json(cls, text: str) -> "Report":
         """Parse a report. Unknown fields are ignored."""
         try:
-            return cast(Report, _parse_report(json.loads(text)))
+            raw = json.loads(text)
+            return cast(Report, _parse_report(_facts_in_wording(raw) | raw))
         except (ValueError, KeyError, TypeError, AttributeError) as error:
             raise MalformedInput(f"not the report of a node: {error!r}") from error
 
@@ -748,6 +750,15 @@ _OfDatabase = TypeVar("_OfDatabase", DifferenceReport, ComparisonReport)
 
 def _named_if_seen(report: _OfDatabase, sees: Callable[[str], bool]) -> _OfDatabase:
     return report if not report.database or sees(report.database) else dataclasses.replace(report, database="")
+
+
+def _facts_in_wording(raw: dict[str, Any]) -> dict[str, Any]:
+    """Return the fields that a node of 0.12.0 does not send, as far as the texts of its report tell them."""
+    # Delete when the minimum format is 13.
+    return {
+        "awaits_confirmation": "ACCEPT REPLACEMENT" in (raw.get("obstacle") or ""),
+        "silent_seeds": [seed for seed, why in raw.get("waits_for", {}).items() if why.startswith(NO_ANSWER_YET)],
+    }
 
 
 def group_name(header: NodeId | GroupId | None) -> str:

@@ -162,10 +162,10 @@ def test_a_dead_successor_that_is_on_the_ring_without_a_vote_is_to_be_replaced()
 
 def test_the_obstacle_of_a_successor_is_shown_for_both_nodes():
     changes = {"states": {77: "learner"}, **SUCCEEDED}
-    successor = report(3, group(None, 1, 77), node=STRANGER, obstacle="run ACCEPT REPLACEMENT", **changes)
+    successor = report(3, group(None, 1, 77), node=STRANGER, obstacle="confirm it", awaits_confirmation=True, **changes)
     found = problems(healthy(1, **changes), healthy(2, **changes), successor)
     assert ["node_silent", "node_joining_or_leaving"] == [each.kind for each in found]
-    assert all("held up: run ACCEPT REPLACEMENT." in each.message for each in found)
+    assert all("held up: confirm it." in each.message for each in found)
 
 
 @pytest.mark.parametrize(("running", "command"), [((1, 2), "rejoin"), ((1,), "replace 77")])

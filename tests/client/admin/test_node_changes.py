@@ -280,12 +280,12 @@ ALL_LED = (*LED, group(OTHER, (ME, OTHER), leader=OTHER))
         (None, "it starts", False),
         (report([], blind=True), "it meets the other seed nodes", False),
         (
-            report([], blind=True, waits_for={"b:1": "no answer yet: x", "c:1": "no answer yet: y"}),
+            report([], blind=True, waits_for={"b:1": "x", "c:1": "y"}, silent_seeds=("b:1", "c:1")),
             "it waits for b:1 and c:1, and serves",
             True,
         ),
         (
-            report([], blind=True, waits_for={"b:1": "no answer yet: x", "c:1": "another cluster_secret"}),
+            report([], blind=True, waits_for={"b:1": "x", "c:1": "another cluster_secret"}, silent_seeds=("b:1",)),
             "it can't meet all seed nodes. c:1: another cluster_secret",
             True,
         ),

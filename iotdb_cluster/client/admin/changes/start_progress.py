@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 
 from iotdb_cluster.types.identity import address_text
-from iotdb_cluster.types.status.report import NO_ANSWER_YET, Report
+from iotdb_cluster.types.status.report import Report
 
 
 @dataclass(frozen=True, slots=True)
@@ -24,7 +24,7 @@ def start_progress(report: Report | None) -> StartProgress:
         if report.obstacle:
             return StartProgress(report.obstacle, is_settled=True)
         if report.waits_for:
-            faults = [f"{node}: {why}" for node, why in report.waits_for.items() if not why.startswith(NO_ANSWER_YET)]
+            faults = [f"{node}: {why}" for node, why in report.waits_for.items() if node not in report.silent_seeds]
             if faults:
                 return StartProgress(f"it can't meet all seed nodes. {'; '.join(faults)}", is_settled=True)
             names = " and ".join(report.waits_for)

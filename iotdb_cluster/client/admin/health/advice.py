@@ -78,7 +78,7 @@ def _for_running(survey: HealthSurvey, member: Node) -> Advice:
     report = survey.reports[member.identifier]
     situation = _purpose(survey, member)
     cancel = cancellation(survey, member)
-    if _awaits_confirmation(report):
+    if report.awaits_confirmation:
         return Advice(tuple(situation), steps.confirm(f"it is held up: {report.obstacle}"), cancel=cancel)
     if report.obstacle and not report.blind:
         situation.append(f"It is held up: {report.obstacle}")
@@ -117,11 +117,6 @@ def _replaces_too_many(survey: HealthSurvey, successor: Node) -> bool:
     """Tell whether the cluster refuses a takeover because too few nodes would be left (`Roster.after_takeover`)."""
     remaining = set(survey.staying).difference(survey.newest.predecessors_of(successor.identifier))
     return len(remaining) + 1 < min(survey.newest.replica_num or 1, len(survey.staying))
-
-
-def _awaits_confirmation(new: Report) -> bool:
-    """Tell whether a new node waits until a person confirms an automatic replacement. Its obstacle says how."""
-    return "ACCEPT REPLACEMENT" in (new.obstacle or "")
 
 
 # -- a member that does not respond
@@ -190,7 +185,7 @@ def _for_emptied(survey: HealthSurvey, member: Node, stranger: Report) -> Advice
     if lacking := missing_majority(survey, member):
         risk = f"The group '{lacking.group}' has no majority without it, so it may have the only copy of some data"
         return advice_for_group(survey, lacking.voters, risk, "Check data_dir, and that its volume is mounted")
-    if _awaits_confirmation(stranger):
+    if stranger.awaits_confirmation:
         return Advice((), steps.confirm(f"the node there says: {stranger.obstacle}"))
     situation = f"The node there says: {stranger.obstacle}" if stranger.obstacle else "It has an empty data directory"
     start = steps.start([member], "stop it, put the directory back, and start it again")

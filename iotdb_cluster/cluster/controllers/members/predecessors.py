@@ -12,7 +12,7 @@ from typing import Protocol
 
 import structlog
 
-from iotdb_cluster.cluster.controllers.own_node import OwnNode
+from iotdb_cluster.cluster.controllers.own_node import Obstacle, OwnNode
 from iotdb_cluster.cluster.controllers.startup.options import StartOptions
 from iotdb_cluster.cluster.metagroup.member import plan_of
 from iotdb_cluster.cluster.metagroup.membership.replacements import ReplacementStep
@@ -103,7 +103,7 @@ class Predecessors:
                     await self._record_if_automatic(node)
             await self._requests.take_over()
         except RequestError as error:
-            self._node.set_obstacle(error.message)
+            self._node.set_obstacle(Obstacle.of(error))
         else:
             self._node.set_obstacle(None)
         return RETRY_MS
@@ -161,20 +161,21 @@ class Predecessors:
         context = self._context
         if self._is_ordered or not context.settings.confirm_replacements or node in self._recorded:
             return
-        replacement = AutomaticReplacement(
-            address_text(context.me.meta_address), node.identifier, context.clock.wall_ns() // 1_000_000
-        )
+        address = address_text(context.me.meta_address)
+        # The entry is checked again, but the class of a refusal is lost on its way from another node.
+        self._cluster.state.replacements.check_automatic(address)
+        replacement = AutomaticReplacement(address, node.identifier, context.clock.wall_ns() // 1_000_000)
         entry = plan_of(ReplacementStep(begun=(replacement,)).payload())
         await self._group_client.one(META_GROUP, entry, context.write_deadline())
         self._recorded.add(node)
 
-    async def _refusal_of(self, node: Node) -> str | None:
+    async def _refusal_of(self, node: Node) -> Obstacle | None:
         try:
             await self._record_if_automatic(node)
             code = await self._requests.remove(*node.meta_address, node.identifier, self._context.me.ip)
         except RequestError as error:
-            return error.message
+            return Obstacle.of(error)
         log.info("predecessor_removal_asked", node=str(node), code=code)
         if code == CLUSTER_TOO_SMALL:
-            return f"{node} can't be removed now: the cluster has no more nodes than it keeps replicas"
+            return Obstacle(f"{node} can't be removed now: the cluster has no more nodes than it keeps replicas")
         return None

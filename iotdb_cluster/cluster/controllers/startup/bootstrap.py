@@ -42,6 +42,7 @@ class Bootstrapper:
         self._met: dict[tuple[str, int], Introduction] = {}
         self._said: dict[str, str] = {}
         self._absent: dict[str, str] = {}
+        self._silent: set[str] = set()
         self._built: frozenset[Node] = frozenset()
 
     async def run(self, end: Pending[None]) -> None:
@@ -62,6 +63,7 @@ class Bootstrapper:
             for seed in self._seeds:
                 if (seed.ip, seed.meta_port) != own:
                     await self._ask(seed.ip, seed.meta_port)
+            self._node.silent_seeds = tuple(sorted(self._silent))
             self._node.waits_for = dict(self._absent)
             if await self._may_bootstrap(listening):
                 self._bootstrap_if_complete()
@@ -85,12 +87,14 @@ class Bootstrapper:
 
     async def _ask(self, ip: str, meta_port: int) -> None:
         context, address = self._context, f"{ip}:{meta_port}"
+        self._silent.discard(address)
         try:
             peer = await context.peers.introduce(ip, meta_port, context.settings.election_timeout_max_ms)
+        except NotAuthenticated as refusal:
+            fault: str | None = refusal.message
         except RequestError as error:
-            fault: str | None = (
-                error.message if isinstance(error, NotAuthenticated) else f"{NO_ANSWER_YET}: {error.message}"
-            )
+            fault = f"{NO_ANSWER_YET}: {error.message}"
+            self._silent.add(address)
         else:
             if not peer.blind:
                 self._check_place(peer)

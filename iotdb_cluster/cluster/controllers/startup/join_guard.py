@@ -10,6 +10,7 @@ import structlog
 
 from iotdb_cluster.clock import Deadline
 from iotdb_cluster.cluster.controllers.members.other_clusters import OtherClusters
+from iotdb_cluster.cluster.controllers.own_node import Obstacle
 from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.errors import RequestError, StartRefused
 from iotdb_cluster.pending import pause
@@ -29,7 +30,7 @@ class JoinGuard:
         self._timeout_ms = context.settings.election_timeout_max_ms
         self._listening = Deadline.after(context.clock, context.settings.listen_before_bootstrap_ms)
 
-    async def obstacle(self, peer: Introduction, seeds: Sequence[tuple[str, int]]) -> str | None:
+    async def obstacle(self, peer: Introduction, seeds: Sequence[tuple[str, int]]) -> Obstacle | None:
         """Return the reason why this node must not join the cluster of `peer` yet, or None if it may.
 
         Raises `RequestError` if no majority confirms the members, and `StartRefused` if there are two clusters.
@@ -48,12 +49,12 @@ class JoinGuard:
             try:
                 newest.replacements.check_automatic(address_text(me.meta_address))
             except ConfirmationMissing as missing:
-                return missing.message
+                return Obstacle.of(missing)
         reports = [await self._report_of(node) for node in newest.members if node not in at_address]
         group = group_that_needs(lost, newest, filter(None, reports))
         if group is None:
             return None
-        return (
+        return Obstacle(
             f"this data directory is empty, but node {lost[0]} has this address, and the group '{group}' has no "
             "majority without it. So its directory may have the only copy of some data: check data_dir, and that its "
             "volume is mounted. Start the nodes that are off. If that directory is lost for good, see 'After the loss "

@@ -4,7 +4,7 @@ import structlog
 
 from iotdb_cluster.clock import Deadline
 from iotdb_cluster.cluster.controllers.members.other_clusters import OtherClusters
-from iotdb_cluster.cluster.controllers.own_node import OwnNode
+from iotdb_cluster.cluster.controllers.own_node import Obstacle, OwnNode
 from iotdb_cluster.cluster.controllers.startup.join_guard import JoinGuard
 from iotdb_cluster.cluster.controllers.startup.named_cluster import is_other_cluster, refusal_of_bootstrap
 from iotdb_cluster.cluster.controllers.startup.options import StartOptions
@@ -65,7 +65,7 @@ class Joiner:
         addresses = dict.fromkeys((seed.ip, seed.meta_port) for seed in named)
         self._seeds = [address for address in addresses if address != context.me.meta_address]
         self._no_cluster = refusal_of_bootstrap(context.settings) if context.settings.cluster_id else NO_CLUSTER
-        self._obstacle: str | None = None
+        self._obstacle: Obstacle | None = None
         """The reason why the node could not join in this round of requests."""
         self._is_removed = False
         self._has_found_cluster = False
@@ -89,7 +89,7 @@ class Joiner:
         while not self._is_in and not end.done:
             refusals: list[str] = []
             was_heard = False
-            self._obstacle = self._no_cluster
+            self._obstacle = Obstacle(self._no_cluster)
             for seed in seeds:
                 refusal, is_welcome = await self._ask(*seed)
                 was_heard = was_heard or is_welcome
@@ -169,8 +169,8 @@ class Joiner:
         if self._guard is None:
             self._obstacle = None
             return True
-        if self._obstacle == self._no_cluster:
-            self._obstacle = NO_MAJORITY
+        if self._obstacle == Obstacle(self._no_cluster):
+            self._obstacle = Obstacle(NO_MAJORITY)
         self._obstacle = await self._guard.obstacle(peer, self._seeds)
         return self._obstacle is None
 

@@ -56,7 +56,7 @@ def test_only_the_replacement_of_a_second_member_waits(monkeypatch, members, unc
     context.peers.confirmed_report.return_value = Mock(members=members, replacements=replacements)
     guard = JoinGuard(context, AsyncMock(callers=()))
     obstacle = run(guard.obstacle(Mock(members=members, cluster_id=CLUSTER_ID), seeds=()))
-    assert waits == (obstacle is not None and THERE in obstacle)
+    assert waits == (obstacle is not None and obstacle.awaits_confirmation and THERE in obstacle.text)
 
 
 class Succession:
@@ -118,7 +118,8 @@ def test_an_automatic_replacement_keeps_its_guard_after_a_start_without_an_order
 def test_of_two_nodes_that_have_joined_at_once_the_second_one_leaves_its_predecessor_alone(takes_over):
     succession = Succession(unconfirmed=(AutomaticReplacement(THERE, 2, 0),), takes_over=takes_over)
     assert ([(THERE, 2)], 0) == succession.step()
-    assert "ACCEPT REPLACEMENT" in succession.node.set_obstacle.call_args.args[0]
+    (obstacle,) = succession.node.set_obstacle.call_args.args
+    assert (True, True) == (obstacle.awaits_confirmation, "ACCEPT REPLACEMENT" in obstacle.text)
 
 
 def test_a_confirmation_spares_a_replacement_that_has_begun_since():

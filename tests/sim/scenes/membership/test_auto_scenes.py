@@ -146,6 +146,7 @@ def test_a_second_empty_node_waits_until_a_person_has_confirmed_the_first_replac
     scene.start_without_volume(second)
     scene.run_ms(LONG_MS)
     assert "ACCEPT REPLACEMENT" in faults(second)["cluster_known"]
+    assert second.node.report().awaits_confirmation
     assert {me(scene.nodes[0]), *olds[1:]} == scene.members_now()
 
     assert None is scene.attempt("ACCEPT REPLACEMENT", scene.nodes[2])
