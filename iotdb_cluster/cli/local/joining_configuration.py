@@ -20,10 +20,10 @@ from iotdb_cluster.cli.local.new_configuration import (
 )
 from iotdb_cluster.cli.local.systemd_units import SERVICE_CONF
 from iotdb_cluster.client.admin.calls import ask_report
+from iotdb_cluster.client.admin.changes.reports import survey_from
 from iotdb_cluster.client.admin.health.advice import advice_for, missing_majority
 from iotdb_cluster.client.admin.health.survey import HealthSurvey
 from iotdb_cluster.client.admin.health.zone_verdict import ZonePlan
-from iotdb_cluster.client.admin.node_changes import survey_from
 from iotdb_cluster.client.connections.cluster_secrets import remember_configuration
 from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.errors import CommandRefused, NotAuthenticated, RequestError, StatusCode
