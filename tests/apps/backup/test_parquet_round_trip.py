@@ -106,7 +106,7 @@ def test_a_collector_that_claims_other_keys_while_the_files_are_read_stops_the_i
     server.sql("DROP DATABASE root.p")
 
     with (
-        Session(server.address) as session,
+        Session(server.address, dialect="2020") as session,
         open_import({"p": tmp_path / "p.parquet"}, ImportOptions(), "UTC", internal(session)) as job,
     ):
         collect(server, "press,site=a force=2")

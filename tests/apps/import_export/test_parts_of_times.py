@@ -124,6 +124,13 @@ def test_a_date_and_a_time_with_the_same_name_belong_together(read):
     assert ms("2024-03-13 22:00", "2024-03-14 23:00") == read(f"Start Date,Start Time,End Date,v\n{rows}").times
 
 
+@pytest.mark.parametrize("year", ["21", "2021"])
+def test_dates_with_dots_whose_times_run_on_into_the_next_month_are_a_doubt(read, year):
+    with pytest.raises(ValueRefused, match="--time-format dmy or --time-format mdy"):
+        read(f"time,v\n04.08.{year} 23:45,1\n04.09.{year} 00:00,2\n")
+    assert ms("2021-08-04", "2021-09-04") == read(f"time,v\n04.08.{year} 00:00,1\n04.09.{year} 00:00,2\n").times
+
+
 def test_a_minus_after_a_date_may_begin_an_offset(read):
     assert utc("05:00") == read("date,v\n2024-03-14-05:00,1\n", zone=BERLIN).times
     assert utc("04:00", "05:00") == read("date,v\n2024-03-14-05:00,1\n2024-03-14-06:00,2\n", zone=BERLIN).times

@@ -26,6 +26,7 @@ SAME_TABLE = {
     "a comment below the names": f"time,temp,rh\n# hall 1, north wall, logger B\n{ROWS}",
     "units": f"time,temp,rh\nyyyy-mm-dd hh:mm,[°C],[%]\n{ROWS}",
     "units without a word for time": f"When,temp,rh\nUTC,°C,%RH\n{ROWS}",
+    "the types of RDB": f"time,temp,rh\n20d,14n,14n\n{ROWS}",
     "a rule below the names": f"time,temp,rh\n----,----,--\n{ROWS}",
     "the whole header again": f"{HEADER}{A},20.5,44\n\ufeff{HEADER}{B},20.75,45\n",
     "a closing line": f"{PLAIN}End of report\n\x1a",

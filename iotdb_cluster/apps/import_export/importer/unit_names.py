@@ -14,6 +14,8 @@ _NO_UNIT = re.compile(r"[-–_/. ]*|n/?a|none|unitless|TS|RN", re.IGNORECASE)
 
 Campbell's loggers write TS and RN below the time and the row number.
 """
+RDB_TYPE = re.compile(r"\d+[sdn]")
+"""Matches the width and type that the RDB files of the USGS have below each heading."""
 _UNIT_MAX_CHARACTERS = 40
 
 _SPELLINGS = (
@@ -39,7 +41,7 @@ def units_among(rows: Sequence[Sequence[str]], headings: Sequence[str]) -> list[
     description of the time, such as `UTC`, `dd.mm` or `days`.
     """
     time_places = [at for at, heading in enumerate(headings) if at == 0 or TIME_WORD.search(heading)]
-    for row in rows:
+    for row in (row for row in rows if not all(map(RDB_TYPE.fullmatch, row))):
         cells = [bare_unit(cell) for cell in row]
         # Below other headings, `Min` may be a statistic.
         has_time = any(_describes_time(cells[at]) for at in time_places if at < len(cells))

@@ -147,9 +147,11 @@ def order_of(pieces: Iterable[pa.Array]) -> str:
     """Find the order of day, month and year in a column, reading only until it is certain.
 
     Raises `ValueRefused` if the whole column leaves the order ambiguous. But where no number above 12 shows the order,
-    dates with dots, such as 01.02.2024, are taken to begin with the day.
+    dates with dots, such as 01.02.2024, are taken to begin with the day, unless their times of day run on from one
+    month into the next.
     """
     dates: dict[tuple[int, int, int], str] = {}
+    hours_if_mdy: set[int] = set()
     for texts in pieces:
         parts = moments_of(texts)
         is_open = mask_of(parts.is_valid()) & (pc.utf8_length(_texts(parts, "first")).to_numpy() < 4)
@@ -160,9 +162,15 @@ def order_of(pieces: Iterable[pa.Array]) -> str:
             dates.setdefault(tuple(found[at].tolist()), texts[rows[at]].as_py().strip())
         if not dates and parts.null_count < len(parts):
             return "dmy" if is_open.any() else "ymd"
-        if len(_orders(dates)) == 1 and (len(dates) >= _ENOUGH_DATES or next(iter(dates))[2] > 99):
+        if all(max(date[:2]) <= 12 for date in dates):
+            times_ms, is_valid = local_times(parts, "mdy", Precision.MS, range(1, 9999))
+            hours_if_mdy.update(np.unique(times_ms[is_valid] // 3_600_000).tolist())
+        elif len(_orders(dates)) == 1 and (len(dates) >= _ENOUGH_DATES or next(iter(dates))[2] > 99):
             break
     orders = _orders(dates)
+    is_continuous = len(hours_if_mdy) > 1 and np.diff(sorted(hours_if_mdy)).max() <= 12
+    if is_continuous and len(dates) > 1 and all(max(date[:2]) <= 12 for date in dates):
+        orders = ["dmy", "mdy"]
     if len(orders) > 1:
         what = "the day or the year" if "ymd" in orders else "the day or the month"
         options = " or ".join(f"--time-format {order}" for order in orders)

@@ -26,6 +26,7 @@ from iotdb_cluster.apps.import_export.importer.sources.line_cells import (
     trimmed,
 )
 from iotdb_cluster.apps.import_export.importer.sources.rows_above import first_row_above
+from iotdb_cluster.apps.import_export.importer.unit_names import RDB_TYPE
 from iotdb_cluster.errors import ValueRefused
 from iotdb_cluster.types.messages.wording import counted
 
@@ -370,7 +371,7 @@ def _names_among(above: Sequence[Line], anchor: int, used: int, width: int) -> L
 def _describes_columns(cells: Sequence[str], first_row: Sequence[str], anchor: int) -> bool:
     """Tell whether a line below the headings describes the columns, with units, types or serial numbers."""
     if data_count(cells[anchor : anchor + 1]):
-        return False
+        return all(map(RDB_TYPE.fullmatch, cells))
     # `S/N,,812345,812345` has mostly numbers, but no time, and a label where the rows have their number.
     has_label = cells[0] != "" and not data_count(cells[:1]) and first_row[0].isdecimal()
     if has_label and not any(cells[anchor : anchor + 1]):
