@@ -125,10 +125,10 @@ OFFERS = {
     "a zone in a skipped line": (
         csv("Times in UTC-8\ntime,x", f"{A},1"), "--skip-lines 1",
         {"--time-zone": ("-08:00", points("x", "2024-03-14 18:00")),
-         "--time-zone=-08:00": ("", points("x", "2024-03-14 18:00")), "--time-zone=UTC": ("", points("x", A))}),
+         "--time-zone=-08:00": ("", points("x", "2024-03-14 18:00"))}),
     "an unknown zone": (
         csv("Time (SGT),x", f"{A},1"), "",
-        {"--time-zone": ("Asia/Singapore", points("x", "2024-03-14 02:00")), "--time-zone=UTC": ("", points("x", A))}),
+        {"--time-zone": ("Asia/Singapore", points("x", "2024-03-14 02:00"))}),
     "a column of absolute times": (
         csv("time,unix time,x", f"2024-03-14 11:00,{TWO[0] // 1000},1"), "",
         {"--time-column 'unix time'": ("", points("x", A)), "--time-zone": (BERLIN, points("x", A))}),

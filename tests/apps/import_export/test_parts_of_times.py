@@ -236,6 +236,12 @@ def test_a_missing_half_is_a_bad_row(read):
         read(f"Date,Time,AM/PM,v\n{HALVES}2024-03-14,11:00:00,,5\n")
 
 
+@pytest.mark.parametrize(("heading", "good", "message"), [("AM/PM", "PM", "with AM or PM"), ("tz", "EDT", "the zone")])
+def test_a_damaged_cell_does_not_switch_its_column_off(read, heading, good, message):
+    with pytest.raises(ValueRefused, match=f"line 2.*{message}"):
+        read(f"time,{heading},v\n2024-03-14 10:00,<b>,1\n2024-03-14 11:00,{good},2\n")
+
+
 def test_the_parts_count_in_workbooks_and_json(read):
     rows = [["time", "AM/PM", "zone", "v"], [datetime(2024, 3, 14, 10), "PM", "EET", 1]]  # noqa: DTZ001
     assert utc("20:00") == read(workbook(log=rows)).times

@@ -251,6 +251,7 @@ def test_single_quotes_stay_unless_they_enclose_a_whole_column(read, cells, valu
 @pytest.mark.parametrize("mark", ["***", "--.-", "??", "+++", "-/-", "__", "--:--"])
 def test_repeated_signs_stand_for_no_value(read, mark):
     assert {"b": [1]} == read(f"time,a,b\n2024-03-14,{mark},1\n2024-03-15,{mark},{mark}\n").values
+    assert {"b": [1]} == read(f'{{"time": "2024-03-14", "a": "{mark}", "b": 1}}').values
 
 
 @pytest.mark.parametrize("signs", ["<=", "->", "[]", "*"])

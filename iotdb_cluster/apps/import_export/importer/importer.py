@@ -47,7 +47,6 @@ from iotdb_cluster.apps.import_export.importer.series_units import SeriesUnits
 from iotdb_cluster.apps.import_export.importer.sources.containers import Spool, inputs_of
 from iotdb_cluster.apps.import_export.importer.sources.open_table import open_tables
 from iotdb_cluster.apps.import_export.importer.sources.table import Table, UnreadableRow, ignore_row, sample_of
-from iotdb_cluster.apps.import_export.importer.stated_zones import check_zone
 from iotdb_cluster.apps.import_export.importer.stray_words import check_words
 from iotdb_cluster.apps.import_export.importer.summary import notes_on_repeats, summarise
 from iotdb_cluster.apps.import_export.importer.survey import ImportProfile
@@ -243,14 +242,12 @@ class _Planner:
             self._show(plan)
         for survey in plan.surveys:
             check_times(survey, options)
-            if survey.rows and survey.reader.times.is_local:
-                if survey.reader.layout.time_zone == zone and not is_zone_known:
-                    raise ValueRefused(
-                        f"{survey.reader.layout.file}: has times without an offset, and the zone of this machine is "
-                        "unknown. Pass their zone as --time-zone"
-                    )
-                per_second = self._precision.per_second
-                check_zone(survey.reader.layout, survey.first // per_second, survey.last // per_second)
+            layout = survey.reader.layout
+            if survey.rows and survey.reader.times.is_local and layout.time_zone == zone and not is_zone_known:
+                raise ValueRefused(
+                    f"{layout.file}: has times without an offset, and the zone of this machine is unknown. Pass their "
+                    "zone as --time-zone"
+                )
         for line_survey in plan.line_surveys:
             check_line_times(line_survey, options)
         self._job.units.check(plan.surveys, self._job.layouts)

@@ -123,9 +123,7 @@ class Layout(ImportOptions):
     zone_above: str = ""
     """The time zone that the lines above the headings state, as they spell it."""
     zone_mentions: Sequence[str] = ()
-    """What the file says about its time zone, if neither these remarks nor an option have determined `time_zone`."""
-    zone_hints: Sequence[str] = ()
-    """Texts of the file that seem to concern a time zone. They are a doubt if `is_zone_assumed`."""
+    """The texts of the file that seem to concern its time zone, and that must agree with `time_zone`."""
     other_zone: tuple[str, str] | None = None
     """A heading that may mean another zone than `time_zone`, and that zone."""
     is_zone_assumed: bool = False

@@ -40,8 +40,9 @@ def find_half_column(layout: Layout, places: Sequence[int], sample: Sequence[pa.
     Under a heading such as `shift`, it is only tried, and only if the user has not named the time columns.
     """
     for place in places:
-        is_possible = _HALF_HEADING.fullmatch(layout.headings[place]) or "time_columns" not in layout.given
-        if is_possible and _mostly(list(map(_HALF.fullmatch, _names_in(layout, place, sample[place])))):
+        are_halves = list(map(_HALF.fullmatch, _names_in(layout, place, sample[place])))
+        is_tried = _mostly(are_halves) and "time_columns" not in layout.given
+        if is_tried or (any(are_halves) and _HALF_HEADING.fullmatch(layout.headings[place])):
             layout.half_column = _taken(layout, place)
             return
 
@@ -90,7 +91,7 @@ def _has_zones(layout: Layout, place: int, column: pa.Array) -> bool:
     # A plain number may be that of a tariff zone, and the direction of minutes differs between programs.
     offsets = [text for text in texts if re.match(r"UTC|GMT|[-+−]\d\d?:?\d\d$", text) and _is_offset(text)]
     if _ZONE_HEADING.search(heading):
-        return _mostly([text in offsets or is_zone_name(text) or re.fullmatch(ABBREVIATION, text) for text in texts])
+        return any(text in offsets or is_zone_name(text) or re.fullmatch(ABBREVIATION, text) for text in texts)
     if _POSSIBLE_ZONE_HEADING.fullmatch(heading):
         return _mostly([(text in offsets and not text[1:].isdecimal()) or _is_only_zone(text) for text in texts])
     return _mostly([text in ("UTC", "GMT") or (text in offsets and text[0] in "UG") for text in texts])
@@ -113,7 +114,7 @@ def _names_in(layout: Layout, place: int, column: pa.Array) -> list[str]:
 
 
 def _mostly(verdicts: Sequence[object]) -> bool:
-    return 10 * sum(map(bool, verdicts)) >= 9 * len(verdicts) > 0
+    return 2 * sum(map(bool, verdicts)) > len(verdicts)
 
 
 def _taken(layout: Layout, place: int) -> str:

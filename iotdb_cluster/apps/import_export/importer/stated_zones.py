@@ -1,10 +1,7 @@
-"""Chooses the zone of a file's local times, and refuses them if the file mentions a zone that differs from it.
+"""Chooses the zone of a file's local times, and compares it with the zones that texts name.
 
 Only a plain label, such as `Timezone: Europe/Oslo`, or the heading or unit of the time column chooses a zone. Files say
-it in too many other ways to be sure what they mean. So any other mention only has to agree with the default zone, at
-the times of the file. If it does not, the user decides with `--time-zone`. Once a label, the heading or that option has
-chosen a zone, other mentions are not checked, except for a label that contradicts the heading.
-`zone_doubts` deals with the mentions that are not understood here.
+it in too many other ways to be sure what they mean, so `zone_doubts` only checks that those agree.
 """
 
 import re
@@ -13,6 +10,7 @@ from datetime import UTC, datetime, timedelta
 
 from iotdb_cluster.apps.import_export.importer.cells.zones import UNCLEAR_ZONES, ZONE_HOURS
 from iotdb_cluster.apps.import_export.importer.layout import Layout, printable, shown
+from iotdb_cluster.apps.import_export.importer.stated_units import words_in
 from iotdb_cluster.apps.import_export.importer.zone_names import (
     SPELT_OUT,
     SpeltZone,
@@ -23,11 +21,9 @@ from iotdb_cluster.apps.import_export.importer.zone_names import (
 from iotdb_cluster.errors import RequestError, ValueRefused
 from iotdb_cluster.types.dates.datetimes import datetime_at
 from iotdb_cluster.types.dates.time_zones import normalised, zone_of
-from iotdb_cluster.zone_rules import zone_names
+from iotdb_cluster.zone_rules import is_utc, zone_names
 
-_MENTIONS_MAX_COUNT = 20
 _LINE_MAX_CHARACTERS = 2_000
-SHOWN_CHARACTERS = 100
 _STEP_MAX_S = 30 * 86_400
 """The longest step between the moments at which offsets are compared, so that summer time is noticed."""
 SECONDS = range(-2_000_000_000, 7_000_000_000)
@@ -73,10 +69,12 @@ def find_zone(layout: Layout, description: str, default: str, first: datetime | 
     chosen = layout.time_zone or _zone_of_heading(layout, description, labelled or default, first) or labelled
     layout.time_zone = normalised(chosen or default)
     layout.is_zone_assumed = not chosen
-    mentions = [*layout.zone_mentions, *mentions_in([description]), layout.zone_above]
     if chosen:
-        mentions = [] if chosen == labelled or "time_zone" in layout.given else [layout.zone_above]
-    layout.zone_mentions = list(filter(None, mentions))
+        # Only a label can still contradict the heading.
+        is_settled = chosen == labelled or "time_zone" in layout.given
+        layout.zone_mentions = [] if is_settled or not layout.zone_above else [layout.zone_above]
+    elif layout.zone_above:
+        layout.zone_mentions = [*filter(is_understood, layout.zone_mentions), layout.zone_above]
 
 
 def exact_zone(stated: str) -> str:
@@ -164,11 +162,6 @@ def _abbreviated_zone(heading: str, default: str, file: str) -> str:
     return _zone_with(timedelta(hours=ZONE_HOURS[names[0]]))
 
 
-def mentions_in(lines: Sequence[str]) -> list[str]:
-    """Find the first 20 lines that name a time zone or an offset."""
-    return [text for text in map(statement_in, lines) if is_understood(text)][:_MENTIONS_MAX_COUNT]
-
-
 def statement_in(line: str) -> str:
     """Return the part of a line that may say something about the zone of the table.
 
@@ -190,34 +183,18 @@ def moments_between(first_s: int, last_s: int, zone: str) -> list[datetime]:
     return [datetime_at(second, zone_of(zone)) for second in [*range(first_s, last_s, _STEP_MAX_S), last_s]]
 
 
-def check_zone(layout: Layout, first_s: int, last_s: int) -> None:
-    """Raise `ValueRefused` if a file mentions a zone that disagrees with the one in which its local times are read.
-
-    `first_s` and `last_s` are the file's time range.
-    """
-    moments = moments_between(first_s, last_s, layout.time_zone)
-    for mention in layout.zone_mentions:
-        if not agrees(mention, moments, layout.time_zone):
-            raise ValueRefused(
-                f"{layout.file}: says '{mention[:SHOWN_CHARACTERS]}', but its times would be read in "
-                f"{layout.time_zone}. Pass their zone as --time-zone{example_of(mention)}"
-            )
-
-
-def example_of(mention: str) -> str:
-    """Return the end of an advice on `--time-zone`, with the zone that a mention seems to name if there is one."""
-    zone = zone_in(mention)
-    return f", probably --time-zone={zone}" if zone else ", which is a place such as Asia/Tokyo, or an offset from UTC"
-
-
-def agrees(mention: str, moments: Sequence[datetime], zone: str) -> bool:
+def agrees(mention: str, moments: Sequence[datetime], zone: str, *, is_label: bool) -> bool:
     """Tell whether a mention names the zone of these local times, or one with the same offsets at these times."""
     if places := _places_in(mention):
         # A place says more than an offset beside it, which is right for half of the year only.
         return has_offsets_of(places[0], moments)
     if verdicts := list(_verdicts(mention, moments)):
         return all(verdicts)
-    return _label_agrees(mention, moments, zone)
+    if is_label:
+        return _label_agrees(mention, moments, zone)
+    # A text that states UTC is understood. `UTC offset` states no zone.
+    has_abbreviation = not abbreviations_of(moments).isdisjoint(words_in(mention.upper()))
+    return not is_utc(zone) and (has_abbreviation or city_of(zone).lower() in mention.lower())
 
 
 def _verdicts(text: str, moments: Sequence[datetime]) -> Iterator[bool]:

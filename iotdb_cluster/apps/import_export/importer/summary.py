@@ -63,7 +63,7 @@ def summarise(survey: ImportProfile) -> Layout:
     layout.decimal = layout.decimal or "."
     if survey.rows and layout.has_local_times:
         first_s, last_s = (time // reader.precision.per_second for time in (survey.first, survey.last))
-        add_zone_doubts(layout, reader.later_parts.zone_hints if reader.later_parts else [], first_s, last_s)
+        add_zone_doubts(layout, first_s, last_s)
     add_doubts_on_parts(layout, reader.times)
     for doubt in _doubts_on_clock_changes(reader):
         layout.doubt(doubt, settled_by="time_zone")

@@ -38,7 +38,7 @@ from iotdb_cluster.apps.import_export.importer.time_columns import (
     numbers_in,
     time_places,
 )
-from iotdb_cluster.apps.import_export.importer.zone_doubts import find_zone_hints
+from iotdb_cluster.apps.import_export.importer.zone_doubts import find_zone_mentions
 from iotdb_cluster.client.tables.local_times import RepeatedHours, mostly_go_back
 from iotdb_cluster.errors import ValueRefused
 from iotdb_cluster.types.dates.datetimes import datetime_at
@@ -99,7 +99,7 @@ def _use_first_times(
     if clock.start is None and not (layout.zone_column or zone_in(description)):
         find_zone_column(layout, others, sample)
     if layout.is_zone_assumed and clock.is_local:
-        find_zone_hints(layout, places, sample, None if layout.zone_column or layout.half_column else first)
+        find_zone_mentions(layout, places, sample, None if layout.zone_column or layout.half_column else first)
     if not layout.fraction_unit and not (times_ms[~bad] % 1_000).any():
         find_possible_fraction(layout, places, sample)
 

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 from iotdb_cluster.apps.import_export.importer.stated_units import unit_named, words_in
 from iotdb_cluster.apps.import_export.importer.time_columns import TIME_WORD
-from iotdb_cluster.apps.import_export.importer.zone_doubts import hints_in
+from iotdb_cluster.apps.import_export.importer.zone_doubts import mentions_in
 
 _LABEL = re.compile(r"[#/ ]*(?:units?|einheit(?:en)?|unités?)\W*", re.IGNORECASE)
 _NO_UNIT = re.compile(r"[-–_/. ]*|n/?a|none|unitless|TS|RN", re.IGNORECASE)
@@ -51,7 +51,7 @@ def units_among(rows: Sequence[Sequence[str]], headings: Sequence[str]) -> list[
 
 
 def _describes_time(cell: str) -> bool:
-    return any(map(unit_named, words_in(cell)[-1:])) or bool(hints_in([f"time {cell}"]))
+    return any(map(unit_named, words_in(cell)[-1:])) or bool(mentions_in([f"time {cell}"]))
 
 
 def are_same(unit: str, other: str) -> bool:

@@ -1,8 +1,7 @@
 """Finds what a file may say about its time zone that the import has not used, so that the user can decide.
 
-A *hint* is a text that seems to concern a zone, but is either not understood, or stands where it need not describe the
-time column: in another heading, or in a line that an option leaves out. A hint stops the import unless it agrees with
-the zone of the local times, or something else has chosen that zone.
+A *mention* is a text that seems to concern a zone, whether it is understood or not. Unless an option, a label or the
+heading has chosen the zone, each mention must agree with the default zone at the times of the file.
 """
 
 import re
@@ -17,11 +16,8 @@ from iotdb_cluster.apps.import_export.importer.layout import Layout, quoted, sho
 from iotdb_cluster.apps.import_export.importer.stated_units import IN_BRACKETS, unit_named, words_in
 from iotdb_cluster.apps.import_export.importer.stated_zones import (
     ABOUT_TIME,
-    SHOWN_CHARACTERS,
-    abbreviations_of,
     agrees,
     exact_zone,
-    example_of,
     has_offsets_of,
     is_understood,
     moments_between,
@@ -29,11 +25,9 @@ from iotdb_cluster.apps.import_export.importer.stated_zones import (
     zone_in,
 )
 from iotdb_cluster.apps.import_export.importer.time_columns import TIME_WORD, first_texts, numbers_in
-from iotdb_cluster.apps.import_export.importer.zone_names import city_of
 from iotdb_cluster.client.tables.time_units import unit_of
 from iotdb_cluster.types.dates.time_zones import zone_of
 from iotdb_cluster.types.precision import Precision
-from iotdb_cluster.zone_rules import is_utc
 
 _HINT = re.compile(
     r"time[ _-]?zone|(?:utc|gmt)[ _-]?offset|(?<![a-z])(?:tz(?![a-z])|dst ?[:=])"
@@ -51,17 +45,20 @@ _NO_ZONE = re.compile(
     re.IGNORECASE,
 )
 """Matches the words beside a time that are known to name no zone, such as those in `dd.mm.yyyy`."""
-_HINTS_MAX = 20
+_MENTIONS_MAX, _SHOWN_CHARACTERS = 20, 100
 _QUARTER_HOUR_MS, _DRIFT_MAX_MS = 900_000, 60_000
 _OFFSET_MAX_MS = 26 * 3_600_000
 
 
-def hints_in(lines: Sequence[str]) -> list[str]:
+def mentions_in(lines: Sequence[str]) -> list[str]:
     """Find the first 20 lines that seem to concern a time zone, whether they are understood or not."""
-    return [text for text in map(statement_in, lines) if is_understood(text) or _seems_about_zone(text)][:_HINTS_MAX]
+    texts = map(statement_in, lines)
+    return [text for text in texts if is_understood(text) or _seems_about_zone(text)][:_MENTIONS_MAX]
 
 
-def find_zone_hints(layout: Layout, places: Sequence[int], sample: Sequence[pa.Array], first: datetime | None) -> None:
+def find_zone_mentions(
+    layout: Layout, places: Sequence[int], sample: Sequence[pa.Array], first: datetime | None
+) -> None:
     """Look at the headings and the first row for signs that the assumed zone of a layout is wrong.
 
     `places` are the time columns, and `first` is the local time of the first row.
@@ -73,6 +70,9 @@ def find_zone_hints(layout: Layout, places: Sequence[int], sample: Sequence[pa.A
             continue
         # A column with absolute times says more than any words.
         layout.is_zone_assumed = False
+        layout.zone_mentions = [
+            each for each in layout.zone_mentions if is_understood(each) or each == layout.zone_above
+        ]
         if shift_ms:
             name = layout.name_of(place)
             layout.doubts.append(
@@ -85,13 +85,14 @@ def find_zone_hints(layout: Layout, places: Sequence[int], sample: Sequence[pa.A
     # In prose, `est` and `ist` are ordinary words, but not in a heading such as `time_est`.
     unknown += [headings[at] for at in places if _seems_about_zone(headings[at].upper())]
     others = [heading for at, heading in enumerate(headings) if layout.headings[at] != layout.zone_column]
-    layout.zone_hints = [*unknown, *hints_in(others), *layout.zone_hints]
+    if not layout.zone_above:
+        layout.zone_mentions = [*layout.zone_mentions, *unknown, *mentions_in(others)]
 
 
-def add_zone_doubts(layout: Layout, later_hints: Sequence[str], first_s: int, last_s: int) -> None:
+def add_zone_doubts(layout: Layout, first_s: int, last_s: int) -> None:
     """Record a doubt if the file says something about its zone that may disagree with the zone of its local times.
 
-    `later_hints` are those above repeated headers, and `first_s` and `last_s` are the file's time range.
+    `first_s` and `last_s` are the file's time range.
     """
     zone = layout.time_zone
     moments = moments_between(first_s, last_s, zone)
@@ -100,14 +101,15 @@ def add_zone_doubts(layout: Layout, later_hints: Sequence[str], first_s: int, la
         layout.doubts.append(f"'{shown(heading)}' may mean two zones. Pass --time-zone={zone} or --time-zone={other}")
     if layout.zone_above and exact_zone(layout.zone_above) != zone:
         layout.notes.append(f"the file states the zone '{layout.zone_above}', and its times are read in {zone}")
-    elif layout.is_zone_assumed:
-        # `check_zone` refuses the mentions that disagree.
-        hints = [hint for hint in [*layout.zone_hints, *later_hints] if hint not in layout.zone_mentions]
-        if hint := next((each for each in hints if not _confirms(each, moments, zone)), ""):
+    for mention in layout.zone_mentions:
+        if not agrees(mention, moments, zone, is_label=mention == layout.zone_above):
+            named = zone_in(mention)
+            example = f"probably --time-zone={named}" if named else "which is a place such as Asia/Tokyo, or an offset"
             layout.doubts.append(
-                f"it says '{hint[:SHOWN_CHARACTERS]}', but its times would be read in {zone}. If that is right, pass "
-                f"--time-zone={zone}. Otherwise pass their zone as --time-zone{example_of(hint)}"
+                f"it says '{mention[:_SHOWN_CHARACTERS]}', but its times would be read in {zone}. Pass their zone as "
+                f"--time-zone, {example}"
             )
+            return
 
 
 def _seems_about_zone(text: str) -> bool:
@@ -117,16 +119,6 @@ def _seems_about_zone(text: str) -> bool:
 
 def _is_no_zone(word: str) -> bool:
     return bool(_NO_ZONE.fullmatch(word) or TIME_WORD.search(word) or unit_named(word))
-
-
-def _confirms(hint: str, moments: Sequence[datetime], zone: str) -> bool:
-    """True if a hint names the zone of these local times."""
-    if is_understood(hint):
-        return agrees(hint, moments, zone)
-    if is_utc(zone):
-        return False  # A hint that states UTC is understood. `UTC offset` states no zone.
-    words = {word.upper() for word in words_in(hint)}
-    return not words.isdisjoint(abbreviations_of(moments)) or city_of(zone).lower() in hint.lower()
 
 
 def _may_have_times(heading: str) -> bool:

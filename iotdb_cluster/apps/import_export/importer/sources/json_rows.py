@@ -13,7 +13,7 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.ipc
 
-from iotdb_cluster.apps.import_export.importer.cells.values import cast_each
+from iotdb_cluster.apps.import_export.importer.cells.values import cast_each, is_placeholder
 from iotdb_cluster.apps.import_export.importer.layout import Layout, listed, quoted, shown
 from iotdb_cluster.apps.import_export.importer.sources.containers import CHUNK_BYTES, Spool
 from iotdb_cluster.apps.import_export.importer.sources.csv_table import RECORD_MAX_BYTES
@@ -23,8 +23,8 @@ from iotdb_cluster.errors import MalformedInput, ValueRefused
 
 JSON_BEGIN = re.compile(r'\s*(\[\s*)?\{\s*"|\s*\[\s*\]\s*\Z')
 _VALUE = re.compile(r"[^\s,\[\]]")
-_NOT_ONLY_TEXT = re.compile(r"nan|-?inf|", re.IGNORECASE)
-"""Strings that do not make a column TEXT: the empty one, and NaN and infinities, for which JSON has no number."""
+_NOT_ONLY_TEXT = re.compile(r"nan|-?inf", re.IGNORECASE)
+"""Strings that do not make a column TEXT: NaN and infinities, for which JSON has no number."""
 
 KEYS_MAX = 10_000
 KEY_CHARACTERS_MAX = 1_000
@@ -100,7 +100,7 @@ class JsonTable:
                     continue
                 if isinstance(value, _Literal):
                     self._is_text[place] = False
-                elif place not in self._is_text and not _NOT_ONLY_TEXT.fullmatch(value):
+                elif place not in self._is_text and _shows_text(value):
                     self._is_text[place] = True
                 numbers.append(number)
                 places.append(place)
@@ -257,6 +257,11 @@ class _JsonRows:
             pairs = (f"{self._text(key, depth)}: {self._text(each, depth + 1)}" for key, each in value.items())
             return "{" + ", ".join(pairs) + "}"
         return value if isinstance(value, _Literal) else json.dumps(value, ensure_ascii=False)
+
+
+def _shows_text(value: str) -> bool:
+    """True if a string shows that its key has no numbers. Signs such as `***` stand for a missing value of any type."""
+    return not (_NOT_ONLY_TEXT.fullmatch(value) or (is_placeholder(value) and not any(map(str.isalpha, value))))
 
 
 def _has_time(row: Row) -> bool:

@@ -13,8 +13,7 @@ from iotdb_cluster.apps.import_export.importer.fates import Fate
 from iotdb_cluster.apps.import_export.importer.sources.header import Header, time_above, zone_above
 from iotdb_cluster.apps.import_export.importer.sources.line_cells import DATA, TIMESTAMP
 from iotdb_cluster.apps.import_export.importer.stated_orders import date_form_in
-from iotdb_cluster.apps.import_export.importer.stated_zones import mentions_in
-from iotdb_cluster.apps.import_export.importer.zone_doubts import hints_in
+from iotdb_cluster.apps.import_export.importer.zone_doubts import mentions_in
 
 PARTS_MAX = 10_000
 """The most parts of a concatenated file whose time ranges are compared.
@@ -64,8 +63,6 @@ class LaterParts:
         """The stated zone and date format of each part where they change, by the part's first line."""
         self.other_start: tuple[int, str] | None = None
         """The line and the text of the first time above a part that differs from the time above the first header."""
-        self.zone_hints: list[str] = []
-        """The first lines above repeated headers that seem to concern a zone, but are not understood."""
         self._separator = separator
         above = [separator.join(cells) for cells, fate in header.above.items() if fate is not Fate.HEADER]
         self._statements = TimeStatements.of(above)
@@ -102,8 +99,6 @@ class LaterParts:
         if not lines or rows == self._rows_above:
             return
         own = TimeStatements.of(lines) if has_header else TimeStatements(zone_above(lines), (), "")
-        if has_header and not self.zone_hints:
-            self.zone_hints = [hint for hint in hints_in(lines) if hint not in own.zone_mentions]
         statements = own.after(self._statements)
         if statements.meaning() != self._statements.meaning() and len(self.changes) <= CHANGES_MAX:
             self.changes[self._first_line] = self._statements = statements

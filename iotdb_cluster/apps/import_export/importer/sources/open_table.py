@@ -27,10 +27,9 @@ from iotdb_cluster.apps.import_export.importer.sources.table import Table, sampl
 from iotdb_cluster.apps.import_export.importer.sources.text_file import HEAD_BYTES, as_utf_8, rewritten
 from iotdb_cluster.apps.import_export.importer.sources.workbook import sheet_as_csv
 from iotdb_cluster.apps.import_export.importer.stated_orders import date_form_in
-from iotdb_cluster.apps.import_export.importer.stated_zones import mentions_in
 from iotdb_cluster.apps.import_export.importer.time_columns import is_time_name
 from iotdb_cluster.apps.import_export.importer.unit_names import units_among
-from iotdb_cluster.apps.import_export.importer.zone_doubts import hints_in
+from iotdb_cluster.apps.import_export.importer.zone_doubts import mentions_in
 from iotdb_cluster.errors import ValueRefused
 
 CSV, JSON, LINE_PROTOCOL = "CSV", "JSON", "line protocol"
@@ -95,9 +94,7 @@ def open_tables(source: Input, layout: Layout, spool: Spool) -> list[tuple[Table
     header = replace(header, defaults=annotations.defaults)
     layout.time_above = time_above(lines_above)
     layout.zone_above = zone_above(lines_above)
-    layout.zone_mentions = mentions_in(lines_above)
-    lines_below = list(map(" ".join, header.descriptions))
-    layout.zone_hints = [*hints_in([*lines_above, *lines_below]), *layout.zone_hints]
+    layout.zone_mentions = [*mentions_in([*lines_above, *map(" ".join, header.descriptions)]), *layout.zone_mentions]
     layout.date_form_above = date_form_in(lines_above)
     layout.units = units_among(header.descriptions, header.headings)
     if header.separator == " ":

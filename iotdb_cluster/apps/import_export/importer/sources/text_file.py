@@ -10,7 +10,7 @@ import numpy as np
 
 from iotdb_cluster.apps.import_export.importer.layout import Layout, shown
 from iotdb_cluster.apps.import_export.importer.sources.containers import CHUNK_BYTES, Spool, chunks_of
-from iotdb_cluster.apps.import_export.importer.zone_doubts import hints_in
+from iotdb_cluster.apps.import_export.importer.zone_doubts import mentions_in
 from iotdb_cluster.errors import ValueRefused
 
 UTF_8 = "utf-8"
@@ -152,7 +152,7 @@ def _without_lines(path: Path, layout: Layout, spool: Spool) -> Path:
     # The lines at the top may state the zone of the rows that remain.
     with path.open("rb") as file:
         top = enumerate(file.read(HEAD_BYTES).decode(errors="replace").split("\n")[:_TOP_LINES], 1)
-    layout.zone_hints = hints_in([line for number, line in top if any(number in each for each in skipped)])
+    layout.zone_mentions = mentions_in([line for number, line in top if any(number in each for each in skipped)])
     numbers = count(1)
 
     def emptied(chunk: bytes) -> bytes:
