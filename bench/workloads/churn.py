@@ -53,7 +53,7 @@ def _load(cluster: Cluster, database: str, gone_count: int, now_ms: int) -> np.n
     devices = [f"{database}.piece{number:06}" for number in range(gone_count + LIVING)]
     write_row(cluster, devices[:gone_count], now_ms - 40 * DAY_MS)
     values = write_row(cluster, devices[gone_count:], now_ms)
-    cluster.session.execute(f"SET TTL TO {database} {30 * DAY_MS}")
+    cluster.session.execute(f"SET TTL TO {database} {30 * DAY_MS}ms")
     wait_for(lambda: not list(cluster.session.query(f"SELECT s0 FROM {devices[0]}")), "the old points have expired")
     cluster.flush()
     return values

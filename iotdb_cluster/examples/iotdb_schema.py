@@ -57,7 +57,8 @@ def print_schema(source: Session) -> None:
         for row in rows(source, f"SHOW DEVICES {database}") + rows(source, f"SHOW DEVICES {database}.**"):
             print_series(source, row["Device"], is_aligned=row["IsAligned"] == "true")
     for row in rows(source, "SHOW ALL TTL"):
-        print(f"SET TTL TO {row['Device']} {row['TTL(ms)']};")
+        ttl = row["TTL(ms)"]
+        print(f"SET TTL TO {row['Device']} {ttl if ttl == 'INF' else f'{ttl}ms'};")
 
 
 def print_accounts(source: Session) -> None:

@@ -73,6 +73,8 @@ class DeleteData(Statement):
     first: int = LEAST_TIME
     last: int = GREATEST_TIME
     uses_now: bool = field(default=False, repr=False, compare=False)
+    numeric_bounds: tuple[int, ...] | None = field(default=None, repr=False, compare=False)
+    """The bounds that were written as numbers, and not as dates. It is None for a call without SQL."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -139,8 +141,8 @@ class SetTtl(Statement):
 
     database: str
     ttl_ms: int
-    has_unit: bool = field(default=True, repr=False, compare=False)
-    """Whether the TTL was written with a unit, and not as a bare number."""
+    written: str = field(default="", repr=False, compare=False)
+    """The TTL as it stands in the statement, such as `30d`."""
 
 
 @dataclass(frozen=True, slots=True)

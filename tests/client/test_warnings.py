@@ -52,16 +52,6 @@ def question_of(session, db, statement):
     return found and found.message
 
 
-def test_a_short_ttl_without_a_unit_says_how_long_it_is(chosen, db):
-    for ttl in ("3600000", "30s", "INF"):
-        assert "" == warning_of(chosen, db, f"SET TTL TO DB {ttl}")
-    assert "so 30 is 30 milliseconds. All older points of DB " in warning_of(chosen, db, "SET TTL TO DB 30")
-    assert "86400 is 1 minute 26 seconds 400 milliseconds" in warning_of(chosen, db, "SET TTL TO DB 86400")
-    assert ["warning: a TTL without"] == [
-        line[:22] for line in warning_of(chosen, db, "CREATE DATABASE DB_new WITH TTL=7").splitlines()
-    ]
-
-
 def test_a_ttl_rule_says_which_devices_it_misses(chosen, db):
     assert warning_of(chosen, db, "SET TTL TO DB.line.press.** INF").endswith("run SET TTL TO DB.line.press INF")
     assert warning_of(chosen, db, "SET TTL TO DB.line.** 36500d").endswith("run SET TTL TO DB.line 36500d")
@@ -102,7 +92,7 @@ def test_an_old_script_still_deletes_the_paths_that_match(node, db):
 
 
 def test_an_unknown_attribute_of_a_database_is_named(unguarded, db):
-    assert "" == warning_of(unguarded, db, "CREATE DATABASE DB_a WITH TTL=3600000, TIME_PARTITION_INTERVAL=5")
+    assert "" == warning_of(unguarded, db, "CREATE DATABASE DB_a WITH TTL=1h, TIME_PARTITION_INTERVAL=5")
     assert "warning: TLL is no attribute" in warning_of(unguarded, db, "CREATE DATABASE DB_b WITH TLL=3600000")
     assert "TLL is no attribute" in warning_of(unguarded, db, "ALTER DATABASE DB WITH DATA_REGION_GROUP_NUM=1, TLL=5")
 
@@ -153,9 +143,9 @@ def test_the_question_counts_the_points_that_a_delete_removes(chosen, db):
 
 
 def test_the_question_counts_the_points_of_the_devices_that_a_ttl_governs(chosen, db):
-    assert question_of(chosen, db, "SET TTL TO DB 30").endswith("older than 30 milliseconds.")
+    assert question_of(chosen, db, "SET TTL TO DB 30ms").endswith("older than 30 milliseconds.")
     assert "6 of 6 points of 3 series" in question_of(
-        chosen, db, "ALTER DATABASE DB WITH TTL=30, DATA_REGION_GROUP_NUM=1"
+        chosen, db, "ALTER DATABASE DB WITH TTL=30ms, DATA_REGION_GROUP_NUM=1"
     )
     assert "1 of 2 points of 1 series" in question_of(chosen, db, "SET TTL TO DB.line 2d")
     assert "2 of 4 points of 2 series" in question_of(chosen, db, "SET TTL TO DB.line.** 2d")
@@ -186,7 +176,7 @@ def test_commands_print_warnings_on_standard_error_and_ask_nothing(node, db, tmp
     assert "" == run("sql", "-e", f"SELECT * FROM {db}.line")
     assert "matches no series" in run("export", f"SELECT z* FROM {db}.line", str(tmp_path / "line.csv"))
     assert 1 == run("sql", "-e", f"DELETE FROM {db}.line.zzz.**").count("matches no series")
-    assert "30 milliseconds" in run("sql", "-e", f"SET TTL TO {db} 30")
+    assert "governs no device" in run("sql", "-e", f"SET TTL TO {db}.none.** 30d")
 
 
 def test_the_log_has_one_event_for_all_warnings_of_statements(chosen, db):

@@ -119,7 +119,7 @@ def test_a_merge_that_skips_expired_points_replaces_no_result_while_their_expiry
             lose_newest_file(server.node)
         # The pipe is off, so this point holds the expiry back. The TTL ends in the middle of the first day.
         server.sql(f"INSERT INTO {SOURCE}.other(time, s) VALUES (-1, 1)")
-        server.sql(f"SET TTL TO {SOURCE} {time_ns() // 10**6 - DAY_MS // 2}")
+        server.sql(f"SET TTL TO {SOURCE} {time_ns() // 10**6 - DAY_MS // 2}ms")
 
         server.run("restore", "nightly", "--merge", "--database", "root.days")
         server.run("restore", "nightly", "--merge", "--database", SOURCE)

@@ -14,7 +14,7 @@ pytestmark = pytest.mark.process
 
 SETUP = (
     "CREATE DATABASE root.empty",
-    "CREATE DATABASE root.lab.`a-1` WITH TTL=86400000",
+    "CREATE DATABASE root.lab.`a-1` WITH TTL=1d",
     "CREATE TIMESERIES root.plant.total INT64",
     "CREATE TIMESERIES root.plant.press.temp(t) FLOAT TAGS(hall=north, unit='°C') ATTRIBUTES(note='it''s a, b; c')",
     "CREATE TIMESERIES root.plant.press.`a.b`(`my alias`) DOUBLE TAGS('k k'='x=y')",

@@ -213,7 +213,7 @@ def change_everything(session, points, groups):
     points[f"{steady}.bulk.v"] = later_than(1_999, points[f"{steady}.bulk.v"])
     carried_out_once(lambda: session.execute("DELETE TIMESERIES root.*.gone.v"))
     deleted = [f"{group}.gone.v" for group in groups]
-    carried_out_once(lambda: session.execute(f"SET TTL TO {expiring} {TTL_DAYS * DAY_MS}"))
+    carried_out_once(lambda: session.execute(f"SET TTL TO {expiring} {TTL_DAYS * DAY_MS}ms"))
     oldest = int(time.time() * 1_000) - TTL_DAYS * DAY_MS
     for path in (f"{expiring}.bulk.v", f"{expiring}.shared.v"):
         points[path] = later_than(oldest, points[path])

@@ -136,7 +136,7 @@ def plant(request, tmp_path, monkeypatch):
 def test_all_that_the_node_has_is_expired(plant):
     absent = plant.cluster.nodes[2]
     plant.cluster.kill(absent)
-    plant.execute(f"SET TTL TO {DATABASE} {(DAYS + 8) * DAY_MS}")
+    plant.execute(f"SET TTL TO {DATABASE} {(DAYS + 8) * DAY_MS}ms")
     plant.days.clear()
     directory = plant.cluster.nodes[0].directory
     wait_for(lambda: not any(directory.glob("data/*/root.*/*.parquet")), "the old days expire", CHANGE_TIMEOUT_S)

@@ -33,7 +33,7 @@ DAY_MINUTES = 24 * 60
 SETTING_UP = (
     "ALTER TIMESERIES root.plant.press.p1.pressure UPSERT ATTRIBUTES(unit='bar')",
     "ALTER TIMESERIES root.plant.freezer.temperature UPSERT ATTRIBUTES(unit='°C')",
-    "SET TTL TO root.plant.** 2592000000",
+    "SET TTL TO root.plant.** 2592000000ms",
     "CREATE CQ hourly BEGIN SELECT avg(temperature) INTO root.hourly.oven(mean) FROM root.plant.oven GROUP BY(1h) END",
     "CREATE USER grafana 'a long secret'",
     "CREATE USER telegraf 'a long secret'",

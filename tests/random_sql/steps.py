@@ -143,7 +143,7 @@ class Expire:
     def __str__(self) -> str:
         if self.before is None:
             return f"UNSET TTL TO {self.database}"
-        return f"SET TTL TO {self.database} {int(time.time() * 1000) - self.before}"
+        return f"SET TTL TO {self.database} {int(time.time() * 1000) - self.before}ms"
 
     def apply(self, database: Database) -> None:
         database.expire(self.database, self.before)

@@ -8,7 +8,7 @@ from tests.nodes.rig import one_node
 RELEASED_DETAILS = {
     "CREATE DATABASE root.a": "SetStorageGroup(storage_group='root.a', groups=None)",
     "ALTER DATABASE root.a WITH DATA_REGION_GROUP_NUM=1": "AlterDatabase(storage_group='root.a', groups=1)",
-    "SET TTL TO root.a 5000000": "SetTtl(storage_group='root.a', ttl_ms=5000000)",
+    "SET TTL TO root.a 5000000ms": "SetTtl(storage_group='root.a', ttl_ms=5000000)",
     "UNSET TTL TO root.a": "UnsetTtl(storage_group='root.a')",
     "CREATE TIMESERIES root.a.d.v DOUBLE": None,
     "DELETE FROM root.a.d.v WHERE time >= 1 AND time <= 2": "DeleteData(patterns=('root.a.d.v',), first=1, last=2)",

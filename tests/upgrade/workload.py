@@ -36,7 +36,7 @@ def _once_more_if_refused(insert, arguments):
         insert(*arguments)
 
 
-def every_format(session, turn):
+def every_format(session, turn, number):
     first = 100 * turn
     times = list(range(first - 10, first + 40))
     for database in range(8):
@@ -72,7 +72,8 @@ def every_format(session, turn):
     session.insert_row("root.expiring.d", YEAR_2100 + turn, ["v"], [turn])
     if turn == 1:
         session.insert_row("root.expiring.d", 5, ["v"], [5])
-        session.execute(f"SET TTL TO root.expiring {TEN_YEARS_MS}")
+        unit = "" if number == 1 else "ms"  # The first release knew no units.
+        session.execute(f"SET TTL TO root.expiring {TEN_YEARS_MS}{unit}")
         session.execute("CREATE TIMESERIES root.db5.empty.v WITH DATATYPE=INT32, ENCODING=RLE")
         session.execute("CREATE ROLE readers")
         session.execute("GRANT ROLE readers PRIVILEGES 'READ_TIMESERIES' ON root.db0")
@@ -152,7 +153,7 @@ def from_format_5(session, turn):
             "BEGIN SELECT sum(v) INTO root.db6.guard(v) FROM root.guarded.d GROUP BY(1h) END"
         )
         session.insert_row("root.guarded.d", YEAR_2100, ["v"], [1])
-        session.execute("SET TTL TO root.guarded 86400000")
+        session.execute("SET TTL TO root.guarded 86400000ms")
         session.execute("ALTER CQ guard OWNER TO CURRENT_USER")
     # The first release lacks this class, and imports this file, too.
     from iotdb_cluster.client.tables.mixed_rows import DeviceColumns
@@ -349,7 +350,7 @@ if __name__ == "__main__":
     if number >= 13:  # From this format on, only the internal session has calls such as `tag_keys`.
         from iotdb_cluster.client.internal_session import InternalSession as connect
     with connect(address) as session:
-        every_format(session, turn)
+        every_format(session, turn, number)
         if number == 1 and kept != "log":
             twins_of_format_1(session, turn)
     if number >= 2:

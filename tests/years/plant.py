@@ -56,7 +56,7 @@ class Plant:
         self.edge.execute(f"CREATE DATABASE {SOURCE} WITH DATA_REGION_GROUP_NUM=3")
         self.edge.execute(f"CREATE CQ sums BEGIN SELECT sum(**) INTO {SUMS}.::(::) FROM {SOURCE} GROUP BY(10d) END")
         self.edge.execute(f"SET TTL TO {SOURCE}.{KEPT_DEVICE} INF")
-        self.edge.execute(f"SET TTL TO {SOURCE} {TTL_MS}")
+        self.edge.execute(f"SET TTL TO {SOURCE} {TTL_MS}ms")
         self.write([("press0", calendar.today + 3_650 * DAY_MS)])
 
     def write(self, rows):

@@ -64,6 +64,8 @@ class Reader:
         self.is_continuous = False
         """Whether the statement is a continuous query, whose GROUP BY has no time range."""
         self.has_read_now = False
+        self.dates: set[int] = set()
+        """The times that have been read as a date or with `now()`, and not as a number."""
         self.position = 0
         """The index of the next token."""
         self.tokens, self._invalid = split(source.text, source.rules)
@@ -260,6 +262,7 @@ class Reader:
                 self.invalid(token, "a time with months or years must lie in the years 1 to 9998")
         if not LEAST_TIME <= time <= GREATEST_TIME:
             self.invalid(token, "the time does not fit in 64 bits", is_literal=True)
+        self.dates.add(time)
         return time
 
     def _date(self, token: Token) -> int:

@@ -3,6 +3,7 @@
 from iotdb_cluster.errors import MetadataRefused
 from iotdb_cluster.sql import statements as sql
 from iotdb_cluster.sql.parse_error import shown
+from iotdb_cluster.sql.parser.month_or_minute import check_durations
 from iotdb_cluster.sql.parser.reader import Reader, raise_semantic_error
 from iotdb_cluster.sql.statements import Alteration, AlterTimeseries, StatementSequence
 from iotdb_cluster.types.buckets import AUTO_GROUPS, BUCKETS
@@ -49,31 +50,35 @@ _ENCODINGS_2020 = ("PLAIN", "PLAIN_DICTIONARY", "RLE", "DIFF", "TS_2DIFF", "GORI
 def create_database(reader: Reader) -> sql.Statement:
     """Parse the rest of CREATE DATABASE or SET STORAGE GROUP TO."""
     path = reader.pattern()
-    options = _database_options(reader) if reader.accept_new("WITH") else {}
-    return _with_ttl(sql.CreateDatabase(path, options.get(_GROUPS) or None, _unknown(options)), options)
+    options, ttl = _database_options(reader, path) if reader.accept_new("WITH") else ({}, None)
+    return _with_ttl(sql.CreateDatabase(path, options.get(_GROUPS) or None, _unknown(options)), ttl)
 
 
 def alter_database(reader: Reader) -> sql.Statement:
     path = reader.pattern()
     reader.expect("WITH")
-    token, options = reader.next, _database_options(reader)
+    token, (options, ttl) = reader.next, _database_options(reader, path)
     if not options.get(_GROUPS):
         reader.invalid(token, f"ALTER DATABASE needs {_GROUPS}=1 or more, or AUTO; SET TTL changes the time to live")
-    return _with_ttl(sql.AlterDatabase(path, options[_GROUPS], _unknown(options)), options)
+    return _with_ttl(sql.AlterDatabase(path, options[_GROUPS], _unknown(options)), ttl)
 
 
-def _database_options(reader: Reader) -> dict[str, int]:
-    """Parse the `key=value` options of a database.
+def _database_options(reader: Reader, path: str) -> tuple[dict[str, int], sql.SetTtl | None]:
+    """Parse the `key=value` options of the database `path`. Its TTL is returned separately.
 
     Only TTL and the number of data groups have an effect, because the cluster decides the rest itself.
     """
     options: dict[str, int] = {}
+    ttl = None
     while reader.next.kind == "word":
         key = reader.name().upper().removeprefix("MAX_")
         reader.expect("=")
-        options[key] = _group_count(reader) if key == _GROUPS else reader.integer(key)
+        if key == "TTL":
+            ttl = _ttl(reader, path)
+        else:
+            options[key] = _group_count(reader) if key == _GROUPS else reader.integer(key)
         reader.accept(",")
-    return options
+    return options, ttl
 
 
 def _group_count(reader: Reader) -> int:
@@ -84,10 +89,8 @@ def _unknown(options: dict[str, int]) -> tuple[str, ...]:
     return tuple(key for key in options if key not in _DATABASE_ATTRIBUTES)
 
 
-def _with_ttl(first: sql.CreateDatabase | sql.AlterDatabase, options: dict[str, int]) -> sql.Statement:
-    if "TTL" not in options:
-        return first
-    return StatementSequence((first, sql.SetTtl(first.database, options["TTL"], has_unit=False)))
+def _with_ttl(first: sql.CreateDatabase | sql.AlterDatabase, ttl: sql.SetTtl | None) -> sql.Statement:
+    return first if ttl is None else StatementSequence((first, ttl))
 
 
 def create_series(reader: Reader) -> sql.Statement:
@@ -261,13 +264,18 @@ def _upsert_like(target: str, source: str) -> sql.UpsertLike:
 
 
 def set_ttl(reader: Reader) -> sql.Statement:
-    """Parse the rest of `SET TTL TO path 3600000`. The TTL can also be a duration such as `3d`, or `INF`."""
-    path = reader.pattern()
+    """Parse the rest of `SET TTL TO path 30d`."""
+    return _ttl(reader, reader.pattern())
+
+
+def _ttl(reader: Reader, path: str) -> sql.SetTtl:
+    """Parse the TTL of `path`: a duration, `INF`, or a number of milliseconds."""
+    start, token = reader.position, reader.next
     if reader.accept_new("INF"):
-        return sql.SetTtl(path, FOR_EVER)
-    if reader.next.kind == "duration":
-        return sql.SetTtl(path, reader.duration(Precision.MS))
-    return sql.SetTtl(path, reader.integer("the time to live"), has_unit=False)
+        return sql.SetTtl(path, FOR_EVER, token.text)
+    ttl_ms = reader.duration(Precision.MS) if token.kind == "duration" else reader.integer("the time to live")
+    check_durations(reader, start)
+    return sql.SetTtl(path, ttl_ms, token.text)
 
 
 def unset_ttl(reader: Reader) -> sql.Statement:

@@ -38,11 +38,12 @@ def mistaken_units(times: Times, unit_ns: int, cluster: Precision, now_ns: int) 
 
 def recent_ranges(unit_ns: int, now_ns: int) -> dict[str, range]:
     """The numbers that are recent times in each unit that is coarser than `unit_ns`."""
-    return {
-        name: range(_FIRST_RECENT_NS // coarser_ns, (now_ns + _AHEAD_NS) // coarser_ns + 1)
-        for name, coarser_ns in UNITS_NS.items()
-        if coarser_ns > unit_ns
-    }
+    return {name: recent_range(coarser_ns, now_ns) for name, coarser_ns in UNITS_NS.items() if coarser_ns > unit_ns}
+
+
+def recent_range(unit_ns: int, now_ns: int) -> range:
+    """The numbers that are recent times in a unit: from 2002 until a year from now."""
+    return range(_FIRST_RECENT_NS // unit_ns, (now_ns + _AHEAD_NS) // unit_ns + 1)
 
 
 def is_early(times: Times, unit_ns: int) -> NDArray[np.bool_]:

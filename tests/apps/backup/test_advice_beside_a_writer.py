@@ -123,7 +123,7 @@ def test_archiving_keeps_the_old_points_when_it_is_repeated(server, tmp_path):
     collector = Collector(TANK, {"level": "9"})
     with collector.running(server.node):
         server.run(*words)
-        server.sql(f"SET TTL TO root.plant {time.time_ns() // 10**6 - FIRST_TIME // 2}")
+        server.sql(f"SET TTL TO root.plant {time.time_ns() // 10**6 - FIRST_TIME // 2}ms")
         server.run(*words)
         collector.wait_for_a_row()
     server.run(*words)

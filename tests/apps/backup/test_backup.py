@@ -42,7 +42,7 @@ def test_another_cluster_gets_points_schema_settings_and_accounts(server, other,
     fill_plant(server)
     server.sql(
         "CREATE DATABASE root.empty",
-        "SET TTL TO root.empty 86400000",
+        "SET TTL TO root.empty 86400000ms",
         "CREATE USER anna 'first-word'",
         "CREATE USER bert 'first-word'",
         "CREATE ROLE readers",
@@ -215,7 +215,7 @@ def test_a_dropped_half_leaves_nothing_behind(other):
 
 def test_a_time_to_live_does_not_silently_delete_restored_points(server, other, dest, monkeypatch):
     now_ns = time.time_ns()
-    server.sql(f"INSERT INTO root.a.d(time, s) VALUES ({now_ns // 10**6}, 1)", "SET TTL TO root.a 3600000")
+    server.sql(f"INSERT INTO root.a.d(time, s) VALUES ({now_ns // 10**6}, 1)", "SET TTL TO root.a 3600000ms")
     server.run("backup", dest)
     with monkeypatch.context() as patch:
         patch.setattr("iotdb_cluster.cli.backup_commands.time_ns", lambda: now_ns + 2 * 3600 * 10**9)
@@ -252,7 +252,7 @@ def test_continuous_queries_and_all_times_to_live_are_restored(server, other, de
     sums, results = "SELECT s FROM root.sums.d", [(0, 8), (start, 3)]
     wait_for(lambda: results == server.sql(sums), "the results")
     ttl_ms = time.time_ns() // 10**6 - start - hour // 2
-    server.sql(f"SET TTL TO root.raw.d {ttl_ms}", "SET TTL TO root.** 100y")
+    server.sql(f"SET TTL TO root.raw.d {ttl_ms}ms", "SET TTL TO root.** 100y")
     server.run("backup", dest)
 
     other.run("restore", dest, "--with-ttl")

@@ -189,7 +189,7 @@ def test_a_deleted_series_hides_no_other_difference(plant, cause):
 
 def test_a_span_in_which_an_expiry_advances_is_copied_instead_of_being_read_every_night(plant, monkeypatch):
     plant.load()
-    plant.server.sql(f"SET TTL TO root.a.pump1 {time_ns() // 10**6 - DAY - DAY // 8}")
+    plant.server.sql(f"SET TTL TO root.a.pump1 {time_ns() // 10**6 - DAY - DAY // 8}ms")
     wait_for(lambda: len(plant.server.sql("SELECT v FROM root.a.pump1")) < len(TIMES), "the first day has expired")
     monkeypatch.delattr(saved_checksums.SavedChecksums, "computed")
     wait_for(lambda: saved_tiles(plant.server, plant.dest), "the backup has the tiles")

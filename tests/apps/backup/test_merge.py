@@ -189,7 +189,7 @@ def save_a_cut_window(server, dest, query=SUM_QUERY):
     start = (time.time_ns() // 10**6 // HOUR - 10) * HOUR
     server.sql(f"INSERT INTO root.raw.d(time, v) VALUES ({start}, 1), ({start + HOUR - 1}, 2)", query)
     wait_for(lambda: [(start, 3)] == server.sql(SUMS), "the sum")
-    server.sql(f"SET TTL TO root.raw {time.time_ns() // 10**6 - start - HOUR // 2}")
+    server.sql(f"SET TTL TO root.raw {time.time_ns() // 10**6 - start - HOUR // 2}ms")
     wait_for(lambda: 1 == len(server.sql("SELECT v FROM root.raw.d")), "the first point expires")
     server.run("backup", dest)
     server.sql("DROP CQ c", "DROP DATABASE root.**")

@@ -171,7 +171,7 @@ def test_keep_expired_keeps_whole_and_partial_days_through_changes_of_the_schema
     server.run("publish", dest, "--keep-expired")
     server.sql(
         "SET TTL TO root.a.long INF",
-        f"SET TTL TO root.a {now - old - DAY // 2}",
+        f"SET TTL TO root.a {now - old - DAY // 2}ms",
         f"DELETE FROM root.a.long.v WHERE time = {old}",
         f"INSERT INTO root.a.short(time, v) VALUES ({old + DAY - 1}, 20)",
     )

@@ -226,10 +226,10 @@ def test_write_schema_allows_a_ttl_on_its_own_paths(root, new_user, database):
     path = f"root.{database}"
     root.insert_row(f"{path}.own.d", 10**13, ["v"], [1])
     user, writer = new_user(f"WRITE_SCHEMA ON {path}.own.**"), new_user(f"WRITE_DATA ON {path}.**")
-    user.own.execute(f"SET TTL TO {path}.own.** 5000000")
+    user.own.execute(f"SET TTL TO {path}.own.** 5000000ms")
     assert f"{path}.own.**" in column(root, "SHOW ALL TTL")
     for session, rule in ((user.own, path), (user.own, "root.**"), (writer.own, f"{path}.own.**")):
-        for statement in (f"SET TTL TO {rule} 5000000", f"UNSET TTL TO {rule}"):
+        for statement in (f"SET TTL TO {rule} 5000000ms", f"UNSET TTL TO {rule}"):
             with pytest.raises(StatusError, match="add privilege WRITE_SCHEMA"):
                 session.execute(statement)
     user.own.execute(f"UNSET TTL TO {path}.own.**")
@@ -245,7 +245,7 @@ def test_the_collector_of_the_manual_writes_but_neither_reads_nor_deletes(http, 
         f"DELETE FROM {series}",
         f"DELETE TIMESERIES {series}",
         f"DROP DATABASE {path}",
-        f"SET TTL TO {path} 1",
+        f"SET TTL TO {path} 1ms",
     ):
         with pytest.raises(StatusError, match="No permissions"):
             user.own.execute(sql)
@@ -282,7 +282,7 @@ def fleet(http, root, database):
     assert (
         204 == http.post("/write", "truck,plate=mine v=1\ntruck,plate=theirs v=1\ncrane,site=x v=1", db=database).status
     )
-    root.execute(f"SET TTL TO root.{database} 100000000")
+    root.execute(f"SET TTL TO root.{database} 100000000ms")
     return f"root.{database}"
 
 
@@ -341,7 +341,7 @@ def test_changes_leave_one_line_with_user_and_address(http, root, new_user, data
         "RevokePrivileges": f"REVOKE READ ON {path}.** FROM USER {name}",
         "DropUser": f"DROP USER {name}",
         "AlterDatabase": f"ALTER DATABASE {path} WITH DATA_REGION_GROUP_NUM=1",
-        "SetTtl": f"SET TTL TO {path} 1000000000000000",
+        "SetTtl": f"SET TTL TO {path} 1000000000000000ms",
         "UnsetTtl": f"UNSET TTL TO {path}",
         "DeleteData": f"DELETE FROM {path}.d.v",
         "DeleteTimeseries": f"DELETE TIMESERIES {path}.d.v",

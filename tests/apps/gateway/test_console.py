@@ -753,7 +753,7 @@ def test_a_delete_says_what_it_touches_in_the_chosen_dialect_and_asks(
     assert [f"{line}.oven.s", f"{line}.press.s"] == sorted(session.paths(line))
 
 
-def test_a_ttl_without_a_unit_is_counted_first_and_warned_of(
+def test_a_ttl_without_a_unit_is_counted_first_and_refused(
     visit: Visit, http: Http, session: Session, database: str
 ) -> None:
     session.insert_rows([(f"root.{database}.press", at, ["s"], [1.5]) for at in (1, 2)])
@@ -761,7 +761,7 @@ def test_a_ttl_without_a_unit_is_counted_first_and_warned_of(
     run(page, f"SET TTL TO root.{database} 30")
     expect(page.get_by_role("dialog")).to_contain_text("2 of 2 points")
     page.get_by_role("button", name="Run it").click()
-    expect(page.get_by_role("alert")).to_contain_text("30 is 30 milliseconds")
+    expect(page.get_by_role("alert")).to_contain_text("the TTL 30 has no unit")
 
 
 def test_a_link_changes_no_data(visit: Visit, http: Http, machine: str, database: str) -> None:
@@ -873,7 +873,7 @@ def test_the_administration_page_shows_each_user_what_that_user_may_see(visit: V
         for statement in (
             "CREATE DATABASE root.plant",
             "CREATE TIMESERIES root.plant.d.s DOUBLE",
-            "CREATE DATABASE root.cellar WITH TTL=2592000000",
+            "CREATE DATABASE root.cellar WITH TTL=30d",
             "CREATE CQ hourly BEGIN SELECT avg(s) INTO root.means.d(s) FROM root.plant.d GROUP BY(1h) END",
             "CREATE USER `carla-1` 'a secret'",
             "GRANT READ_DATA ON root.lab.** TO USER `carla-1`",

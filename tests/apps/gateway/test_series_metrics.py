@@ -85,7 +85,7 @@ def test_the_newest_value_of_a_series_and_its_second_ones_counts(http, database)
 
 def test_a_series_whose_points_have_expired_is_empty(http, session, database):
     write(http, database, "kiln-1 gone.1=1 1000\nkiln-1 fresh=2")
-    session.execute(f"SET TTL TO root.{database} 3600000")
+    session.execute(f"SET TTL TO root.{database} 3600000ms")
     found = scraped(http, f"root.{database}.**")
     assert ({"fresh": 2}, {"gone.1": 1}) == (numbers(found, "value"), numbers(found, "empty"))
 
@@ -182,7 +182,7 @@ def test_prometheus_raises_the_alarms_with_the_configuration_of_the_manual(http,
     write(http, "plant", "freezer1 temperature=-9\nfreezer2 temperature=-18\nkiln temperature=800 1000")
     write(http, "plant", f"freezer1 temperature=-20 {next_year}\nfreezer2 temperature=20 {next_year}")
     write(http, "plant", "expired temperature=20 1000")
-    session.execute("SET TTL TO root.plant.expired 3600000")
+    session.execute("SET TTL TO root.plant.expired 3600000ms")
     subscriber = JobReporter(internal(session), "mqtt", "hall")
     subscriber.note_drop("not JSON")
     subscriber.note_waiting("no privilege")

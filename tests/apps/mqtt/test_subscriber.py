@@ -119,7 +119,7 @@ def test_a_value_that_does_not_fit_gets_a_second_series_and_one_notice(root, mos
 
 
 def test_bad_messages_are_all_counted_and_acknowledged_but_only_some_are_logged(root, mosquitto, subscribe, events):
-    root.execute("CREATE DATABASE root.p WITH TTL=3600000")
+    root.execute("CREATE DATABASE root.p WITH TTL=3600000ms")
     with subscribe() as subscriber:
         mosquitto.publish(("expired", reading(1)), *[("d", "{")] * 30, ("d/v", "5"))
         wait_for_messages(subscriber, 32)

@@ -103,7 +103,7 @@ class TestOnNodes:
     def test_verify_does_not_claim_the_points_that_it_has_skipped(self, edge, centre, run):
         edge.delete("press.bar", EIGHT, EIGHT + 1_000)
         edge.put("press.bar", [1, 2, 3])
-        centre.execute(f"CREATE DATABASE {TARGET} WITH TTL=3600000")
+        centre.execute(f"CREATE DATABASE {TARGET} WITH TTL=3600000ms")
         run(edge, centre, "--once", 0)
         assert [
             "skipped 3 points of the edge: older than the TTL of the centre",

@@ -123,7 +123,7 @@ def test_a_backup_before_drop_pipe_has_the_unsent_points_that_then_expire(centre
         edge.put("press.bar", [2, 3])
         history = edge.content()
         edge.count_by_hour()
-        edge.execute(f"SET TTL TO {SOURCE}.press 3600000")
+        edge.execute(f"SET TTL TO {SOURCE}.press 3600000ms")
         with edge.collecting("meter.kwh") as collected:
             wait_for(lambda: ("press.bar", 1) not in edge.content(), "the sent point expires")
             Command(tmp_path, f"iotdb-cluster backup saved --node {edge.nodes}").ends_with(0)

@@ -222,7 +222,7 @@ def test_expiry_changes_no_result(db):
     run(
         db,
         "SET TTL TO root.raw.b INF",
-        f"SET TTL TO root.raw {time.time_ns() // 1_000_000 - start - HOUR // 2}",
+        f"SET TTL TO root.raw {time.time_ns() // 1_000_000 - start - HOUR // 2}ms",
         "DELETE FROM root.raw.**",
     )
     becomes(db, "SELECT s FROM root.out.b", [])
@@ -369,22 +369,40 @@ def test_a_query_without_series_says_so_until_they_come(db):
     wait_for(lambda: rows(db, "SHOW CQS")[0][LAST_ERROR] is None, "no warning")
 
 
-def test_a_window_that_never_fits_into_its_ttl_gives_a_warning(db, monkeypatch):
-    monkeypatch.setattr(guarded_expiry, "REPORT_WAIT_MS", 0)  # SET TTL would wait for the open month in vain.
+MONTHS = "CREATE CQ months BEGIN SELECT sum(s) INTO root.months.::(s) FROM root.raw.* GROUP BY(1mo) END"
+
+
+def test_a_query_whose_window_never_fits_into_the_ttl_is_refused(db):
     run(db, "CREATE DATABASE root.raw", "SET TTL TO root.raw 14d")
     run(db, "CREATE CQ days BEGIN SELECT sum(s) INTO root.days.d(s) FROM root.raw.d GROUP BY(1d) END")
     assert not db.warning
-    run(db, "CREATE CQ months BEGIN SELECT sum(s) INTO root.months.d(s) FROM root.raw.d GROUP BY(1mo) END")
-    assert "months will lose results. It needs points of root.raw for up to 31 days, but their TTL is 14" in db.warning
-    run(db, "SET TTL TO root.raw 23d")
-    assert "months will lose results" in db.warning
-    assert "days will lose results" not in db.warning
-    run(db, "SET TTL TO root.raw 24d")
-    assert "will lose results" not in (db.warning or "")
-    run(db, "SET TTL TO root.raw.other 1h")
-    assert "will lose results" not in (db.warning or "")
-    run(db, "CREATE CQ c BEGIN SELECT increase(s, 'max_gap'='40d') INTO root.c.d(s) FROM root.raw.d GROUP BY(1d) END")
-    assert "for up to 41 days" in db.warning
+    with pytest.raises(RequestError, match=r"months would lose results.* up to 31 days, but some have a TTL of 14"):
+        run(db, MONTHS)
+    gaps = "CREATE CQ c BEGIN SELECT increase(s, 'max_gap'='40d') INTO root.c.d(s) FROM root.raw.d GROUP BY(1d) END"
+    with pytest.raises(RequestError, match="for up to 41 days"):
+        run(db, gaps)
+    assert ["days"] == [row[0] for row in rows(db, "SHOW CQS")]
+
+
+def test_a_ttl_that_is_too_short_for_a_query_is_refused(db, monkeypatch):
+    monkeypatch.setattr(guarded_expiry, "REPORT_WAIT_MS", 0)  # SET TTL would wait for the open month in vain.
+    run(db, MONTHS)
+    with pytest.raises(RequestError, match="months would lose results"):
+        run(db, "CREATE DATABASE root.raw WITH TTL=14d")
+    assert [] == rows(db, "SHOW DATABASES")
+
+    run(db, "INSERT INTO root.raw.d(time, s) VALUES (now(), 1)", "SET TTL TO root.raw 24d")
+    assert "lose results" not in (db.warning or "")
+    for path in ("root.raw", "root.raw.d"):
+        with pytest.raises(RequestError, match=r"months would lose results.*DROP CQ months"):
+            run(db, f"SET TTL TO {path} 23d")
+    run(db, "SET TTL TO root.raw.d INF", "SET TTL TO root.raw 1d")
+    assert "months may lose results" in db.warning, "the query reads no device with that TTL yet"
+    with pytest.raises(RequestError, match="months would lose results"):
+        run(db, "UNSET TTL TO root.raw.d")
+
+    run(db, "INSERT INTO root.raw.later(time, s) VALUES (now(), 1)", "SET TTL TO root.raw 2d")
+    assert "months may lose results" in db.warning, "a longer TTL is never refused"
 
 
 # -- odd series, FILL, tags and owners

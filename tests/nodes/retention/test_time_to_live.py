@@ -132,7 +132,7 @@ def test_the_points_of_a_pattern_expire_as_time_passes(tmp_path):
     with one_node(tmp_path, ttl_check_interval_ms=20) as node, Session([node.client_address]) as session:
         for device in ("short.d", "long.d"):
             session.insert_row(f"root.a.{device}", time.time_ns() // 1_000_000, ["s"], [1])
-        session.execute("SET TTL TO root.a.short.** 1000")
+        session.execute("SET TTL TO root.a.short.** 1000ms")
         wait_for(
             lambda: [(0, 1)] == list(session.query("SELECT count(s) FROM root.a.short.d, root.a.long.d")), "expiry"
         )
@@ -157,7 +157,7 @@ def test_a_time_to_live_that_would_have_no_effect_is_refused(tmp_path):
 def test_a_setup_script_may_unset_the_default_time_to_live_although_there_is_none(tmp_path):
     with one_node(tmp_path) as node, Session([node.client_address], dialect="current") as session:
         session.execute("UNSET TTL FROM root.**")
-        session.execute("CREATE DATABASE root.a WITH TTL=86400000")
+        session.execute("CREATE DATABASE root.a WITH TTL=86400000ms")
         session.execute("UNSET TTL FROM root.**")
         assert [("root.a", "86400000")] == list(session.query("SHOW ALL TTL"))
 

@@ -303,8 +303,8 @@ def test_changes_have_the_same_effects(nodes, sessions, groups):
         "DELETE FROM {}.*.a WHERE time = 1",
         "DELETE TIMESERIES {0}.hall.*.b, {0}.d7.**",
         "SELECT a INTO ::(copy) FROM {}.d* ALIGN BY DEVICE",
-        "SET TTL TO {}.hall.** 1000",
-        "SET TTL TO {} 1000",
+        "SET TTL TO {}.hall.** 1000ms",
+        "SET TTL TO {} 1000ms",
         "DROP DATABASE {}",
         "INSERT INTO {}.d3(time, a) VALUES (2, true)",
     ]
@@ -391,7 +391,7 @@ def test_a_series_and_a_device_that_writes_made_stay_independent(nodes, sessions
                     each.execute(f"DELETE TIMESERIES {pattern}")
                     assert [left] == values(), pattern
                     write()
-    session.execute(f"SET TTL TO {path} 1000")
+    session.execute(f"SET TTL TO {path} 1000ms")
     assert [1] == values()
     session.execute(f"DELETE TIMESERIES {path}")
     assert [f"{path}.x"] == [row[0] for row in rows(session, f"SHOW TIMESERIES {db}.**")]

@@ -35,7 +35,7 @@ def groups_of(trio, path):
 
 @pytest.mark.parametrize(
     ("options", "groups"),
-    [("", 3), ("WITH DATA_REGION_GROUP_NUM=1", 1), ("WITH max_data_region_group_num=2, TTL=3600000", 2),
+    [("", 3), ("WITH DATA_REGION_GROUP_NUM=1", 1), ("WITH max_data_region_group_num=2, TTL=3600000ms", 2),
      ("WITH SCHEMA_REGION_GROUP_NUM=1 DATA_REGION_GROUP_NUM=5000", 3)],
 )  # fmt: skip
 def test_create_takes_the_number_of_groups(trio, session, path, options, groups):

@@ -58,8 +58,8 @@ def test_a_new_series_and_a_wrong_value_affect_only_their_rows(databases: Any) -
 
 def test_expired_rows_are_refused_with_the_time_to_live_of_their_own_database(databases: Any) -> None:
     session, paths = databases
-    session.execute(f"SET TTL TO {paths[0]} 3600000")
-    session.execute(f"SET TTL TO {paths[2]} 86400000")
+    session.execute(f"SET TTL TO {paths[0]} 3600000ms")
+    session.execute(f"SET TTL TO {paths[2]} 86400000ms")
     with pytest.raises(RowsRefused) as refusal:
         session.insert_rows(rows_for(paths, 1))
     refused = refusal.value.errors

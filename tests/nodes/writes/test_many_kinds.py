@@ -71,7 +71,7 @@ def test_a_new_series_and_a_wrong_value_affect_only_their_rows(written: Any) -> 
 
 def test_expired_rows_are_refused_alone(written: Any) -> None:
     session, databases = written
-    session.execute(f"SET TTL TO {databases[0]} 3600000")
+    session.execute(f"SET TTL TO {databases[0]} 3600000ms")
     kinds = kinds_for(databases, FUTURE + 1)
     kinds[-1].times[0] = 1
     with pytest.raises(RowsRefused) as refusal:

@@ -54,7 +54,7 @@ class QueryScene(MovingScene):
         return {start: result for start, result in found.items() if result is not None}
 
     def expire_before(self, path: str, time: int) -> None:
-        self.sql(f"SET TTL TO {path} {self.now - time}")
+        self.sql(f"SET TTL TO {path} {self.now - time}ms")
 
     @property
     def queries(self) -> Any:

@@ -74,7 +74,7 @@ class InfluxQL:
         if is_new:
             self._session.set_storage_group(path_of(database))
             if ttl_ms:
-                self._session.execute(f"SET TTL TO {sql_path(database)} {ttl_ms}")
+                self._session.execute(f"SET TTL TO {sql_path(database)} {ttl_ms}ms")
         if is_new and policy not in DEFAULT_POLICIES:
             self.create_policy(policy, database, duration, "")
 
@@ -82,7 +82,7 @@ class InfluxQL:
         if is_default or self._paths.database_path(self._session, database, policy) == path_of(database):
             raise RequestError(
                 f"this policy would be the database {database} itself: to change how long it keeps points, send "
-                f"'SET TTL TO {sql_path(database)} MILLISECONDS' to POST /rest/v2/nonQuery"
+                f"'SET TTL TO {sql_path(database)} 30d', with your duration, to POST /rest/v2/nonQuery"
             )
         self.create(f"{database}{POLICY_SIGN}{policy}", duration, "")
 

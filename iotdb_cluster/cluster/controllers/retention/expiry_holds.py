@@ -20,8 +20,9 @@ from iotdb_cluster.cluster.metagroup.derived.continuous_query_steps import ANY_R
 from iotdb_cluster.cluster.metagroup.derived.losses import Loss, LossCause
 from iotdb_cluster.cluster.metagroup.derived.pipe import Pipe
 from iotdb_cluster.cluster.metagroup.state import MetaState
-from iotdb_cluster.types.paths import is_prefix, nodes_of
+from iotdb_cluster.types.paths import ROOT, is_prefix, nodes_of
 from iotdb_cluster.types.patterns import ANY_NODES, BELOW, is_wildcard
+from iotdb_cluster.types.plans import FOR_EVER
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.ttl_rules import expired_for, includes
 
@@ -97,11 +98,6 @@ class ExpiryHolds:
             if cut != LEAST_TIME and (reached := cut + query.reach.max_gap) >= schedule.boundary:
                 ends.append(schedule.end_of(schedule.window_at(reached)) - 1 + query.reach.line_gap)
         return max(ends)
-
-    def shortest_ttl_of(self, query: ContinuousQuery) -> int | None:
-        """Return the shortest TTL of the devices that a query reads, in the unit of timestamps, or None."""
-        expired = _latest_of(self._rules[query.name], self._by_ttl)
-        return None if expired == LEAST_TIME else self._now - expired - 1
 
     def step(
         self, *, knows_changes: bool, max_wait_s: int, interval_ms: int, is_disk_low: bool = False
@@ -229,6 +225,12 @@ class ExpiryHolds:
             )
             for name, query in sorted(involved.items())
         )
+
+
+def shortest_ttl_ms(state: MetaState, query: ContinuousQuery) -> int:
+    """Return the shortest TTL of the devices that a query may read, or `FOR_EVER`."""
+    expired = _latest_of(list(_rules_read_by(query, ROOT)), expiry_in(ROOT, expiry_of(state, 0)))
+    return FOR_EVER if expired == LEAST_TIME else (-expired - 1) // state.precision.per_ms
 
 
 def _rules_read_by(query: ContinuousQuery, database: str) -> Iterator[str]:

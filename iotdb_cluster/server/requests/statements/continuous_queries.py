@@ -26,6 +26,7 @@ from iotdb_cluster.server.query.functions.options import ExpressionRefused
 from iotdb_cluster.server.query.node_parts import NodeParts
 from iotdb_cluster.server.query.plan.binder import Binder, StatementCache
 from iotdb_cluster.server.query.plan.scope_binder import has_aggregate
+from iotdb_cluster.server.query.scan.catalog import CatalogReader
 from iotdb_cluster.server.requests.continuous.guarded_expiry import GuardedExpiries
 from iotdb_cluster.server.requests.continuous.parts import RULES, check_items, patterns_of
 from iotdb_cluster.server.requests.continuous.reach import reach_of
@@ -34,7 +35,7 @@ from iotdb_cluster.server.requests.continuous.targets import SharedTarget, warni
 from iotdb_cluster.server.requests.into.targets import target_patterns
 from iotdb_cluster.server.requests.permissions import INSERT_TIMESERIES, MAINTAIN, READ_TIMESERIES, Permissions
 from iotdb_cluster.server.requests.sessions import Session
-from iotdb_cluster.server.requests.statements.short_ttls import short_ttl_warnings
+from iotdb_cluster.server.requests.statements.short_ttls import TtlFit
 from iotdb_cluster.server.requests.ttl_changes import databases_of_rule
 from iotdb_cluster.sql.continuous import (
     ClearContinuousQueryLosses,
@@ -76,8 +77,9 @@ _LOSS_COLUMNS = "CQId", "From", "To", "Reason"
 class ContinuousQueryChanges:
     """Executes one CREATE, ALTER or DROP statement for a continuous query."""
 
-    def __init__(self, node: NodeParts, session: Session) -> None:
+    def __init__(self, node: NodeParts, session: Session, catalog: CatalogReader) -> None:
         self._node = node
+        self._catalog = catalog
         self._session = session
         self._permissions = Permissions(node, session)
 
@@ -129,11 +131,12 @@ class ContinuousQueryChanges:
             raise PathNotFound(
                 "the query finds no series. It is in the current dialect, where ** matches all below a path"
             )
+        fit = TtlFit(node, query, node.cluster.ready_state())
+        await fit.check(self._catalog)
         deadline = node.context.write_deadline()
         await add_query(node, query, deadline)
         await node.cluster.catch_up(deadline)
-        warnings += short_ttl_warnings(node, node.cluster.state.databases, query.name)
-        return [targets.describe_left_out(), *warnings]
+        return [targets.describe_left_out(), *warnings, fit.warning()]
 
     def _new(self, statement: CreateContinuousQuery, created: int) -> ContinuousQuery:
         """Build the meta group's record of a new continuous query.

@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence
 
+from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.errors import (
     MetadataRefused,
     PathIllegal,
@@ -17,9 +18,10 @@ from iotdb_cluster.server.requests.pipes.statements import warning_of_dropped_so
 from iotdb_cluster.server.requests.statements.clock import warning_of_ignored_jump
 from iotdb_cluster.server.requests.statements.continuous_queries import warning_of_waiting_expiry
 from iotdb_cluster.server.requests.statements.schema_probe import SchemaProbe
-from iotdb_cluster.server.requests.statements.short_ttls import short_ttl_warnings
-from iotdb_cluster.server.requests.statements.ttl_warnings import coverage_warning, unit_warning
+from iotdb_cluster.server.requests.statements.short_ttls import TtlFit
+from iotdb_cluster.server.requests.statements.ttl_warnings import coverage_warning
 from iotdb_cluster.server.requests.statements.update_context import UpdateContext
+from iotdb_cluster.server.requests.statements.wrong_units import check_ttl_unit
 from iotdb_cluster.server.requests.ttl_changes import TtlChanges, databases_of_rule
 from iotdb_cluster.sql import statements as sql
 from iotdb_cluster.types import paths
@@ -124,7 +126,14 @@ class DatabaseStatements:
 
     # -- times to live -----------------------------------------------------------------------------------------------
 
+    async def check_ttl(self, statement: sql.SetTtl) -> None:
+        """Raise what would refuse the TTL in CREATE or ALTER DATABASE, before the database is created or changed."""
+        check_ttl_unit(self._update, statement)
+        state, path = await self._finder.sync_meta(), statement.database
+        await self._check_queries(state, path if path in state.databases else path + BELOW, statement.ttl_ms)
+
     async def set_ttl(self, statement: sql.SetTtl) -> None:
+        check_ttl_unit(self._update, statement)
         await self._change_ttl(statement.database, statement.ttl_ms)
         await self._warn_of_ttl(statement)
 
@@ -149,18 +158,29 @@ class DatabaseStatements:
                 )
             if devices and path not in devices:
                 raise MetadataRefused(f"{path} is not a device. A TTL needs one, or a pattern such as {path}{BELOW}")
+        await self._check_queries(state, path, ttl_ms)
         node = self._node
         await TtlChanges(node.context, node.cluster, node.group_client).set(path, ttl_ms, self._deadline)
         self._update.warn(warning_of_waiting_expiry(self._node.cluster.ready_state(), path))
         self._update.warn(warning_of_holding_pipes(self._node, path))
-        for warning in short_ttl_warnings(node, databases_of_rule(node.cluster.ready_state(), path)):
-            self._update.warn(warning)
+        after = node.cluster.ready_state()
+        databases = databases_of_rule(after, path)
+        for query in after.continuous_queries.queries:
+            if any(map(query.reads_from, databases)):
+                self._update.warn(TtlFit(node, query, after).warning())
+
+    async def _check_queries(self, before: MetaState, path: str, ttl_ms: int | None) -> None:
+        """Refuse a change of a TTL after which a continuous query is certain to lose results."""
+        if self._rules.is_strict:
+            return
+        above = path.removesuffix(BELOW)
+        after = before.with_ttl(above if above in before.databases else path, ttl_ms)
+        for query in before.continuous_queries.queries:
+            await TtlFit(self._node, query, after).check(self._finder, before)
 
     async def _warn_of_ttl(self, statement: sql.SetTtl) -> None:
         if statement.ttl_ms != FOR_EVER and statement.database not in self._created:
             self._update.warn(warning_of_ignored_jump(self._node, statement.ttl_ms))
-        if warning := unit_warning(statement, self._rules):
-            self._update.warn(warning)
         if statement.database not in self._created:
             state, probe = self._node.cluster.ready_state(), SchemaProbe(self._node, self._update.session)
             if warning := await coverage_warning(statement, state, probe, self._rules):

@@ -9,6 +9,7 @@ from iotdb_cluster.server.requests.statements.delete_targets import DeleteTarget
 from iotdb_cluster.server.requests.statements.schema_probe import SchemaProbe
 from iotdb_cluster.server.requests.statements.unmatched_paths import UnmatchedPaths
 from iotdb_cluster.server.requests.statements.update_context import UpdateContext
+from iotdb_cluster.server.requests.statements.wrong_units import check_bounds
 from iotdb_cluster.sql import statements as sql
 from iotdb_cluster.storage.timeseries.schema.listing import Kind, Listing
 
@@ -23,6 +24,7 @@ class DeleteStatements:
         self._targets = DeleteTargets(update)
 
     async def delete_points(self, statement: sql.DeleteData) -> None:
+        check_bounds(self._update, statement)
         if statement.uses_now:
             check_now_for_delete(self._node, statement)
         # Equal bounds, as in `time > 5 AND time < 5`, are an ordinary empty range.
@@ -50,6 +52,7 @@ class DeleteStatements:
 
         The patterns have the meaning of the 2020 dialect, in which a path also matches all series below it.
         """
+        check_bounds(self._update, sql.DeleteData(patterns, last=last))
         await self._targets.note_spread_series(patterns)
         self._update.affected += patterns
         await self._writes.delete_points(patterns, last, self._deadline, series=self._targets.series)

@@ -1,15 +1,22 @@
-"""Warns if points will expire before a continuous query can compute their window."""
+"""Refuses a TTL and a continuous query that do not fit together, because points expire before their window is computed.
 
-from collections.abc import Iterable
+The statement that comes second is refused if the loss is certain. Otherwise it gets a warning: if the short TTL only
+governs devices that the query may read later, if the two did not fit before either, and for clients of IoTDB 0.10.
+"""
 
-from iotdb_cluster.cluster.controllers.retention.expiry import has_ttl
-from iotdb_cluster.cluster.controllers.retention.expiry_holds import ExpiryHolds
+from iotdb_cluster.cluster.controllers.retention.expiry_holds import shortest_ttl_ms
 from iotdb_cluster.cluster.controllers.retention.pending_windows import first_needed, statement_of
 from iotdb_cluster.cluster.metagroup.derived.continuous_query import ContinuousQuery
+from iotdb_cluster.cluster.metagroup.state import MetaState
+from iotdb_cluster.errors import MetadataRefused
 from iotdb_cluster.server.query.node_parts import NodeParts
-from iotdb_cluster.sql.names import current_path_text
+from iotdb_cluster.server.query.scan.catalog import CatalogReader
+from iotdb_cluster.server.requests.continuous.parts import RULES
 from iotdb_cluster.types.messages.wording import duration_in_words
+from iotdb_cluster.types.paths import split_series
+from iotdb_cluster.types.plans import FOR_EVER
 from iotdb_cluster.types.precision import Precision
+from iotdb_cluster.types.ttl_rules import rule_for
 
 _WINDOWS_COMPARED = 31
 """The number of upcoming windows that are examined to find how long a continuous query needs its points.
@@ -19,31 +26,58 @@ computed.
 """
 
 
-def short_ttl_warnings(node: NodeParts, databases: Iterable[str], query_name: str | None = None) -> list[str]:
-    """Return a warning for each continuous query that needs points for longer than their database keeps them.
+class TtlFit:
+    """Compares the TTLs of a meta state with the time for which one continuous query needs its points.
 
-    Points are kept for their TTL, plus `ttl_max_wait_s`. With `query_name`, only that query is checked.
+    Points are kept for their TTL, plus `ttl_max_wait_s`.
     """
-    state, time_ns = node.cluster.ready_state(), node.context.clock.wall_ns()
-    max_wait_s = node.context.settings.ttl_max_wait_s
-    precision, warnings = state.precision, []
-    for database in databases:
-        readers = [query for query in state.continuous_queries.readers_of(database) if query_name in (None, query.name)]
-        if not (readers and has_ttl(state, database)):
-            continue
-        holds = ExpiryHolds(state, database, time_ns)
-        for query in readers:
-            ttl, needed = holds.shortest_ttl_of(query), _longest_need(query, precision, precision.from_ns(time_ns))
-            if ttl is not None and needed > ttl + max_wait_s * precision.per_second:
-                warnings.append(
-                    f"the continuous query {query.name} will lose results. It needs points of "
-                    f"{current_path_text(database)} for up to {duration_in_words(needed // precision.per_ms)}, but "
-                    f"their TTL is {duration_in_words(ttl // precision.per_ms)}, and they wait for at most "
-                    f"{duration_in_words(1_000 * max_wait_s)} more (ttl_max_wait_s). Set a longer TTL, or compute "
-                    "these windows from the results of shorter ones"
-                    + (". A shorter 'max_gap' needs fewer points, too" if query.reach.max_gap else "")
-                )
-    return warnings
+
+    def __init__(self, node: NodeParts, query: ContinuousQuery, state: MetaState) -> None:
+        precision = state.precision
+        self._query = query
+        self._state = state
+        self._max_wait_ms = 1_000 * node.context.settings.ttl_max_wait_s
+        now = precision.from_ns(node.context.clock.wall_ns())
+        self._needed_ms = _longest_need(query, precision, now) // precision.per_ms
+        self._shortest_ms = shortest_ttl_ms(state, query)
+
+    async def check(self, catalog: CatalogReader, before: MetaState | None = None) -> None:
+        """Raise `MetadataRefused` if the query is certain to lose results.
+
+        The devices of the series that the query reads decide that or, if it has none yet, all that it may read.
+        For a change of a TTL, `before` is the state without the change, and only a TTL that becomes shorter counts.
+        """
+        if not self._is_too_short(self._shortest_ms):
+            return
+        found = await catalog.matching(self._query.reads, RULES)
+        devices = {split_series(each.path)[0] for series in found.values() for each in series}
+        changes = [(_ttl_of(device, before), _ttl_of(device, self._state)) for device in devices]
+        if not devices:
+            changes = [(FOR_EVER if before is None else shortest_ttl_ms(before, self._query), self._shortest_ms)]
+        ttl_ms = min((new for old, new in changes if new < old), default=FOR_EVER)
+        if self._is_too_short(ttl_ms):
+            remedy = "" if before is None else f". To shorten the TTL anyway, first run DROP CQ {self._query.name}"
+            raise MetadataRefused(f"nothing has changed, because {self._problem('would', ttl_ms)}{remedy}")
+
+    def warning(self) -> str:
+        """Return a warning if the TTL of any device that the query may read is too short, and otherwise ""."""
+        return self._problem("may", self._shortest_ms) if self._is_too_short(self._shortest_ms) else ""
+
+    def _is_too_short(self, ttl_ms: int) -> bool:
+        return ttl_ms != FOR_EVER and self._needed_ms > ttl_ms + self._max_wait_ms
+
+    def _problem(self, verb: str, ttl_ms: int) -> str:
+        return (
+            f"the continuous query {self._query.name} {verb} lose results. It needs points for up to "
+            f"{duration_in_words(self._needed_ms)}, but some have a TTL of {duration_in_words(ttl_ms)}, and wait for "
+            f"at most {duration_in_words(self._max_wait_ms)} more (ttl_max_wait_s). Set a longer TTL, or compute "
+            "these windows from the results of shorter ones"
+            + (". A shorter 'max_gap' needs fewer points, too" if self._query.reach.max_gap else "")
+        )
+
+
+def _ttl_of(device: str, state: MetaState | None) -> int:
+    return FOR_EVER if state is None else state.ttl_rules.get(rule_for(device, state.ttl_rules), FOR_EVER)
 
 
 def _longest_need(query: ContinuousQuery, precision: Precision, now: int) -> int:

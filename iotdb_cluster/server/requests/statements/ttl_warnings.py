@@ -1,31 +1,13 @@
-"""Warns about a TTL that probably does not do what its author meant."""
+"""Warns about a TTL that does not govern the devices that its author probably meant."""
 
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.server.requests.statements.schema_probe import SchemaProbe
 from iotdb_cluster.sql.rules import Rules
 from iotdb_cluster.sql.statements import SetTtl
 from iotdb_cluster.storage.timeseries.schema.listing import Kind, Listing
-from iotdb_cluster.types.messages.wording import duration_in_words, duration_literal
 from iotdb_cluster.types.paths import is_prefix, split_series
 from iotdb_cluster.types.patterns import BELOW
-from iotdb_cluster.types.plans import FOR_EVER
 from iotdb_cluster.types.ttl_rules import rule_for
-
-LEAST_LIKELY_TTL_MS = 3_600_000
-"""The shortest TTL without a unit that causes no warning. A smaller one was probably meant as days, hours or seconds.
-"""
-
-
-def unit_warning(statement: SetTtl, rules: Rules) -> str | None:
-    """Return a warning if a TTL without a unit is suspiciously short, and otherwise None."""
-    ttl_ms = statement.ttl_ms
-    if statement.has_unit or ttl_ms >= LEAST_LIKELY_TTL_MS:
-        return None
-    path = rules.path_text(statement.database)
-    return (
-        f"a TTL without a unit counts in milliseconds, so {ttl_ms} is {duration_in_words(ttl_ms)}. "
-        f"All older points of {path} are deleted. For a longer time, add a unit, as in SET TTL TO {path} 30d"
-    )
 
 
 async def coverage_warning(statement: SetTtl, state: MetaState, probe: SchemaProbe, rules: Rules) -> str | None:
@@ -38,7 +20,7 @@ async def coverage_warning(statement: SetTtl, state: MetaState, probe: SchemaPro
     above = statement.database.removesuffix(BELOW)
     is_database, is_pattern = above in state.databases, statement.database != above
     shown = rules.path_text(statement.database)
-    ttl = "INF" if statement.ttl_ms == FOR_EVER else duration_literal(statement.ttl_ms)
+    ttl = statement.written
 
     is_device = await probe.first(Listing(above, False, Kind.DEVICE, limit=1))
     if is_device is None or (is_device and (is_database or not is_pattern)):

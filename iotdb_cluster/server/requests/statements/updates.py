@@ -134,7 +134,7 @@ class UpdateExecutor:
     async def _check_part(self, part: sql.Statement) -> None:
         """Check one statement of a sequence before any of them runs, and raise the error that refuses it.
 
-        The privileges are always checked. Only GRANT, REVOKE and CREATE TIMESERIES are also checked for other errors.
+        The privileges are always checked. GRANT, REVOKE, CREATE TIMESERIES and TTLs are also checked for other errors.
 
         A statement of a kind in `_AUDITED` is written to the audit log here only if it is refused. Otherwise that
         happens when it runs.
@@ -146,6 +146,8 @@ class UpdateExecutor:
                     AccountStatements(self._node).check(part, self._update)
                 case sql.CreateTimeseries(schema):
                     await SeriesStatements(self._update).check_creation(schema)
+                case sql.SetTtl():
+                    await self._databases.check_ttl(part)
         except RequestError:
             with self._audit(part):
                 raise
@@ -215,7 +217,8 @@ class UpdateExecutor:
             case sql.StatementSequence(statements):
                 await self._execute_sequence(statements)
             case _ if isinstance(statement, ContinuousQueryChange):
-                for warning in await ContinuousQueryChanges(self._node, self._session).carry_out(statement):
+                changes = ContinuousQueryChanges(self._node, self._session, update.finder)
+                for warning in await changes.carry_out(statement):
                     update.warn(warning)
             case account_sql.DropUser(user):
                 warning = warning_of_dropped_user(self._node.cluster.ready_state(), user)

@@ -108,7 +108,7 @@ def test_a_late_change_has_no_effect_on_the_next_database(statement):
 def test_a_late_ttl_has_no_effect_on_the_next_database():
     scene = DropScene().begin()
     with scene.held_call(MetaGroupMember, lambda plan: scene.database.encode() in plan):
-        assert isinstance(scene.attempt(f"SET TTL TO {scene.database} 1000", scene.home), OutcomeUnknown)
+        assert isinstance(scene.attempt(f"SET TTL TO {scene.database} 1000ms", scene.home), OutcomeUnknown)
         assert None is scene.drop()
         scene.write_all(NEW)
     assert () == scene.dropping.node.cluster.state.ttls.entries

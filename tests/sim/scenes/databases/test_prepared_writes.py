@@ -65,7 +65,7 @@ CHANGES_OF_SCHEMA = (
     ("DELETE TIMESERIES root.a.d.y", "CREATE TIMESERIES root.a.d.y BOOLEAN"),
     ("DELETE TIMESERIES root.a.d.x", "CREATE TIMESERIES root.a.d.x INT32"),
     ("ALTER TIMESERIES root.a.d.x SET DATA TYPE DOUBLE",),
-    (f"SET TTL TO root.a {DAY_MS}",),
+    (f"SET TTL TO root.a {DAY_MS}ms",),
     ("UNSET TTL TO root.a",),
 )
 

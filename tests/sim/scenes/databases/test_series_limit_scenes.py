@@ -136,7 +136,7 @@ def test_a_refused_target_holds_up_neither_the_results_nor_the_expiry_of_other_d
     assert ["query_failing"] == scene.problems()
     assert "root.raw.new.s wait for room" in str(scene.nodes[0].node.report().continuous_queries)
 
-    scene.sql("SET TTL TO root.raw 60000")
+    scene.sql("SET TTL TO root.raw 60000ms")
     scene.come_to_rest()
     assert ({}, scene.written["new"]) == (scene.points("root.raw.old"), scene.points("root.raw.new"))
 
@@ -149,7 +149,7 @@ def test_a_refused_target_holds_up_neither_the_results_nor_the_expiry_of_other_d
 
 def test_if_expiry_cannot_wait_only_the_refused_device_loses_results():
     scene = with_refused_target(ttl_max_wait_s=0)
-    scene.sql("SET TTL TO root.raw 60000")
+    scene.sql("SET TTL TO root.raw 60000ms")
     scene.come_to_rest()
     assert scene.sums("old", FINE_MS) == scene.points("root.fine.old")
     assert [("root.raw.new", scene.start + FINE_MS)] == [(loss.detail, loss.first) for loss in scene.queries.losses]
@@ -187,7 +187,7 @@ def test_the_wait_ends_when_the_sources_of_the_refused_targets_are_deleted():
 def test_a_later_tier_gets_the_waiting_results_even_if_they_are_older_than_their_own_time_to_live():
     scene = with_refused_target()
     scene.sql(COARSE)
-    scene.sql("SET TTL TO root.fine 120000")
+    scene.sql("SET TTL TO root.fine 120000ms")
     scene.come_to_rest()
     scene.sql("DROP DATABASE root.notes")
     scene.eventually(lambda: not scene.problems(), 120_000)

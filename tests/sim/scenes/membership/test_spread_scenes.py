@@ -264,7 +264,7 @@ def test_points_expire_before_and_after_their_buckets_move(before, after):
     for device in devices:
         scene.sql(f"INSERT INTO {device}(time, s) VALUES ({expired}, 1), ({expiring}, 2), ({now + 100_000}, 3)")
     scene.sql("FLUSH")
-    scene.sql(f"SET TTL TO {database} 100000")
+    scene.sql(f"SET TTL TO {database} 100000ms")
     scene.sql(f"SET TTL TO {devices[0]} INF")
     scene.sql(f"INSERT INTO {devices[0]}(time, s) VALUES ({expired + 1}, 4)")
     scene.alter(after)

@@ -254,7 +254,7 @@ def leave_out_a_series(sites):
     sites.centre.sql(f"CREATE TIMESERIES {TARGET}.kiln.heat FLOAT")
     sites.edge.put("kiln.heat", [10, 20])
     assert (LeftOutSeries(".kiln", "heat", DataType.DOUBLE, DataType.FLOAT),) == sites.once().pipe.notes.left_out
-    sites.edge.sql(f"SET TTL TO {SOURCE} {HOUR_MS}")
+    sites.edge.sql(f"SET TTL TO {SOURCE} {HOUR_MS}ms")
     sites.sleep(12)
 
 
@@ -286,7 +286,7 @@ def test_a_low_disk_ends_the_wait_for_a_left_out_series_with_a_loss(sites):
 
 
 def test_points_that_the_centre_refuses_are_reported_and_sent_once_it_takes_them(sites):
-    sites.centre.sql(f"SET TTL TO {TARGET} {HOUR_MS}")
+    sites.centre.sql(f"SET TTL TO {TARGET} {HOUR_MS}ms")
     sites.sleep(6)
     sites.edge.put(BAR, [5_000, sites.edge.now])
     assert [LossCause.TOO_OLD_FOR_CENTRE] == causes(sites.once())
@@ -299,7 +299,7 @@ def test_points_that_the_centre_refuses_are_reported_and_sent_once_it_takes_them
 def test_a_running_sender_refills_what_a_brief_ttl_has_deleted_at_the_centre(sites):
     def story():
         yield 3
-        sites.centre.sql(f"SET TTL TO {TARGET} {HOUR_MS}")
+        sites.centre.sql(f"SET TTL TO {TARGET} {HOUR_MS}ms")
         yield 6
         assert {} == sites.centre.content()
         sites.centre.sql(f"UNSET TTL TO {TARGET}")
@@ -314,7 +314,7 @@ def test_a_restored_centre_may_lack_what_has_expired_at_the_edge(sites, is_snaps
     disks = sites.centre.disks()
     sites.edge.put(BAR, [40])
     sites.once()
-    sites.edge.sql(f"SET TTL TO {SOURCE} {HOUR_MS}")
+    sites.edge.sql(f"SET TTL TO {SOURCE} {HOUR_MS}ms")
     sites.sleep(12)
     if is_snapshot:
         sites.centre.go_back_to(disks)
@@ -325,7 +325,7 @@ def test_a_restored_centre_may_lack_what_has_expired_at_the_edge(sites, is_snaps
 
 
 def test_a_delete_at_times_that_had_once_expired_is_listed(sites):
-    sites.edge.sql(f"SET TTL TO {SOURCE} {HOUR_MS}")
+    sites.edge.sql(f"SET TTL TO {SOURCE} {HOUR_MS}ms")
     sites.sleep(12)
     sites.edge.sql(f"UNSET TTL TO {SOURCE}")
     sites.edge.put(BAR, [40])
@@ -336,7 +336,7 @@ def test_a_delete_at_times_that_had_once_expired_is_listed(sites):
 
 
 def test_a_delete_after_a_jump_of_the_edges_clock_is_carried_or_listed(sites):
-    sites.edge.sql(f"SET TTL TO {SOURCE} {HOUR_MS}")
+    sites.edge.sql(f"SET TTL TO {SOURCE} {HOUR_MS}ms")
     for jump_ms in (10_000 * HOUR_MS, -10_000 * HOUR_MS):
         sites.edge.nodes[0].clock.wall_offset_ms += jump_ms
         sites.sleep(40)
@@ -378,7 +378,7 @@ def test_a_dropped_source_is_a_problem_until_somebody_deals_with_it(sites, state
 
 
 def test_verify_counts_the_points_apart_that_the_ttl_of_one_device_refuses(sites):
-    sites.centre.sql(f"SET TTL TO {TARGET}.press {HOUR_MS}")
+    sites.centre.sql(f"SET TTL TO {TARGET}.press {HOUR_MS}ms")
     sites.edge.put(BAR, [sites.edge.now])
     sites.sleep(6)
     sites.once()

@@ -31,7 +31,7 @@ def test_rows_that_the_centre_refuses_do_not_block_later_ones():
     """influxdb 23109: one refused batch stayed at the head of the queue."""
     sites = TwoSites()
     sites.centre.sql(f"CREATE TIMESERIES {TARGET}.kiln.heat.inner DOUBLE")
-    sites.centre.sql(f"SET TTL TO {TARGET} 600000")
+    sites.centre.sql(f"SET TTL TO {TARGET} 600000ms")
     now = sites.edge.now
     sites.edge.put("kiln.heat", [now])
     sites.edge.put("kiln.gas", [5, now])
@@ -103,7 +103,7 @@ def test_a_pipe_of_a_quiet_database_catches_up_and_holds_nothing():
 
     def story():
         yield 1
-        sites.edge.sql(f"SET TTL TO {SOURCE} 10000")
+        sites.edge.sql(f"SET TTL TO {SOURCE} 10000ms")
         yield 30
         ((*_, lag_s, _, oldest, holds_expiry, _, _),) = sites.edge.rows("SHOW PIPES DETAILS")
         assert (True, None, False) == (lag_s < 5, oldest, holds_expiry)

@@ -123,7 +123,7 @@ class People:
     def change_ttl(self, site):
         """Half of the changes are mistakes, which are taken back at once."""
         for _ in range(self.random.choice([1, 2])):
-            site.sql(f"UNSET TTL TO {site.database}" if has_ttl(site) else f"SET TTL TO {site.database} {TTL_MS}")
+            site.sql(f"UNSET TTL TO {site.database}" if has_ttl(site) else f"SET TTL TO {site.database} {TTL_MS}ms")
             self.sites.sleep(SETTLE_S)
 
     def change_clock(self, site):

@@ -45,7 +45,7 @@ class History:
     def life_of_sender(self):
         yield 0.1  # Its first step creates the pipe.
         if self.has_ttl and not self.edge.leader().node.cluster.state.ttls:
-            self.edge.sql(f"SET TTL TO {SOURCE} {TTL_MS}")
+            self.edge.sql(f"SET TTL TO {SOURCE} {TTL_MS}ms")
         while self.steps_left:
             self.steps_left -= 1
             actions = [self.write_some] * 6 + [self.delete_some] * 2 + [self.begin_fault, self.end_faults] * 2

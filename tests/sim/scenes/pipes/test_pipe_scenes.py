@@ -89,7 +89,7 @@ def expiry_waits_for_a_station_that_is_cut_off():
     sites.once()
     sites.edge.put("press.bar", [time + 1 for time in history(sites)])
     written = sites.edge.content()
-    sites.edge.sql(f"SET TTL TO {SOURCE} {MINUTE_MS}")
+    sites.edge.sql(f"SET TTL TO {SOURCE} {MINUTE_MS}ms")
     sites.sleep(15)
     sites.once(deletes=True)
     assert written == sites.centre.content(), WRONG
@@ -101,7 +101,7 @@ def a_low_disk_ends_the_wait():
     sites = begun()
     sites.once()
     sites.edge.put("press.bar", [late := sites.edge.start + 1])
-    sites.edge.sql(f"SET TTL TO {SOURCE} {MINUTE_MS}")
+    sites.edge.sql(f"SET TTL TO {SOURCE} {MINUTE_MS}ms")
     with sites.edge.low_disk():
         sites.sleep(12)
     sites.once()
@@ -598,7 +598,7 @@ def test_a_dropped_pipe_ends_its_sender_and_the_wait_of_the_expiry():
 
     def story():
         yield 1
-        sites.edge.sql(f"SET TTL TO {SOURCE} {MINUTE_MS}")
+        sites.edge.sql(f"SET TTL TO {SOURCE} {MINUTE_MS}ms")
         yield 12
         assert 60 == len(sites.edge.content())
         assert ["job_waiting"] == sites.edge.problems()

@@ -159,7 +159,7 @@ def a_former_leader_writes_an_outdated_result():
 def a_window_has_partly_expired():
     plant = Plant().begin()
     for path in (DATABASES[0], f"{DATABASES[1]}.d"):
-        plant.sql(f"SET TTL TO {path} {plant.now - plant.start - 2_500}")
+        plant.sql(f"SET TTL TO {path} {plant.now - plant.start - 2_500}ms")
         plant.sql(f"UNSET TTL TO {path}")
     for database in DATABASES[:3]:
         plant.sql(f"INSERT INTO {database}.d(time, s) VALUES ({plant.start + 6_000}, 40)")

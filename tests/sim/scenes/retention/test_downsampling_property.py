@@ -99,7 +99,7 @@ class Story:
     def set_ttl(self):
         path = self.random.choice(["root.raw", "root.raw", "root.fine", "root.raw.a"])
         self.ttls[path] = self.random.randrange(8 * COARSE_MS, 28 * COARSE_MS)
-        self.scene.sql(f"SET TTL TO {path} {self.ttls[path]}")
+        self.scene.sql(f"SET TTL TO {path} {self.ttls[path]}ms")
 
     def unset_ttl(self):
         if self.ttls:

@@ -157,7 +157,7 @@ class Story:
     def change_ttl(self):
         self.note_expiry()
         self.ttl_ms = None if self.ttl_ms else self.edge.now - self.any_time()
-        self.edge.sql(f"SET TTL TO {RAW} {self.ttl_ms}" if self.ttl_ms else f"UNSET TTL TO {RAW}")
+        self.edge.sql(f"SET TTL TO {RAW} {self.ttl_ms}ms" if self.ttl_ms else f"UNSET TTL TO {RAW}")
 
     def change_room(self):
         if self.is_full:

@@ -194,7 +194,7 @@ def test_time_without_power_does_not_count_as_waiting():
 def test_an_open_window_gets_its_result_after_a_long_shutdown():
     scene = QueryScene(ttl_max_wait_s=100)
     scene.sql("CREATE CQ sums BEGIN SELECT sum(s) INTO root.sums.::(s) FROM root.raw.** GROUP BY(1m) END")
-    scene.sql("CREATE DATABASE root.raw WITH TTL=10000")
+    scene.sql("CREATE DATABASE root.raw WITH TTL=10000ms")
     scene.run_ms(COARSE_MS - scene.now % COARSE_MS)
     for _ in range(5):
         scene.write("d", [scene.now])
@@ -254,7 +254,7 @@ def test_a_query_does_not_look_done_right_after_history_was_written():
 def test_a_new_tier_does_not_wait_for_windows_that_are_not_due(expiring):
     scene = QueryScene()
     scene.sql("CREATE CQ other BEGIN SELECT sum(s) INTO root.sums.d(s) FROM root.other.d GROUP BY(10s) END")
-    scene.sql(f"CREATE DATABASE {expiring} WITH TTL=60000")
+    scene.sql(f"CREATE DATABASE {expiring} WITH TTL=60000ms")
     scene.sql(FINE.replace("BEGIN", "RESAMPLE RANGE 10m, 5m BEGIN"))
     scene.write("d", history(scene))
     scene.come_to_rest()
@@ -274,7 +274,7 @@ def test_a_full_disk_does_not_stop_the_expiry_of_a_database_with_an_empty_group(
         for node in scene.nodes:
             stack.enter_context(patch.object(node.node.context.disk, "free_bytes", return_value=1 << 20))
         scene.run_ms(2_000)
-        assert not isinstance(scene.attempt("SET TTL TO root.raw 60000", scene.nodes[0]), Exception)
+        assert not isinstance(scene.attempt("SET TTL TO root.raw 60000ms", scene.nodes[0]), Exception)
         assert {} == scene.points("root.raw.d")
 
 
@@ -321,7 +321,7 @@ def test_stalled_queries_and_rounds_delay_the_expiry_of_other_databases_by_one_s
     with patch.object(owner, step, stall):
         scene.until(lambda: len(stalls) > 6, 10 * COARSE_MS)
         scene.sql(f"INSERT INTO root.other.d(time, s) VALUES ({scene.now}, 1)")
-        scene.sql("SET TTL TO root.other 10000")
+        scene.sql("SET TTL TO root.other 10000ms")
         assert 1 == len(scene.points("root.other.d"))
         scene.run_ms(COARSE_MS + 20_000)
         assert {} == scene.points("root.other.d")
@@ -341,7 +341,7 @@ def test_after_unset_ttl_a_query_can_be_created_again_at_leisure():
         sites.once(deletes=True)
         scene.come_to_rest()
 
-    set_ttl = "SET TTL TO root.raw 15m"
+    set_ttl = "SET TTL TO root.raw 900s"
     with failing_runs():
         scene.write("d", history(scene))
         step(set_ttl)

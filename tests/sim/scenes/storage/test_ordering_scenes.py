@@ -98,7 +98,7 @@ def test_the_shortest_ttl_of_a_database_limits_its_spans(rule, hours, monkeypatc
 
     @step_of
     def set_ttl(cluster):
-        cluster.execute(f"SET TTL TO {rule} {100 * HOUR_MS}")
+        cluster.execute(f"SET TTL TO {rule} {100 * HOUR_MS}ms")
         assert [{hours}] == hours_of_tiles(cluster)
 
     check(Setup(limits=LIMITS), *HISTORY, set_ttl, Points("root.a"))
