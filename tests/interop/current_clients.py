@@ -7,6 +7,7 @@ import fcntl
 import shutil
 import subprocess
 import sys
+import zlib
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -18,7 +19,9 @@ HERE = Path(__file__).parent / "current"
 KEPT = Path(__file__).parents[2] / "build" / "interop"
 INSTALL_S = 300
 TELEGRAF_VERSION = "1.37.2"
-TELEGRAF_PLUGINS = "inputs.mock,inputs.opcua,inputs.modbus,outputs.influxdb,outputs.influxdb_v2"
+TELEGRAF_PLUGINS = (
+    "inputs.mock,inputs.opcua,inputs.modbus,inputs.mqtt_consumer,parsers.influx,outputs.influxdb,outputs.influxdb_v2"
+)
 TELEGRAF_INSTALL_S = 1_500
 JAVA = {"java": "default-jre-headless", "javac": "default-jdk-headless", "mvn": "maven"}
 
@@ -127,7 +130,7 @@ def telegraf() -> Path:
     """Telegraf, with only the plugins that its test and the recipes of the manual need."""
     if shutil.which("go") is None:
         raise NotToBeHad("go is not installed")
-    with _installing(f"telegraf-{TELEGRAF_VERSION}") as directory:
+    with _installing(f"telegraf-{TELEGRAF_VERSION}-{zlib.crc32(TELEGRAF_PLUGINS.encode()):08x}") as directory:
         if not (directory / "telegraf").exists():
             package = f"github.com/influxdata/telegraf/cmd/telegraf@v{TELEGRAF_VERSION}"
             command = ["env", f"GOBIN={directory}", "go", "install", "-tags", f"custom,{TELEGRAF_PLUGINS}", package]

@@ -12,12 +12,15 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from paho.mqtt import publish
 
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import RequestError
 from tests.apps.gateway.rig import Http
+from tests.apps.mqtt.mosquitto import Mosquitto
 from tests.interop.current_clients import TELEGRAF_INSTALL_S, telegraf
 from tests.nodes.rig import free_ports, wait_for
+from tests.project.pages import PROJECT, blocks_in
 
 pytestmark = pytest.mark.process
 
@@ -132,6 +135,53 @@ def test_telegraf(http: Http, session: Session, tmp_path: Path, output: str, dat
         wait_for(lambda: len(rows(session, written)) >= 3, "Telegraf writes")
     assert 'it\'s "fine"' == rows(session, written)[0][1]
     assert " E! " not in (tmp_path / "log").read_text()
+
+
+MQTT_TO_CLUSTER = """\
+[[inputs.mqtt_consumer]]
+  servers = ["tcp://127.0.0.1:{port}"]
+  topics = ["lines"]
+  topic_tag = ""
+  qos = 1
+  persistent_session = true
+  client_id = "telegraf"
+  data_format = "influx"
+[[outputs.influxdb_v2]]
+  urls = ["{url}", "http://127.0.0.1:{silent}"]
+  organization = "any"
+  bucket = "backlog"
+  token = "root:root"
+"""
+
+
+@pytest.mark.long
+@pytest.mark.timeout(TELEGRAF_INSTALL_S + 180)
+def test_telegraf_delivers_a_backlog_with_bad_lines_while_a_node_is_down(
+    http: Http, session: Session, tmp_path: Path
+) -> None:
+    """Telegraf has the agent settings of the guide, and the broker has its default limit on unacknowledged messages."""
+    (recipe,) = [
+        each.code for each in blocks_in((PROJECT / "docs/guide/write.md").read_text()) if "[agent]" in each.code
+    ]
+    port, silent = free_ports(2)
+    config, log = tmp_path / "telegraf.conf", tmp_path / "log"
+    config.write_text(recipe.partition("[[")[0] + MQTT_TO_CLUSTER.format(port=port, url=http.url, silent=silent))
+    command = [str(telegraf()), "--config", str(config)]
+    session.execute("CREATE TIMESERIES root.backlog.bad.v DOUBLE")
+    lines = [f"good v={number}.5 {1_700_000_000 + number}000000000" for number in range(10_000)]
+    for position in range(250, 10_000, 500):
+        lines.insert(position, 'bad v="ERR"')
+    broker = Mosquitto(tmp_path / "broker", port)
+    broker.start()
+    try:
+        with running([*command, "--debug"], log):  # From now on, the broker keeps the messages for this session.
+            wait_for(lambda: "Buffer fullness" in log.read_text(), "Telegraf has subscribed, and runs")
+        publish.multiple([("lines", line, 1, False) for line in lines], "127.0.0.1", port)
+        with running(command, log):
+            wait_for(lambda: len(rows(session, "SELECT v FROM root.backlog.good")) == 10_000, "all lines arrive", 150)
+    finally:
+        broker.stop()
+    assert "root.backlog.bad.v is DOUBLE" in str(rows(session, "SHOW REFUSED WRITES"))
 
 
 COUNTER = """\

@@ -155,9 +155,21 @@ def test_only_lines_that_can_never_be_written_are_dropped_and_named(
     answer = http.post("/write", "m v=1 1\noops\nm s=2 2\nm v=3 3", db=database, precision="ms")
     assert 400 == answer.status
     assert answer.json["error"].startswith("partial write: line 2: 'oops': ")
+    assert "unable to parse" in answer.json["error"], "or the client for Java repeats the batch without end"
     assert "line 3: " in answer.json["error"]
     assert answer.json["error"].endswith(" dropped=2")
     assert [(1, 1.0), (3, 3.0)] == rows(session, database, "m.v")
+
+
+@pytest.mark.parametrize(("path", "status"), [("/write", 400), ("/api/v2/write", 202), ("/api/v3/write_lp", 202)])
+def test_a_partial_write_succeeds_only_for_the_outputs_of_telegraf_that_would_stall(
+    http: Http, session: Session, database: str, path: str, status: int
+) -> None:
+    target, lines = {"db": database, "bucket": database, "precision": "ms"}, f"m v=1 1\n{database}"
+    answer = http.post(path, lines, headers=ROOT | {"User-Agent": "Telegraf/1.37.2 Go/1.25"}, **target)
+    assert (status, [(1, 1.0)]) == (answer.status, rows(session, database, "m.v"))
+    assert database in str(list(session.query("SHOW REFUSED WRITES")))
+    assert 400 == http.post(path, lines, **target).status
 
 
 def test_lines_with_other_tag_keys_are_other_series(http: Http, session: Session, database: str) -> None:
@@ -204,7 +216,8 @@ def test_another_gateway_gives_the_same_tags_the_same_path(
 def test_without_a_node_the_answer_is_503_so_that_the_batch_is_sent_again() -> None:
     with gateway([("127.0.0.1", free_ports(1)[0])], write_timeout_ms=200) as lonely:
         answer = lonely.post("/write", "m v=1", db="x")
-        assert (503, True) == (answer.status, int(answer.headers["retry-after"]) > 0)
+        assert 503 == answer.status
+        assert "retry-after" not in answer.headers, "it would make InfluxDB's clients give up early"
 
 
 def test_a_write_whose_answer_is_lost_is_repeated_by_nobody_but_the_collector() -> None:

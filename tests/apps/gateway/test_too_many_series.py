@@ -1,5 +1,6 @@
 """A collector puts a serial number into a tag. The node warns, refuses new series, and has a way out."""
 
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 
 import pytest
@@ -79,6 +80,15 @@ def test_a_batch_with_old_and_new_series_writes_the_old_ones(small, collector, s
     assert [(1, 20), (2, 21), (3, 22)] == server.sql("SELECT t FROM root.w.oven")
     assert [count] == server.sql("COUNT TIMESERIES root.w.**")
     assert "too many series" in str(server.sql("SHOW REFUSED WRITES"))
+
+
+def test_a_prepared_line_without_a_time_is_stored_once_although_a_new_field_is_refused(collector, server):
+    assert [204] * 3 == [send(collector, "m a=1.5").status for _ in range(3)]
+    fill(collector)
+    with ThreadPoolExecutor(4) as threads:
+        answers = list(threads.map(lambda number: send(collector, f"m a={number}.25,fresh=1.5"), range(20)))
+    assert {400} == {answer.status for answer in answers}
+    assert [number + 0.25 for number in range(20)] == sorted(row[1] for row in server.sql("SELECT a FROM root.w.m")[3:])
 
 
 def test_ids_in_the_names_of_fields_meet_the_limit_too(small, collector, server):

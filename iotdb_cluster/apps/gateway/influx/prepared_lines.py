@@ -4,7 +4,7 @@ The URL and the headers decide the login, the database and the precision, and wh
 the usual route works these out once. A later line needs no router and no thread. The node still checks the user's
 rights for each line, and the pool of sessions still limits the age of the login.
 
-This module refuses nothing. A request that does not fit, or whose line had no effect, takes the usual route
+This module refuses nothing. A request that does not fit, or whose line the node has refused, takes the usual route
 (docs/internals/writes.md, "Prepared writes").
 """
 
@@ -27,6 +27,12 @@ from iotdb_cluster.errors import OutcomeUnknown, RequestError
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.helpers.versioned_cache import VersionedCache
 
+SENT_AT_NS = "iotdb_cluster.sent_at_ns"
+"""The key in a request's scope for the timestamp with which its line, which has no time, was sent and refused.
+
+The node may have stored some of its fields. So the usual route must use that timestamp, or it would store them twice.
+"""
+
 TARGETS_MAX_BYTES = 16 * MIB
 """The memory for prepared requests. Devices share one, unless their URLs or headers differ."""
 _TARGET_BYTES = 600
@@ -34,6 +40,10 @@ _HEADER_BYTES = 130
 """The estimated memory of a prepared request, and of each of its headers, without their characters."""
 
 _Headers = tuple[tuple[bytes, bytes], ...]
+
+
+_Result = Response | int | None
+"""The response to a line. For one that must take the usual route, it is the value of `SENT_AT_NS`, or None."""
 
 
 class _Target(NamedTuple):
@@ -62,7 +72,7 @@ class PreparedLines:
         self._targets: VersionedCache[Hashable, _Target] = VersionedCache(TARGETS_MAX_BYTES)
         self._period = object(), 0.0
         """The version of `_targets`, and when it ends. They contain passwords, so they must not outlast a session."""
-        self._joiner: Joiner[DeviceLine, Response | None] = Joiner()
+        self._joiner: Joiner[DeviceLine, _Result] = Joiner()
 
     def prepare(self, calls: Sequence[Call], database: str, precision: str) -> None:
         """Prepare the URLs and headers of requests that have logged in, and write to the database at this path."""
@@ -89,14 +99,15 @@ class PreparedLines:
         arrived_at_s = time.perf_counter()
         is_whole = first["type"] == "http.request" and not first.get("more_body")
         response = await self._write(scope, target, first.get("body", b"")) if is_whole else None
-        if response is None:
+        if not isinstance(response, Response):
+            if response is not None:
+                scope[SENT_AT_NS] = response
             scope[WAITED_S] = time.perf_counter() - arrived_at_s
             return await usual(scope, partial(_replay, [first], receive), send)
         self._gateway.count(scope["path"], response, begun_at_s)
         return await response(scope, receive, send)
 
-    async def _write(self, scope: Scope, target: _Target, body: bytes) -> Response | None:
-        """Write a body and return the response, or return None if nothing was written."""
+    async def _write(self, scope: Scope, target: _Target, body: bytes) -> _Result:
         line = single_line(body, target.precision, time.time_ns())
         if line is None or not self._gateway.admits_at_once(scope, target.account, len(body)):
             return None
@@ -109,9 +120,9 @@ class PreparedLines:
 
     async def _send_batch(
         self, account: Account, tag_keys_version: int | None, lines: Sequence[DeviceLine]
-    ) -> Sequence[Response | None]:
+    ) -> Sequence[_Result]:
         timeout_ms = self._gateway.settings.write_timeout_ms
-        responses: list[Response | None] = [None] * len(lines)
+        responses: list[_Result] = [None] * len(lines)
         with self._gateway.sessions.idle_login(account, timeout_ms) as login:
             if login is None:
                 return responses
@@ -122,14 +133,19 @@ class PreparedLines:
                     refused = await try_blocks(login, blocks, tag_keys_version, timeout_ms) if blocks else {}
                 except RequestError as error:
                     refused = dict.fromkeys(range(len(rows)), error)
-                positions = [admitted[row].position for row in rows]
-                for row, position in enumerate(positions):
-                    responses[position] = None if row in refused else self._written
+                for row, number in enumerate(rows):
+                    position, (_, line), _ = admitted[number]
+                    if row not in refused:
+                        responses[position] = self._written
+                    elif isinstance(refused[row], OutcomeUnknown):
+                        # The usual route, too, never repeats a line that may be stored.
+                        responses[position] = self._answer_error(refused[row])
+                    elif not line.has_time:
+                        responses[position] = line.time_ns - line.time_ns % login.precision.unit_ns
             finally:
-                self._latest.end_lines(admitted, [response is self._written for response in responses])
-        for row, refusal in refused.items():
-            # The usual route, too, never repeats a line that may be stored. Any other refused line had no effect.
-            responses[positions[row]] = self._answer_error(refusal) if isinstance(refusal, OutcomeUnknown) else None
+                # The timestamp of a refused line stays taken, so that no other line gets it before the second attempt.
+                is_taken = [each is self._written or isinstance(each, int) for each in responses]
+                self._latest.end_lines(admitted, is_taken)
         return responses
 
     def _version(self) -> object:
