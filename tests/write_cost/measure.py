@@ -91,8 +91,10 @@ def cost_of(scene, write, database) -> Counter[str]:
     scene.sql(f"CREATE DATABASE {database}")
     scene.run_ms(1_000)
     # A follower gets the requests, if there is one. It forwards them to the leader.
-    _, members = scene.members_of(database, f"{database}.d0")
-    client = Client(scene, scene.at(members[-1].ip), is_current=write.is_current)
+    header, members = scene.members_of(database, f"{database}.d0")
+    nodes, leader = [scene.at(member.ip) for member in members], scene.leader(header.identifier)
+    followers = [node for node in nodes if node is not leader]
+    client = Client(scene, (followers or nodes)[-1], is_current=write.is_current)
     requests, costs = write.requests(client.session, database), []
     for request in itertools.islice(requests, WARM_UP):
         client.call(write.method, request)
