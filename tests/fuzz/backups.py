@@ -28,6 +28,7 @@ from iotdb_cluster.cluster.metagroup.snapshot import encode_state
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.errors import ClusterError, Corruption
 from iotdb_cluster.storage.timeseries.parquet.manifest import CHECK_BLOCK_BYTES
+from iotdb_cluster.types.formats import NEWEST_FORMAT
 from tests.fuzz.limits import cap_memory
 
 MEMORY_MB = 1_500
@@ -124,7 +125,7 @@ def save_mutated(original, directory, chance):
 
 def read(directory):
     """Do all that the commands do with a backup, for an empty cluster that accepts every request."""
-    calls = Mock(call=lambda *arguments: Mock(state=encode_state(MetaState())))
+    calls = Mock(call=lambda *arguments: Mock(state=encode_state(MetaState(format=NEWEST_FORMAT))))
     with open_archive(str(directory), to_write=False) as archive:
         generation = archive.load(archive.chosen(None))
         described(generation)
