@@ -28,6 +28,8 @@ from tests.write_cost.bytecodes import bytecodes_in
 from tests.write_cost.writes import WRITES
 
 CLUSTERS = {"1 node": 1, "6 nodes": 6}
+SENT_TO_THE_LEADER = (WRITES["tablet"],)
+"""A follower gets all other writes, if there is one, and forwards them. The pinned counts depend on this choice."""
 WARM_UP, COUNTED = 4, 5
 PAUSE_MS = 1
 """The pause after each response, in which the last replica stores the entry. Followers apply it with the next one."""
@@ -90,11 +92,11 @@ def cost_of(scene, write, database) -> Counter[str]:
     """The bytecodes of the median request. Others may have met a timer, such as that of a heartbeat."""
     scene.sql(f"CREATE DATABASE {database}")
     scene.run_ms(1_000)
-    # A follower gets the requests, if there is one. It forwards them to the leader.
     header, members = scene.members_of(database, f"{database}.d0")
     nodes, leader = [scene.at(member.ip) for member in members], scene.leader(header.identifier)
     followers = [node for node in nodes if node is not leader]
-    client = Client(scene, (followers or nodes)[-1], is_current=write.is_current)
+    entrance = leader if write in SENT_TO_THE_LEADER or not followers else followers[-1]
+    client = Client(scene, entrance, is_current=write.is_current)
     requests, costs = write.requests(client.session, database), []
     for request in itertools.islice(requests, WARM_UP):
         client.call(write.method, request)
