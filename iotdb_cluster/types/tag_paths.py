@@ -9,6 +9,8 @@ called like a node with backslashes at its end.
 import re
 from collections.abc import Sequence
 
+from iotdb_cluster.types.paths import name_of
+
 _SEPARATOR = re.compile(r"(?<!\\),")
 
 
@@ -31,3 +33,16 @@ def split_keyed_name(name: str, count: int) -> tuple[str, tuple[str, ...]] | Non
     if not 0 < count < len(parts):
         return None
     return ",".join(parts[:-count]), tuple([key.replace("\\,", ",") for key in parts[-count:]])
+
+
+def measurement_and_keys(nodes: Sequence[str], tag_keys: tuple[str, ...]) -> tuple[str, tuple[str, ...]]:
+    """Return the measurement and the tag keys of a device whose path has these nodes below its database.
+
+    `tag_keys` are the keys that the cluster lists for the device. The measurement is the first node. If the plain path
+    is already taken, line protocol appends the tag keys or a backslash to that name. This function removes them again.
+    """
+    name = name_of(nodes[0])
+    keyed = split_keyed_name(name, len(nodes) - 1)
+    if keyed is not None and tag_keys in ((), keyed[1]):
+        name, tag_keys = keyed
+    return name.rstrip("\\") or name, tag_keys

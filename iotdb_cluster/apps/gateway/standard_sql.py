@@ -34,6 +34,7 @@ PARAMETERS_MAX_COUNT = 65_535
 ALL_DATABASES = "root"
 _PART_MAX_BYTES = 1 << 20
 """The bytes of a result, in Arrow's format, that are converted to JSON at once. The JSON may be much larger."""
+_OR_STREAM = f"or send the header Accept with {CSV} or {ARROW}, which have no limit"
 
 _COLUMNS = """
     SELECT table_schema, table_name, column_name, data_type FROM information_schema.columns
@@ -88,9 +89,9 @@ def query(call: Call) -> Response:
         return StreamedResponse(call.gateway, _streamed(call, _arrow_parts), ARROW)
     with _connected(call) as client:
         body = json_of(call)
-        limit = field_of(body, "row_limit", int, ROW_LIMIT)
+        limit = field_of(body, "row_limit", int, 0)
         schema, batches = _started(client, body)
-        return _json_result(schema, batches, limit if limit > 0 else ROW_LIMIT, _time_zone(call), client.warnings)
+        return _json_result(schema, batches, limit if limit > 0 else None, _time_zone(call), client.warnings)
 
 
 def tables(call: Call) -> Response:
@@ -165,13 +166,16 @@ def _csv_parts(schema: pa.Schema, batches: Batches, *, time_zone: str, guard: bo
     return csv_of(shown, map(shown_table, batches), guard=guard)
 
 
-def _json_result(schema: pa.Schema, batches: Batches, limit: int, time_zone: str, warnings: list[str]) -> Response:
-    """Return a JSON response with the result by column, limited to `limit` rows and `JSON_MAX_BYTES` of values.
+def _json_result(
+    schema: pa.Schema, batches: Batches, limit: int | None, time_zone: str, warnings: list[str]
+) -> Response:
+    """Return a JSON response with the result by column.
 
-    The key `is_cut` tells whether the result has more rows.
+    Only the request's own `limit` cuts the result, and the key `is_cut` then tells whether it has more rows. Raises
+    `TooManyRows` for more than `JSON_MAX_BYTES` of values, and without a `limit` for more than `ROW_LIMIT` rows.
     """
     columns: list[list[str]] = [[] for _ in schema]
-    rows_left, bytes_left = limit, JSON_MAX_BYTES
+    rows_left, bytes_left = limit or ROW_LIMIT, JSON_MAX_BYTES
     is_cut = False
     for batch in batches:
         taken_count = 0
@@ -180,14 +184,13 @@ def _json_result(schema: pa.Schema, batches: Batches, limit: int, time_zone: str
                 parts.append(text)
             taken_count += row_count
             bytes_left -= size
+        if taken_count < min(rows_left, len(batch)):
+            raise TooManyRows(f"the result has more than {JSON_MAX_BYTES} bytes of JSON: select less, {_OR_STREAM}")
         rows_left -= taken_count
         if is_cut := taken_count < len(batch):
             break
-    if is_cut and rows_left == limit:
-        raise TooManyRows(
-            f"the first row has more than {JSON_MAX_BYTES} bytes of JSON: select less, or send the header Accept with "
-            f"{CSV} or {ARROW}, which have no limit"
-        )
+    if is_cut and limit is None:
+        raise TooManyRows(f"the result has more than {ROW_LIMIT} rows: use LIMIT, GROUP BY or row_limit, {_OR_STREAM}")
     names, types = json_items(schema.names), json_items([pg_type_of(field.type).sql_name for field in schema])
     values = json_list(list(map(json_list, columns)))
     notes = f',"warnings":[{json_items(warnings)}]' if warnings else ""

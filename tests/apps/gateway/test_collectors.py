@@ -359,3 +359,17 @@ def test_a_flux_query_is_told_what_to_use(http: Http) -> None:
 def test_a_thrift_client_at_this_port_hears_that_it_is_http(http: Http) -> None:
     with pytest.raises(RequestError, match="speaks HTTP"), Session([http.address], timeout_ms=500):
         pass
+
+
+def test_show_tag_keys_lists_the_keys_of_the_series_that_exist(http: Http, session: Session, database: str) -> None:
+    def listed(statement: str = "SHOW TAG KEYS") -> dict[str, list[str]]:
+        series = http.get("/query", db=database, q=statement).json["results"][0]["series"]
+        return {each["name"]: [key for (key,) in each["values"]] for each in series}
+
+    assert {} == listed()
+    for line in ("m,a=x v=1 1", "m,b=x v=2 1", "my\\ n,c=x v=3 1", "plain v=4 1"):
+        assert 204 == http.post("/write", line, db=database, precision="ms").status
+    assert {"m": ["a", "b"], "my n": ["c"]} == listed()
+    assert {"m": ["a", "b"]} == listed("SHOW TAG KEYS FROM m")
+    session.execute(f"DELETE TIMESERIES root.{database}.m.**, root.{database}.`my n`.**")
+    assert {"m": ["b"]} == listed()

@@ -103,7 +103,7 @@ def test_they_go_with_other_aggregates_and_clauses(db, sensor, database):
         ("time_weighted_avg(s)", "WHERE time != 5", "one range of time"),
         ("time_weighted_avg(s)", "WHERE time % 2 = 0", "one range of time"),
         ("time_weighted_avg(s)", "GROUP BY LEVEL = 1", "each series holds its own value"),
-        ("increase(s)", "GROUP BY TAGS(hall)", "each series holds its own value"),
+        ("time_in_state(s, 'value'='1')", "GROUP BY TAGS(hall)", "each series holds its own value"),
         ("increase(s)", "GROUP BY SESSION(1h)", "needs windows of time"),
         ("count(s)", "GROUP BY COUNT(s, 2) HAVING increase(s) > 0", "needs windows of time"),
         ("time_weighted_sum(s * t)", "", "has 2 series, but needs one"),

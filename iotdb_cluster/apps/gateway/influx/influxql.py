@@ -2,7 +2,7 @@
 
 import re
 from http import HTTPStatus
-from itertools import chain, islice
+from itertools import islice
 from typing import Any
 
 from iotdb_cluster.apps.gateway.names import last_name, path_of, sql_path
@@ -11,6 +11,8 @@ from iotdb_cluster.apps.line_protocol.paths import DEFAULT_POLICIES, POLICY_SIGN
 from iotdb_cluster.client.connections.statuses import is_transient
 from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.errors import RequestError, StatusCode
+from iotdb_cluster.types.paths import nodes_of
+from iotdb_cluster.types.tag_paths import measurement_and_keys
 
 STATEMENTS_MAX_COUNT = 1_000
 
@@ -104,10 +106,18 @@ class InfluxQL:
         return [{"columns": ["name", "duration", "shardGroupDuration", "replicaN", "default"], "values": values}]
 
     def tag_keys(self, database: str, measurement: str) -> Series:
-        path = path_of(database or self._database, *filter(None, [measurement]))
+        """List the tag keys of the devices that exist and that the user may read, by measurement."""
+        path = path_of(database or self._database)
+        devices, depth = self._session.devices(f"{path}.**"), len(nodes_of(path))
+        found: dict[str, set[str]] = {}
+        for device, kind in zip(devices.paths, devices.kind_of.tolist(), strict=True):
+            if nodes := nodes_of(device)[depth:]:
+                name, keys = measurement_and_keys(nodes, devices.kinds[kind].tag_keys)
+                found.setdefault(name, set()).update(keys)
         return [
-            {"name": last_name(above), "columns": ["tagKey"], "values": [[key] for key in sorted({*chain(*found)})]}
-            for above, found in self._session.tag_keys(path).items()
+            {"name": name, "columns": ["tagKey"], "values": [[key] for key in sorted(found[name])]}
+            for name in sorted(found)
+            if found[name] and measurement in ("", name)
         ]
 
     def _names(self) -> list[str]:

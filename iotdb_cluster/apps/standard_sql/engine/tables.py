@@ -1,7 +1,7 @@
 """Maps the devices of a database to tables: one for each name directly below the database, and `all_devices`."""
 
 from collections import Counter, defaultdict
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from dataclasses import dataclass
 from functools import cached_property
 from typing import NamedTuple
@@ -26,7 +26,7 @@ from iotdb_cluster.types.helpers.bounded_cache import BoundedCache
 from iotdb_cluster.types.paths import name_of, nodes_of
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.schema import DataType
-from iotdb_cluster.types.tag_paths import split_keyed_name
+from iotdb_cluster.types.tag_paths import measurement_and_keys
 
 TIME = "time"
 TIME_NS = "time_ns"
@@ -208,7 +208,7 @@ def tables_of(schema_name: str, database: ListedDatabase, devices: DeviceList, p
         nodes, kind = nodes_of(devices.path(position))[depth:], devices.kind(position)
         if not nodes:
             continue
-        name, tag_keys = _table_and_keys(nodes, kind.tag_keys)
+        name, tag_keys = measurement_and_keys(nodes, kind.tag_keys)
         table_of_sample[sample] = name
         kind_of_sample[sample] = len(kinds_by_table[name])
         kinds_by_table[name].append(TableKind(kind.series, tag_keys))
@@ -228,16 +228,3 @@ def tables_of(schema_name: str, database: ListedDatabase, devices: DeviceList, p
         own = devices.take(positions, kinds_by_table[spelling], kind_of_sample[sample_of[positions]])
         tables[name] = Table(schema_name, database, name, own, precision, has_tags=True, has_device=has_device)
     return Tables(names, tables)
-
-
-def _table_and_keys(nodes: Sequence[str], tag_keys: tuple[str, ...]) -> tuple[str, tuple[str, ...]]:
-    """Return the table name and the tag keys of a device whose path has these nodes below its database.
-
-    The table name is the first node, which InfluxDB's line protocol fills with its measurement name. If the plain path
-    is already taken, line protocol appends the tag keys or a backslash to that name. This function removes them
-    again."""
-    name = name_of(nodes[0])
-    keyed = split_keyed_name(name, len(nodes) - 1)
-    if keyed is not None and tag_keys in ((), keyed[1]):
-        name, tag_keys = keyed
-    return name.rstrip("\\") or name, tag_keys

@@ -21,7 +21,7 @@ from iotdb_cluster.server.query.functions.partial_aggregates import (
 )
 from iotdb_cluster.server.query.functions.runs import best_places, gathered
 from iotdb_cluster.server.query.functions.sql_types import NUMBERS, SqlType, kind_of, stored_as
-from iotdb_cluster.server.query.functions.weighted import WEIGHTED, formula_of
+from iotdb_cluster.server.query.functions.weighted import WEIGHTED, calls_by_series, formula_of
 from iotdb_cluster.server.query.functions.windows import Groups
 from iotdb_cluster.server.query.rows import Rows, concat_rows, empty_column, scattered
 from iotdb_cluster.sql.expressions import Call, Constant, Expression, MergedSeries, Path, Time, text_of
@@ -81,7 +81,8 @@ def kind_of_aggregate(call: Call, known: Mapping[Expression, SqlType], rules: Ru
     if len(call.arguments) != wanted:
         raise ExpressionRefused(f"{text_of(call)}: {len(call.arguments)} arguments, expected {wanted}")
     if name in WEIGHTED:
-        formula_of(call, known, rules)
+        for single in calls_by_series(call):
+            formula_of(single, known, rules)
         return DataType.DOUBLE
     check_options(call, ("ignoreNull",) if name == "count_if" else ())
     if call.options:

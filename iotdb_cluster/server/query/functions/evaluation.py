@@ -6,7 +6,7 @@ SELECT, WHERE, HAVING, ORDER BY and GROUP BY all use it.
 import re
 from collections.abc import Mapping, Sequence
 from functools import reduce
-from itertools import pairwise
+from itertools import chain, pairwise
 from typing import Any
 
 import numpy as np
@@ -60,6 +60,11 @@ class Layout:
     names: Sequence[Expression]
     kinds: Mapping[Expression, SqlType]
     nan_is_greatest: bool = False
+    carried: Sequence[Expression] = ()
+    """The calls, such as `diff(s)`, that are computed before a condition leaves out rows.
+
+    Only rows that have passed the condition have columns for them, which follow those of `names`.
+    """
 
 
 def constant_value(expression: Expression) -> Value:
@@ -84,7 +89,7 @@ class Batch:
     def __init__(self, rows: Rows, layout: "Layout", ends: Positions | None = None) -> None:
         self.times = rows.times
         self._ends = ends
-        self._columns = dict(zip(layout.names, rows.columns, strict=False))
+        self._columns = dict(zip(chain(layout.names, layout.carried), rows.columns, strict=False))
         self._kinds = layout.kinds
         self._nan_is_greatest = layout.nan_is_greatest
         self._arrays: dict[Expression, Array] = {}
@@ -161,7 +166,7 @@ class Batch:
             return self._arrays[expression]
         known = self._columns.get(expression)
         if known is not None:
-            found = _array(known, stored_as(self._kinds[expression]))
+            found = _array(known, stored_type(expression, self._kinds))
         elif isinstance(expression, Time):
             found = pa.array(self.times)
         elif isinstance(expression, Constant):

@@ -266,3 +266,8 @@ SCALARS: dict[str, Scalar] = {
 
 SPARSE = frozenset(name for name, scalar in SCALARS.items() if scalar.is_whole and name != "diff")
 """Functions that produce fewer rows than they read: rows without a result are left out."""
+
+STEPS = frozenset(
+    {"diff", "difference", "non_negative_difference", "time_difference", "derivative", "non_negative_derivative"}
+)
+"""Functions that compare each point with the previous one."""

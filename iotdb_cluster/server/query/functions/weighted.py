@@ -11,7 +11,7 @@ from iotdb_cluster.server.query.functions.constants import date_number
 from iotdb_cluster.server.query.functions.evaluation import needs_all_rows
 from iotdb_cluster.server.query.functions.options import ExpressionRefused, check_options, choice, flag, option
 from iotdb_cluster.server.query.functions.sql_types import NUMBERS, SqlType, kind_of, stored_as
-from iotdb_cluster.sql.expressions import Call, Expression, Path, parts_of, paths_in, text_of
+from iotdb_cluster.sql.expressions import Call, Expression, MergedSeries, Path, merged_in, parts_of, paths_in, text_of
 from iotdb_cluster.sql.rules import Rules
 from iotdb_cluster.sql.times import UNITS_NS, duration_of
 from iotdb_cluster.storage.columns.values import CONVERTERS, Value
@@ -29,6 +29,9 @@ class Weighted(StrEnum):
 
 
 WEIGHTED = frozenset(Weighted)
+
+TOTALLED = frozenset({Weighted.SUM, Weighted.INCREASE})
+"""The functions for which GROUP BY LEVEL and TAGS add up the results of the single series."""
 
 SERIES = Path("root.the.series")
 """A placeholder for the series in the argument of a `Formula`."""
@@ -103,24 +106,42 @@ def holding_of(call: Call) -> Holding:
     return Holding(max_gap_ns, is_linear, flag(call, "restarts", default=True), names_restarts)
 
 
+def calls_by_series(call: Call) -> list[Call]:
+    """Return a call for each series that GROUP BY LEVEL or TAGS merges in this call, or else only the call itself."""
+    merged = merged_in(call)
+    if len(merged) > 1:
+        raise _needs_one_series(call, len(merged))
+    return [with_series(call, Path(path)) for path in merged[0].paths] if merged else [call]
+
+
+def with_series(call: Call, series: Expression) -> Call:
+    """Return a copy of a call in which every series is replaced by `series`."""
+    return replace(call, arguments=tuple([with_path(argument, series) for argument in call.arguments]))
+
+
+def _needs_one_series(call: Call, count: int) -> ExpressionRefused:
+    return ExpressionRefused(
+        f"{text_of(call)[:200]} has {count} series, but needs one, because each series holds its values "
+        "between points of its own. Store the expression with SELECT INTO, and aggregate that series"
+    )
+
+
 def formula_of(call: Call, kinds: Mapping[Expression, SqlType], rules: Rules) -> Formula:
     """Build the `Formula` of a call.
 
-    Raises an SQL error (401) for an argument or an option that the function does not accept.
+    The call must not merge series (see `calls_by_series`). Raises an SQL error (401) for an argument or an option that
+    the function does not accept.
     """
     (argument,) = call.arguments
     paths = [argument.path] if isinstance(argument, Path) else paths_in(argument)
     if len(paths) != 1:
-        raise ExpressionRefused(
-            f"{text_of(call)[:200]} has {len(paths)} series, but needs one, because each series holds its values "
-            "between points of its own. Store the expression with SELECT INTO, and aggregate that series"
-        )
+        raise _needs_one_series(call, len(paths))
     if needs_all_rows(argument):
         raise ExpressionRefused(
             f"{text_of(call)[:200]}: the argument depends on other points, also on those before the range of the "
             "query. Store it with SELECT INTO, and aggregate that series"
         )
-    anonymous = Call(call.name, (with_path(argument, SERIES),), call.options, call.written)
+    anonymous = with_series(call, SERIES)
     kind = kind_of(argument, kinds)
     try:
         return _formula(anonymous, kinds[Path(paths[0])], DataType.DOUBLE if kind is None else kind, rules)
@@ -139,11 +160,11 @@ def _formula(call: Call, series_kind: SqlType, kind: SqlType, rules: Rules) -> F
     return Formula(function, call.arguments[0], series_kind, kind, holding, unit_ns, state, rules)
 
 
-def with_path(expression: Expression, path: Path) -> Expression:
+def with_path(expression: Expression, path: Expression) -> Expression:
     """Return a copy of an expression in which every series is replaced by `path`."""
     if isinstance(expression, Call):
-        return replace(expression, arguments=tuple(with_path(argument, path) for argument in expression.arguments))
-    return path if isinstance(expression, Path) else expression
+        return with_series(expression, path)
+    return path if isinstance(expression, Path | MergedSeries) else expression
 
 
 def _duration_ns(call: Call, name: str, default: int) -> int:

@@ -8,7 +8,7 @@ from iotdb_cluster.server.query.functions.evaluation import Batch, Layout
 from iotdb_cluster.server.query.functions.options import ExpressionRefused
 from iotdb_cluster.server.query.functions.sql_types import stored_type
 from iotdb_cluster.server.query.operators.streams import Mapped, RowStream
-from iotdb_cluster.server.query.rows import DataTypes, Rows, empty_column
+from iotdb_cluster.server.query.rows import DataTypes, Rows, RowsByDevice, empty_column
 from iotdb_cluster.sql.expressions import Expression, text_of
 from iotdb_cluster.storage.columns.frames import Column
 from iotdb_cluster.storage.columns.mixed_numbers import IntegerRounded, in_common_type
@@ -29,8 +29,26 @@ Output = int | bytes | Expression | InCommonType | None
 
 
 def filter_rows(stream: RowStream, layout: Layout, condition: Expression) -> RowStream:
-    """Return a stream of the rows for which a condition is true, for WHERE and HAVING."""
-    return Mapped(stream, stream.data_types, lambda rows: rows.where(Batch(rows, layout).mask(condition)))
+    """Return a stream of the rows for which a condition is true, for WHERE and HAVING.
+
+    The rows get additional columns for the calls in `layout.carried`.
+    """
+
+    def of_batch(rows: Rows) -> Rows:
+        batch = Batch(rows, layout)
+        return _with_carried(rows, batch, layout).where(batch.mask(condition))
+
+    return Mapped(stream, (*stream.data_types, *[stored_type(call, layout.kinds) for call in layout.carried]), of_batch)
+
+
+def filter_devices(rows: RowsByDevice, layout: Layout, condition: Expression) -> RowsByDevice:
+    """Apply a condition to the rows of several devices, as `filter_rows` does for a stream."""
+    batch = Batch(rows.rows, layout, rows.ends)
+    return RowsByDevice(_with_carried(rows.rows, batch, layout), rows.ends).where(batch.mask(condition))
+
+
+def _with_carried(rows: Rows, batch: Batch, layout: Layout) -> Rows:
+    return Rows(rows.times, (*rows.columns, *map(batch.column, layout.carried))) if layout.carried else rows
 
 
 def evaluate(

@@ -166,7 +166,7 @@ class AggregatePlanner:
 
     def _windows(self, scope: Scope, grid: Grid, inputs: Sequence[Input] | None) -> RowStream:
         if scope.weighted:
-            blocks = grid.blocks(len(scope.aggregates))
+            blocks = grid.blocks(len(scope.aggregates) + sum(len(calls) - 1 for calls in scope.weighted.values()))
             return Computed(_types_of(scope), (partial(self._with_weighted, scope, each, inputs) for each in blocks))
         plan, condition = scope.pushed_calls, all_of(self._times, scope.pushed[0])
         if plan is not None and uses_partial_aggregates(plan, condition, grid):
@@ -187,8 +187,9 @@ class AggregatePlanner:
         Its other aggregates are computed in the usual way.
         """
         assert self.weighted is not None, "the planner has seen the scope"
-        found = await self.weighted.columns(list(scope.weighted.values()), Groups.of(block))
-        weighted, lasts = dict(zip(scope.weighted, found, strict=True)), block.lasts()
+        found = iter(await self.weighted.columns(list(chain.from_iterable(scope.weighted.values())), Groups.of(block)))
+        weighted = {place: _total(list(islice(found, len(calls)))) for place, calls in scope.weighted.items()}
+        lasts = block.lasts()
         others: Iterator[Column] = iter(())
         if scope.unweighted is not None:
             unweighted = materialize(self._windows(scope.unweighted, block, inputs), self._context)
@@ -225,7 +226,8 @@ class AggregatePlanner:
         feeds = scope.feeds
         if needs_all_rows(scope.where, *scope.aggregates):
             shared = SharedRows(self._all_rows(scope))
-            return [Input(lambda *_: shared.columns(range(len(scope.series))), scope.layout, feeds)]
+            places = range(len(scope.series) + len(scope.layout.carried))
+            return [Input(lambda *_: shared.columns(places), scope.layout, feeds)]
         if scope.where is not None or not scope.ignores_other_rows:
             return [Input(partial(self._between, scope), scope.layout, feeds)]
         known = {series.path: series for series in scope.series}
@@ -257,6 +259,20 @@ class AggregatePlanner:
 
     def _between(self, scope: Scope, first: int, last: int) -> RowStream:
         return filtered_rows(scope, time_range(first, last, self._times), self._sources)
+
+
+def _total(columns: Sequence[Column]) -> Column:
+    """Add up the results of several series in each window. The total is null only where all of them are null."""
+    if len(columns) == 1:
+        return columns[0]
+    count = len(columns[0].values)
+    total, has_value = np.zeros(count), np.zeros(count, np.bool_)
+    with np.errstate(over="ignore", invalid="ignore"):
+        for column in columns:
+            valid = True if column.valid is None else column.valid
+            np.add(total, column.values, out=total, where=valid)
+            has_value |= valid
+    return Column(total, None if has_value.all() else has_value)
 
 
 def _types_of(scope: Scope) -> DataTypes:

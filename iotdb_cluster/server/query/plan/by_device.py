@@ -6,10 +6,9 @@ from dataclasses import replace
 import numpy as np
 
 from iotdb_cluster.server.query.context import BatchTooLarge
-from iotdb_cluster.server.query.functions.evaluation import Batch
 from iotdb_cluster.server.query.functions.options import ExpressionRefused
 from iotdb_cluster.server.query.functions.windows import BLOCK_CELLS
-from iotdb_cluster.server.query.operators.evaluate import evaluated
+from iotdb_cluster.server.query.operators.evaluate import evaluated, filter_devices
 from iotdb_cluster.server.query.operators.fill import fill_devices
 from iotdb_cluster.server.query.operators.sort import sorted_devices
 from iotdb_cluster.server.query.operators.streams import Computed, RowStream
@@ -118,7 +117,7 @@ class DeviceBatches:
         """
         self._finder.context.check()
         if scope.having is not None and len(rows):
-            rows = rows.where(Batch(rows.rows, scope.result_layout, rows.ends).mask(scope.having))
+            rows = filter_devices(rows, scope.result_layout, scope.having)
         if not len(rows):
             return RowsByDevice(empty_rows(self._types), rows.ends)
         # The place of the label stays empty until the classes are joined.

@@ -5,7 +5,8 @@ from typing import NamedTuple
 
 import numpy as np
 
-from iotdb_cluster.server.query.functions.evaluation import Batch, needs_all_rows
+from iotdb_cluster.server.query.functions.evaluation import needs_all_rows
+from iotdb_cluster.server.query.operators.evaluate import filter_devices
 from iotdb_cluster.server.query.plan.scopes import Scope
 from iotdb_cluster.server.query.predicates import Predicate, all_of, holds, time_range
 from iotdb_cluster.server.query.rows import RowsByDevice
@@ -97,4 +98,4 @@ def _passing(scope: Scope, rows: RowsByDevice, untested: Predicate | None) -> Ro
     residual = scope.pushed[1]
     if residual is None or not len(rows):
         return rows
-    return rows.where(Batch(rows.rows, scope.layout, rows.ends).mask(residual))
+    return filter_devices(rows, scope.layout, residual)

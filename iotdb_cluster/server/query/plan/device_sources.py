@@ -105,7 +105,7 @@ class DeviceSource:
         calls = [
             CallOfDevices(call, devices[places].tolist())
             for scope, places, _ in known
-            for call in scope.weighted.values()
+            for (call,) in scope.weighted.values()
         ]
         weighted = iter(await aggregator.columns_of_devices(calls, self._windows))
         parts = []

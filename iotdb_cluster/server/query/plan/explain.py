@@ -83,7 +83,7 @@ def _origins(bound: BoundQuery, sources: Sources, calendar: Calendar | None) -> 
     is_batched = device_scopes(sources.finder, bound, bound.scopes) is not None
     for scope, grid in product(bound.scopes, grids):
         sources.context.check()
-        for series, formula in scope.weighted.values():
+        for series, formula in chain.from_iterable(scope.weighted.values()):
             yield series.group, formula.function, AggregateSource.POINTS
         others = scope.unweighted
         if others is None:

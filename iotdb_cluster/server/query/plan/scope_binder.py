@@ -8,6 +8,7 @@ from iotdb_cluster.server.query.functions.aggregates import AGGREGATES, kind_of_
 from iotdb_cluster.server.query.functions.constants import COMPARING, with_typed_constants
 from iotdb_cluster.server.query.functions.options import ExpressionRefused
 from iotdb_cluster.server.query.functions.sql_types import NUMBERS, SqlType, kind_of
+from iotdb_cluster.server.query.functions.weighted import TOTALLED, with_series
 from iotdb_cluster.server.query.plan.device_warnings import (
     is_of_several_devices,
     warning_of_condition,
@@ -158,6 +159,9 @@ class ScopeBinder:
             found = self._times(expression, choices)
             self._check_alone(expression)
             return found
+        if isinstance(expression, Call) and self._is_total(expression):
+            groups = choices(Path(paths_in(expression)[0]))
+            return [_without_nulls(with_series(expression, group)) for group in groups]
         try:
             found = combinations(self._with_times(expression, choices), choices, 2 * MAX_MATCHES - self._made)
         except OverflowError:
@@ -166,6 +170,10 @@ class ScopeBinder:
             ) from None
         self._made += len(found)
         return [_without_nulls(each) for each in found]
+
+    def _is_total(self, call: Call) -> bool:
+        """Tell whether GROUP BY LEVEL adds up a time-weighted call, in which a repeated path means one series."""
+        return bool(self.query.levels) and call.name in TOTALLED and len(paths_in(call)) == 1
 
     def _clause(self, clause: str, condition: Expression | None, choices: Choices) -> Expression | None:
         if condition is None:
@@ -184,7 +192,7 @@ class ScopeBinder:
         parts = [part for item in self.query.items for part in parts_of(item.expression)]
         for call in [part for part in parts if isinstance(part, Call) and part.name in AGGREGATES]:
             paths = every_path(call)
-            if len(paths) < 2:
+            if len(paths) < 2 or self._is_total(call):
                 continue
             wide = [path for path in paths if is_of_several_devices(self.series(Path(path)))]
             # Within one group of GROUP BY LEVEL, a repeated path means the same series each time.

@@ -5,7 +5,7 @@ of DISABLE ALIGN. Clients repeat their statements, so scopes are cached, togethe
 derived from them.
 """
 
-from collections.abc import Hashable, Iterable, Mapping, Sequence
+from collections.abc import Hashable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property, lru_cache
 from itertools import product
@@ -14,12 +14,12 @@ from iotdb_cluster.server.query.aggregate.aggregate_plan import AggregatePlan, S
 from iotdb_cluster.server.query.aggregate.operators import Feed
 from iotdb_cluster.server.query.aggregate.select_last import LastSeries
 from iotdb_cluster.server.query.aggregate.weighted import WeightedCall
-from iotdb_cluster.server.query.functions.aggregates import STANDARD, arguments_of, must_be_exact
+from iotdb_cluster.server.query.functions.aggregates import AGGREGATES, STANDARD, arguments_of, must_be_exact
 from iotdb_cluster.server.query.functions.evaluation import Layout, needs_all_rows
 from iotdb_cluster.server.query.functions.partial_aggregates import Function
-from iotdb_cluster.server.query.functions.scalars import SPARSE
+from iotdb_cluster.server.query.functions.scalars import SCALARS, SPARSE, STEPS
 from iotdb_cluster.server.query.functions.sql_types import ARITHMETIC, SqlType
-from iotdb_cluster.server.query.functions.weighted import WEIGHTED, formula_of
+from iotdb_cluster.server.query.functions.weighted import WEIGHTED, calls_by_series, formula_of
 from iotdb_cluster.server.query.operators.evaluate import InCommonType, Output
 from iotdb_cluster.server.query.plan.pushdown import push_down
 from iotdb_cluster.server.query.predicates import Predicate, tested_positions
@@ -172,13 +172,20 @@ class Scope:
     @cached_property
     def layout(self) -> Layout:
         """Return the layout of the raw rows, which have a column for each series."""
-        return Layout([Path(series.path) for series in self.series], self.kinds, self.rules.nan_is_greatest)
+        carried: Sequence[Expression] = ()
+        if needs_all_rows(self.where):
+            arguments = [argument for feed in self.feeds for argument in feed.arguments]
+            results = (*arguments, self.control) if self.aggregates else (*self.outputs, *self.keys)
+            carried = _carried_past(self.where, results)
+        return Layout([Path(series.path) for series in self.series], self.kinds, self.rules.nan_is_greatest, carried)
 
     @cached_property
     def result_layout(self) -> Layout:
         """Return the layout of the rows from which the outputs are computed."""
-        names: Sequence[Expression] = [*self.aggregates, END_OF_GROUP] if self.aggregates else self.layout.names
-        return Layout(names, self.kinds, self.rules.nan_is_greatest)
+        if not self.aggregates:
+            return self.layout
+        carried = _carried_past(self.having, (*self.outputs, *self.keys)) if needs_all_rows(self.having) else ()
+        return Layout([*self.aggregates, END_OF_GROUP], self.kinds, self.rules.nan_is_greatest, carried)
 
     @cached_property
     def projection(self) -> list[Output]:
@@ -257,12 +264,18 @@ class Scope:
         return AggregatePlan(self.series, calls) if calls else None
 
     @cached_property
-    def weighted(self) -> Mapping[int, WeightedCall]:
-        """Return the time-weighted aggregates, by their position among all aggregates."""
+    def weighted(self) -> Mapping[int, Sequence[WeightedCall]]:
+        """Return the time-weighted aggregates, by their position among all aggregates.
+
+        Each has a call for each of its series. Only GROUP BY LEVEL and TAGS have several, whose results are added up.
+        """
         calls = {place: call for place, call in enumerate(self.aggregates) if call.name in WEIGHTED}
         known = {series.path: series for series in self.series} if calls else {}
         return {
-            place: WeightedCall(known[paths_in(call)[0]], formula_of(call, self.kinds, self.rules))
+            place: [
+                WeightedCall(known[paths_in(single)[0]], formula_of(single, self.kinds, self.rules))
+                for single in calls_by_series(call)
+            ]
             for place, call in calls.items()
         }
 
@@ -281,6 +294,26 @@ class Scope:
         The table has the data group of each series, and the name and the type that the result shows for it.
         """
         return LastSeries.of(runs_of(self.series), self.rules, self.aliases)
+
+
+def _carried_past(condition: Expression | None, results: Iterable[Expression | None]) -> list[Call]:
+    """Return the calls in `results` that are computed before a condition which compares rows with each other.
+
+    These are the calls that the condition tests, and all steps from the previous point. Among the remaining rows,
+    `time_difference(s)` would be the time since the previous gap, instead of the gap that the condition has found.
+    """
+    tested = {(call.name, call.arguments, call.options) for call in _calls_across_rows(condition)}
+    calls = dict.fromkeys(call for result in results for call in _calls_across_rows(result))
+    return [call for call in calls if call.name in STEPS or (call.name, call.arguments, call.options) in tested]
+
+
+def _calls_across_rows(expression: Expression | None) -> Iterator[Call]:
+    """Yield the calls that need other rows, such as `diff(s)`, except for those inside an aggregate."""
+    if isinstance(expression, Call) and expression.name not in AGGREGATES:
+        if expression.name in SCALARS and SCALARS[expression.name].is_whole:
+            yield expression
+        for argument in expression.arguments:
+            yield from _calls_across_rows(argument)
 
 
 def _is_null_without_series(argument: Expression) -> bool:

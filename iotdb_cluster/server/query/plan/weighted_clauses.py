@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 from iotdb_cluster.server.query.functions.cells import QueryRange
 from iotdb_cluster.server.query.functions.options import ExpressionRefused
-from iotdb_cluster.server.query.functions.weighted import holding_of, weighted_calls
+from iotdb_cluster.server.query.functions.weighted import TOTALLED, holding_of, weighted_calls
 from iotdb_cluster.server.query.plan.scopes import Scope
 from iotdb_cluster.server.query.predicates import AllOf, Never, Predicate, TimeTest, all_of
 from iotdb_cluster.sql.expressions import Call, paths_in
@@ -38,11 +38,12 @@ def check_clauses(query: Query) -> None:
             "without ELSE leaves out bad readings: time_weighted_avg(CASE WHEN s != -9999 THEN s END), or for a meter "
             "that never restarts, increase(CASE WHEN s > 0 THEN s END)"
         )
-    if query.levels or query.tags:
+    without_total = [call.written for call in calls if call.name not in TOTALLED]
+    if without_total and (query.levels or query.tags):
         raise ExpressionRefused(
-            f"{name} does not go with GROUP BY {'LEVEL' if query.levels else 'TAGS'}: that merges the points of "
-            "several series, but each series holds its own value. Use ALIGN BY DEVICE, or store the results with "
-            "SELECT INTO and group those"
+            f"{without_total[0]} does not go with GROUP BY {'LEVEL' if query.levels else 'TAGS'}: each series holds "
+            "its own value, and only the results of increase and time_weighted_sum are added up. Use ALIGN BY DEVICE, "
+            "or store the results with SELECT INTO and group those"
         )
     if query.grouping is not None and not isinstance(query.grouping, TimeGroups):
         raise ExpressionRefused(

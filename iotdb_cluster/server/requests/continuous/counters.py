@@ -245,7 +245,7 @@ class RunCounters:
 def _increase_calls(bound: BoundQuery) -> _CallsBySource:
     calls: dict[str, list[WeightedCall]] = {}
     for scope in bound.scopes:
-        for call in scope.weighted.values():
+        for (call,) in scope.weighted.values():
             if call.formula.function is Weighted.INCREASE:
                 calls.setdefault(call.series.path, []).append(call)
     return calls

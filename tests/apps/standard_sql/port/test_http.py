@@ -61,8 +61,23 @@ def test_a_result_that_fills_the_limit_is_not_cut(http):
 @pytest.mark.parametrize(("value", "value_bytes"), [("false", 6), ("repeat(chr(1), 10)", 63), ("'äöü'", 9)])
 def test_json_keeps_its_limit_whatever_a_value_takes_in_arrow(http, monkeypatch, value, value_bytes):
     monkeypatch.setattr(standard_sql, "JSON_MAX_BYTES", 200_000)
-    found = http.post(ROUTE, {"sql": f"SELECT {value} FROM generate_series(1, 100000)", "row_limit": 10**30}).json
-    assert (200_000 // value_bytes, True) == (len(found["columns"][0]), found["is_cut"])
+    sql, most = f"SELECT {value} FROM generate_series(1, 100000)", 200_000 // value_bytes
+    found = http.post(ROUTE, {"sql": sql, "row_limit": most}).json
+    assert (most, True) == (len(found["columns"][0]), found["is_cut"])
+    for row_limit in (most + 1, 10**30):
+        response = http.post(ROUTE, {"sql": sql, "row_limit": row_limit})
+        assert (400, True) == (response.status, "more than 200000 bytes" in response.json["message"])
+
+
+@pytest.mark.parametrize("no_limit", [{}, {"row_limit": 0}])
+def test_a_long_result_is_refused_unless_the_request_has_a_limit(http, no_limit):
+    sql = "SELECT * FROM generate_series(1, 10001)"
+    response = http.post(ROUTE, {"sql": sql, **no_limit})
+    assert (400, True) == (response.status, "more than 10000 rows" in response.json["message"])
+    for body, count in (({"sql": f"{sql} LIMIT 10000"}, 10_000), ({"sql": sql, "row_limit": 20_000}, 10_001)):
+        found = http.post(ROUTE, body).json
+        assert (count, False) == (len(found["columns"][0]), found["is_cut"])
+    assert 10_002 == len(http.post(ROUTE, {"sql": sql}, headers=ROOT | {"Accept": CSV}).body.splitlines())
 
 
 def test_a_row_that_alone_is_too_large_for_json_is_refused(http, monkeypatch):

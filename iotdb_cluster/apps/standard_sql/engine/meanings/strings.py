@@ -107,6 +107,16 @@ def _split(node: exp.StringToArray) -> exp.Expr:
     return evaluated_once(parts, s=cast(node.this, "TEXT"), d=cast(node.expression or exp.Null(), "TEXT"))
 
 
+def _split_part(node: exp.SplitPart) -> exp.Expr:
+    """Translate `split_part`. An empty separator leaves the string whole, while DuckDB splits it into characters."""
+    separator, number = node.args.get("delimiter"), node.args.get("part_index")
+    if separator is None or number is None or string_in(separator):
+        return node
+    part = """CASE WHEN s IS NULL OR d IS NULL OR n IS NULL THEN NULL
+        WHEN d <> '' THEN split_part(s, d, n) WHEN n IN (1, -1) THEN s ELSE '' END"""
+    return evaluated_once(part, s=cast(node.this, "TEXT"), d=cast(separator, "TEXT"), n=number)
+
+
 def _overlay(node: exp.Overlay) -> exp.Expr:
     length = node.args.get("for_") or call("length", node.expression.copy())
     start = node.args["from_"]
@@ -121,6 +131,7 @@ RULES = Rules(
         exp.SimilarTo: _similar_to,
         exp.Substring: _substring,
         exp.StringToArray: _split,
+        exp.SplitPart: _split_part,
         exp.Overlay: _overlay,
         exp.RegexpLike: _regular_expression,
         exp.RegexpILike: _regular_expression,

@@ -67,7 +67,12 @@ class _FormatPart(NamedTuple):
 
 def parsed_time(value: exp.Expr, text: str) -> exp.Expr:
     """Return an expression that parses the string `value` as a timestamp in the format `text`."""
-    return call("strptime", value, exp.Literal.string("".join(part.code for part in _parts_of(text))))
+    codes = [part.code for part in _parts_of(text)]
+    time = call("strptime", value, exp.Literal.string("".join(codes)))
+    if "%y" not in codes:
+        return time
+    # Years of two digits run from 1970 to 2069 in PostgreSQL, and from 1969 to 2068 in DuckDB.
+    return evaluated_once("CASE WHEN \"date_part\"('year', t) = 1969 THEN t + INTERVAL '100 years' ELSE t END", t=time)
 
 
 def formatted_time(time: exp.Expr, text: str) -> exp.Expr:

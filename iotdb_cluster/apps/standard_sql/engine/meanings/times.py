@@ -204,7 +204,10 @@ def _extract(node: exp.Extract, types: Types) -> exp.Expr:
 
 
 def _date_trunc(unit: exp.Expr, time: exp.Expr) -> exp.Expr:
-    return call("pg_clock_trunc" if _is_shorter_than_day(unit) else "date_trunc", unit, time)
+    if _is_shorter_than_day(unit):
+        return call("pg_clock_trunc", unit, time)
+    # DuckDB would turn a comparison with the bare call into a range, which is wrong where midnight comes twice.
+    return call("coalesce", call("date_trunc", unit, time), exp.Null())
 
 
 def _truncated_time(node: exp.Anonymous, types: Types) -> exp.Expr:
