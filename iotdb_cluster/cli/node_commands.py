@@ -477,6 +477,7 @@ def local(
         typer.Option(metavar="PORT", show_default="free ports", help="Client port of the first node; others count up."),
     ] = None,
     tls: TlsOption = False,
+    precision: PrecisionOption = None,
 ) -> None:
     """Run several nodes on this machine, for trying things out.
 
@@ -491,7 +492,7 @@ def local(
     """
     from iotdb_cluster.cli.local.foreground import run_local
 
-    run_local(nodes, directory, client_port, with_tls=tls)
+    run_local(nodes, directory, client_port, with_tls=tls, precision=precision)
 
 
 def demo(context: typer.Context) -> None:

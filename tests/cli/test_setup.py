@@ -9,6 +9,7 @@ import pytest
 from typer.testing import CliRunner
 
 from iotdb_cluster.apps.gateway.__main__ import app as gateway
+from iotdb_cluster.cli.local.cluster import LocalCluster
 from iotdb_cluster.cli.local.single_node import conf_to_start
 from iotdb_cluster.cli.main import app
 from iotdb_cluster.demo.__main__ import app as demo
@@ -53,6 +54,17 @@ def test_the_single_node_keeps_the_unit_that_it_was_created_with():
         run("start", "--single", "--precision", "ms")
     with pytest.raises(ClusterError, match="--precision needs --single"):
         run("start", "--precision", "ns")
+
+
+def test_a_local_cluster_keeps_the_unit_that_it_was_created_with(tmp_path, monkeypatch):
+    def start(cluster, **_):
+        raise ClusterError(f"starts in {load(cluster.nodes[1].directory / 'conf').settings.timestamp_precision}")
+
+    monkeypatch.setattr(LocalCluster, "start_on_free_ports", start)
+    monkeypatch.setattr("signal.signal", lambda *_: None)
+    for options, outcome in (["--precision=us"], "starts in us"), ([], "starts in us"), (["--precision=ns"], "of ns"):
+        with pytest.raises(ClusterError, match=outcome):
+            run("local", "--nodes", "2", "--dir", "cluster", *options)
 
 
 def test_the_commented_settings_are_the_defaults(tmp_path):

@@ -6,13 +6,22 @@ import sys
 import time
 from pathlib import Path
 
-from iotdb_cluster.cli.local.cluster import LocalCluster
+from iotdb_cluster.cli.local.cluster import LocalCluster, remembered_nodes
 from iotdb_cluster.cli.local.running_clusters import note_cluster
+from iotdb_cluster.cli.local.time_unit import precision_of, precision_setting
+from iotdb_cluster.types.precision import Precision
 
 POLL_S = 0.5
 
 
-def run_local(node_count: int, directory: Path, client_port: int | None, *, with_tls: bool = False) -> None:
+def run_local(
+    node_count: int,
+    directory: Path,
+    client_port: int | None,
+    *,
+    with_tls: bool = False,
+    precision: Precision | None = None,
+) -> None:
     """Start the nodes, print one JSON line when all is ready and all ports listen, and stop at SIGINT or SIGTERM.
 
     At a terminal, standard error shows what to do next. A node that dies is not restarted, because people use this
@@ -22,8 +31,15 @@ def run_local(node_count: int, directory: Path, client_port: int | None, *, with
     told: list[int] = []
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, lambda received, _frame: told.append(received))
+    if nodes := remembered_nodes(directory.resolve()):
+        precision = precision_of(nodes[0].directory / "conf", precision)
     cluster = LocalCluster.open(
-        directory, node_count=node_count, client_port=client_port, with_gateways=True, with_tls=with_tls
+        directory,
+        node_count=node_count,
+        client_port=client_port,
+        settings=precision_setting(precision),
+        with_gateways=True,
+        with_tls=with_tls,
     )
     try:
         cluster.start_on_free_ports(give_up=lambda: bool(told))
