@@ -20,20 +20,15 @@ from iotdb_cluster.client.connections.logins import Account, Login, Logins
 from iotdb_cluster.client.connections.one_thread import UNCHECKED, Turn
 from iotdb_cluster.client.connections.statuses import check, check_tablet
 from iotdb_cluster.client.encoding.local_time import local_time_zone
-from iotdb_cluster.client.encoding.plain_values import plain_time
 from iotdb_cluster.client.encoding.values import time_of, type_of
 from iotdb_cluster.client.result import QueryHandle, Result
 from iotdb_cluster.client.tables.blocks import TableRows, read_table, read_tablet
 from iotdb_cluster.client.tables.frames import Table, is_table
+from iotdb_cluster.client.tables.given_rows import GivenRows, ListedRows, TabletRows, TableValues
 from iotdb_cluster.client.tables.mixed_rows import MixedRows, calls_of
-from iotdb_cluster.client.tables.single_rows import as_mixed_rows, read_row, rows_with_illegal_devices
+from iotdb_cluster.client.tables.single_rows import RowValues, as_mixed_rows, read_row, rows_with_illegal_devices
 from iotdb_cluster.client.tables.typed_columns import TypedColumns, read_typed_columns
-from iotdb_cluster.client.tables.write_checks import (
-    CheckedRows,
-    check_single_rows,
-    may_be_misplaced,
-    warning_about_deletion,
-)
+from iotdb_cluster.client.tables.write_checks import WriteChoices, check_single_rows
 from iotdb_cluster.errors import WARNING, RowsRefused, ValueRefused
 from iotdb_cluster.protocol.wire import structs
 from iotdb_cluster.storage.columns.device_pages import Devices
@@ -41,7 +36,7 @@ from iotdb_cluster.storage.columns.values import PACKED_TIME
 from iotdb_cluster.tls import File
 from iotdb_cluster.types.dates.time_zones import normalised, zone_of
 from iotdb_cluster.types.devices import RowChoice
-from iotdb_cluster.types.dialect import DIALECT_VARIABLE, SqlDialect
+from iotdb_cluster.types.dialect import DIALECT_VARIABLE, KEEP_LAST, SqlDialect
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.schema import DEFAULT_ENCODING, Compression, DataType, Encoding
 
@@ -95,8 +90,8 @@ def _takes_turn(method: _Method) -> _Method:
 class BaseSession:
     """Reads and writes through any node of a cluster. `Session` describes the arguments.
 
-    It sends what it is given. `Session` adds the checks and hints that users' programs get, by overriding `_check`,
-    `_warn` and `_query`. `InternalSession` adds the calls that only the product's own programs make.
+    It sends what it is given. `Session` adds the checks and hints that users' programs get, by overriding `_check`
+    and its neighbours. `InternalSession` adds the calls that only the product's own programs make.
     """
 
     _limits_only_silence = False
@@ -112,6 +107,8 @@ class BaseSession:
         time_zone: str | None = None,
         direct: bool = False,
         dialect: str | None = None,
+        keep_last: bool = False,
+        elapsed_times: bool = False,
         tls: bool | None = None,
         ca_file: File | None = None,
         cert_file: File | None = None,
@@ -120,6 +117,8 @@ class BaseSession:
         given = [nodes] if isinstance(nodes, str) else nodes
         addresses = [each for node in given for each in (parse_addresses([node]) if isinstance(node, str) else [node])]
         self._account = Account(user, password, time_zone or local_time_zone(), _dialect_of(dialect))
+        self._account.configuration = {KEEP_LAST: ""} if keep_last else {}
+        self._write_choices = WriteChoices(keep_last, elapsed_times)
         mode = None
         if tls is not None:
             mode = "require" if tls else "off"
@@ -200,34 +199,32 @@ class BaseSession:
     # -- data ----------------------------------------------------------------------------------------------------------
 
     @_takes_turn
-    def insert_row(self, device: str, time: Time, measurements: Sequence[str], values: Sequence[object]) -> None:
-        """Write values at one time: booleans, numbers, strings, dates and datetimes.
+    def insert_row(
+        self, device: str, time: Time, measurements: Sequence[str], values: Sequence[object], *, keep_last: bool = False
+    ) -> None:
+        """Write values at one time: booleans, numbers, strings, bytes, dates and datetimes.
 
-        None, `pandas.NA` and masked values are gaps.
+        None, `pandas.NA` and masked values are gaps. `keep_last` is as for the session.
         """
-        names, _, texts, has_dates = read_row(measurements, values)
+        names, _, texts, has_dates = cells = read_row(measurements, values)
         if has_dates:
-            if refused := self._insert_rows([(device, time, measurements, values)]):
+            if refused := self._insert_rows([(device, time, measurements, values)], keep_last=keep_last):
                 raise refused[0]
             return
-        zone, precision = self._zone, self.precision
-        at = time_of(time, zone, precision)
-        if may_be_misplaced(plain_time(time), at, zone, precision):
-            self._check(lambda: check_single_rows([device], [time], lambda _: (), zone, precision), is_atomic=True)
-        else:
-            self._warn()
+        at = time_of(time, self._zone, self.precision)
         request = _request(structs.TSInsertReq, deviceId=device, measurements=names, values=texts, timestamp=at)
-        self._call("insert", request, device=device)
+        send = partial(self._call, "insert", request, device=device)
+        self._write_row(device, time, at, cells, send, keep_last=keep_last)
 
     @_takes_turn
-    def insert_rows(self, rows: Sequence[Row]) -> None:
+    def insert_rows(self, rows: Sequence[Row], *, keep_last: bool = False) -> None:
         """Write rows of any devices. Raises `RowsRefused` with the rows that were not written."""
         if not rows:
             self._warn()
             return
-        check_all_written(self._insert_rows(rows), len(rows))
+        check_all_written(self._insert_rows(rows, keep_last=keep_last), len(rows))
 
-    def _insert_rows(self, rows: Sequence[Row]) -> Refused:
+    def _insert_rows(self, rows: Sequence[Row], *, keep_last: bool) -> Refused:
         zone, precision = self._zone, self.precision
         cells = [read_row(names, values) for _, _, names, values in rows]
         devices, given = [device for device, *_ in rows], [time for _, time, *_ in rows]
@@ -235,17 +232,20 @@ class BaseSession:
             devices, given, lambda row: zip(cells[row].names, cells[row].texts, strict=True), zone, precision
         )
         typed = as_mixed_rows(cells, checked, zone, precision) if any(row.has_dates for row in cells) else None
-        refused = self._check(lambda: checked)
+        listed = ListedRows(checked, cells)
+        refused = self._check(listed, keep_last=keep_last)
         if typed is not None:
             refused |= rows_with_illegal_devices(devices)
         sent = [row for row in range(len(rows)) if row not in refused]
         if typed is None:
             times = checked.times.values.tolist()
-            texts = [TextRow(devices[row], times[row], cells[row].names, cells[row].texts) for row in sent]
+            texts = [TextRow(devices[row], times[row], list(cells[row].names), cells[row].texts) for row in sent]
             errors = self._rows.insert_rows(texts)
         else:
             errors = self._insert_mixed(typed.take(np.array(sent, np.intp)), None)
-        return refused | {sent[place]: error for place, error in errors.items()}
+        refused |= {sent[place]: error for place, error in errors.items()}
+        self._note_stored(listed, refused)
+        return refused
 
     @overload
     def insert_tablet(
@@ -255,11 +255,20 @@ class BaseSession:
         data_types: Sequence[DataType | str],
         times: ArrayLike,
         columns: Sequence[ArrayLike | Sequence[str]],
+        *,
+        keep_last: bool = False,
     ) -> int: ...
 
     @overload
     def insert_tablet(
-        self, device: str, table: Table, /, *, time: str | None = None, rows_max: int | None = None
+        self,
+        device: str,
+        table: Table,
+        /,
+        *,
+        time: str | None = None,
+        rows_max: int | None = None,
+        keep_last: bool = False,
     ) -> int: ...
 
     @_takes_turn
@@ -273,6 +282,7 @@ class BaseSession:
         *,
         time: str | None = None,
         rows_max: int | None = None,
+        keep_last: bool = False,
     ) -> int:
         """Write many rows of one device from columns or a table. Returns the number of points.
 
@@ -289,17 +299,18 @@ class BaseSession:
         DATE and TIMESTAMP series. Raises `ValueRefused` for other input (docs/clients.md, "Accepted values").
         """
         if data_types is None and times is None and columns is None:
-            return self._insert_table(read_tablet(device, measurements, time, self._zone, self.precision), rows_max)
+            rows = read_tablet(device, measurements, time, self._zone, self.precision)
+            return self._insert_table(rows, rows_max, keep_last=keep_last)
         if data_types is None or times is None or columns is None:
             raise ValueRefused("a tablet of columns takes measurements, data_types, times and columns")
         if time is not None or is_table(measurements):
             raise ValueRefused("a table brings its own types, times and columns: give it alone, or with time=")
         typed = read_typed_columns(device, measurements, data_types, times, columns, self._zone, self.precision)
         if typed.has_gaps:
-            return self._insert_table(typed.as_table(), is_atomic=True)
-        return self._insert_typed(typed)
+            return self._insert_table(typed.as_table(), keep_last=keep_last, is_atomic=True)
+        return self._insert_typed(typed, keep_last=keep_last)
 
-    def _insert_typed(self, typed: TypedColumns) -> int:
+    def _insert_typed(self, typed: TypedColumns, *, keep_last: bool) -> int:
         size = len(typed.times.values)
         if size == 0:
             self._warn()
@@ -313,8 +324,10 @@ class BaseSession:
             types=list(map(int, typed.kinds)),
             size=size,
         )
-        self._check(typed.checked, is_atomic=True)
+        given = TabletRows(typed)
+        self._check(given, keep_last=keep_last, is_atomic=True)
         self._call("insertBatch", request, device=typed.device, check_answer=check_tablet)
+        self._note_stored(given, {})
         return size * len(typed.kinds)
 
     @_takes_turn
@@ -327,6 +340,7 @@ class BaseSession:
         time: str | None = None,
         on_progress: Callable[[int], None] | None = None,
         rows_max: int | None = None,
+        keep_last: bool = False,
     ) -> int:
         """Write rows of many devices from a table or a dict of numpy columns. Returns the number of points.
 
@@ -340,7 +354,7 @@ class BaseSession:
         call.
         """
         rows = read_table(table, device, prefix, time, self._zone, self.precision)
-        return self._insert_table(rows, rows_max, on_progress)
+        return self._insert_table(rows, rows_max, on_progress, keep_last=keep_last)
 
     def _insert_table(
         self,
@@ -348,11 +362,13 @@ class BaseSession:
         rows_max: int | None = None,
         on_progress: Callable[[int], None] | None = None,
         *,
+        keep_last: bool,
         is_atomic: bool = False,
     ) -> int:
         if rows_max is not None and rows_max < 1:
             raise ValueRefused(f"rows_max is at least 1, not {rows_max}")
-        refused = self._check(rows.checked, rows.warning, is_atomic=is_atomic)
+        given = TableValues(rows)
+        refused = self._check(given, keep_last=keep_last, is_atomic=is_atomic)
         points, done = 0, len(refused)
         for part in rows.blocks(rows_max, left_out=list(refused)):
             refused |= self._rows.insert_blocks([part])
@@ -360,6 +376,7 @@ class BaseSession:
             done += part.block.rows
             if on_progress is not None:
                 on_progress(done)
+        self._note_stored(given, refused)
         check_all_written(refused, done)
         return points
 
@@ -374,14 +391,21 @@ class BaseSession:
         """Delete the points up to `time`, included, of the series that the paths match, as in DELETE FROM."""
         given = [paths] if isinstance(paths, str) else list(paths)
         last = time_of(time, self._zone, self.precision)
-        self._warn(None if isinstance(plain_time(time), datetime) else warning_about_deletion(last, self.precision))
+        self._warn()
         self._call("deleteData", _request(structs.TSDeleteDataReq, paths=given, timestamp=last))
 
-    def _check(
-        self, describe: Callable[[], CheckedRows], warning: str | None = None, *, is_atomic: bool = False
-    ) -> Refused:
-        """Return the rows of a write that must not be sent. This class checks nothing, and never calls `describe`."""
+    def _write_row(
+        self, device: str, time: Time, at: int, cells: RowValues, send: Callable[[], object], *, keep_last: bool
+    ) -> None:
+        """Call `send` to write a single row, whose time `at` was given as `time`. This class checks nothing."""
+        send()
+
+    def _check(self, given: GivenRows, *, keep_last: bool, is_atomic: bool = False) -> Refused:
+        """Return the rows of a write that must not be sent. This class checks nothing."""
         return {}
+
+    def _note_stored(self, given: GivenRows, refused: Refused) -> None:
+        """Take note that the rows of a write are stored, except for the refused ones. This class remembers nothing."""
 
     def _warn(self, *messages: str | None) -> None:
         """Take the client's own warnings about a call. This class ignores them."""
@@ -512,6 +536,11 @@ class BaseSession:
         with self._turn:
             self._account.dialect = _dialect_of(name)
             self._logins.close()
+
+    @property
+    def write_choices(self) -> WriteChoices:
+        """The arguments `keep_last` and `elapsed_times` of the session."""
+        return self._write_choices
 
     @property
     def time_zone(self) -> str:

@@ -1,6 +1,6 @@
 """The DB-API (PEP 249) on top of a `Session`. There are no transactions: a statement is durable when it returns."""
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from itertools import islice
 from typing import Any, Self
@@ -8,7 +8,6 @@ from typing import Any, Self
 from iotdb_cluster.client.base_session import first_words
 from iotdb_cluster.client.calls.row_calls import Refused, check_all_written
 from iotdb_cluster.client.connections.failover import Address
-from iotdb_cluster.client.data_warnings import WarningIssuer, as_warning_lines
 from iotdb_cluster.client.dbapi_errors import (
     DatabaseError,
     DataError,
@@ -103,7 +102,6 @@ class Connection:
     def __init__(self, session: Session) -> None:
         with translated():
             self._session: Session | None = session.open()
-        self._warnings = WarningIssuer()
 
     @property
     def session(self) -> Session:
@@ -114,7 +112,7 @@ class Connection:
 
     def cursor(self) -> "Cursor":
         """Return a new cursor. Several cursors may be open at once, but only in one thread."""
-        return Cursor(self, self.session, self._warnings)
+        return Cursor(self, self.session)
 
     def commit(self) -> None:
         """Only check that the connection is open: a statement is durable when it returns."""
@@ -140,14 +138,13 @@ class Connection:
 class Cursor:
     """Runs statements and fetches rows. As a context manager it is closed at the end."""
 
-    def __init__(self, connection: Connection, session: Session, warnings: WarningIssuer | None = None) -> None:
+    def __init__(self, connection: Connection, session: Session) -> None:
         self.connection = connection
         self.arraysize = 1
         self.rowcount = -1
         """The number of rows that an INSERT wrote. -1 for all other statements."""
         self.description: list[Description] | None = None
         self._session = session
-        self._warnings = warnings or WarningIssuer()
         self._result: Result | None = None
         self._is_closed = False
 
@@ -155,9 +152,8 @@ class Cursor:
         """Run a statement. Each `?` in it is replaced by the literal for a parameter."""
         self._reset()
         with translated():
-            (sql,), warning = self._statements_of(operation, [parameters])
+            (sql,) = bind_parameters(self._session, operation, [parameters])
             result = self._session.execute(sql)
-            self._keep_warning(warning)
         if result is None:
             self.rowcount = self._rows_of(operation)
             return self
@@ -179,14 +175,13 @@ class Cursor:
         """
         self._reset()
         with translated():
-            statements, warning = self._statements_of(operation, seq_of_parameters)
+            statements = bind_parameters(self._session, operation, seq_of_parameters)
             failed: Refused = {}
             for first in range(0, len(statements), BATCH_STATEMENTS):
                 try:
                     self._session.execute_batch(statements[first : first + BATCH_STATEMENTS])
                 except RowsRefused as refused:
                     failed |= {first + number: error for number, error in refused.errors.items()}
-            self._keep_warning(warning)
             check_all_written(failed, len(statements))
         self.rowcount = max(-1, len(statements) * self._rows_of(operation))
         return self
@@ -229,24 +224,6 @@ class Cursor:
     def __exit__(self, *_: object) -> None:
         self.close()
 
-    def _statements_of(self, operation: str, sets: Iterable[Sequence[object]]) -> tuple[list[str], str | None]:
-        """Return a statement for each set of parameters, and warn if an INSERT would lose or misplace rows.
-
-        Also returns these warnings for `Session.warning`.
-        """
-        session = self._session
-        statements, messages = bind_parameters(session, operation, sets)
-        if not messages:
-            return statements, None
-        session.warning = as_warning_lines(messages)
-        for message in messages:
-            self._warnings.issue(message)
-        return statements, session.warning
-
-    def _keep_warning(self, warning: str | None) -> None:
-        if warning is not None:
-            self._session.warning = "\n".join(filter(None, [warning, self._session.warning]))
-
     def _rows_of(self, operation: str) -> int:
         """The number of rows in an INSERT; -1 for other statements."""
         if first_words(operation)[0] != "INSERT":
@@ -281,6 +258,8 @@ def connect(
     timeout_ms: int = 20_000,
     time_zone: str | None = None,
     dialect: str | None = None,
+    keep_last: bool = False,
+    elapsed_times: bool = False,
     tls: bool | None = None,
     ca_file: File | None = None,
     cert_file: File | None = None,
@@ -288,10 +267,19 @@ def connect(
 ) -> Connection:
     """Log in to one of these nodes (`host:client_port`). If it fails, the next one is used.
 
-    `dialect` is that of the SQL: `"current"` or `"2020"`. Its default, and `tls`, `ca_file`, `cert_file` and
-    `key_file`, are as for `Session`.
+    `dialect` is that of the SQL: `"current"` or `"2020"`. Its default, and all other arguments, are as for `Session`.
     """
     secure: dict[str, Any] = {"tls": tls, "ca_file": ca_file, "cert_file": cert_file, "key_file": key_file}
     with translated():
-        session = Session(nodes, user, password, timeout_ms=timeout_ms, time_zone=time_zone, dialect=dialect, **secure)
+        session = Session(
+            nodes,
+            user,
+            password,
+            timeout_ms=timeout_ms,
+            time_zone=time_zone,
+            dialect=dialect,
+            keep_last=keep_last,
+            elapsed_times=elapsed_times,
+            **secure,
+        )
     return Connection(session)

@@ -11,21 +11,21 @@ from iotdb_cluster.client.encoding.literals import with_parameters
 from iotdb_cluster.client.encoding.plain_values import plain_time
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.client.tables.missing_values import is_missing
-from iotdb_cluster.client.tables.write_checks import check_single_rows, warnings_about
+from iotdb_cluster.client.tables.write_checks import check_rows, check_single_rows
 from iotdb_cluster.errors import ValueRefused
 from iotdb_cluster.sql.rules import RULES
 from iotdb_cluster.types.dates.time_zones import normalised, zone_of
 from iotdb_cluster.types.dialect import SqlDialect
 
 
-def bind_parameters(session: Session, operation: str, sets: Iterable[Sequence[object]]) -> tuple[list[str], list[str]]:
-    """Return a statement for each set of parameters, and the warnings about the rows that they would insert."""
+def bind_parameters(session: Session, operation: str, sets: Iterable[Sequence[object]]) -> list[str]:
+    """Return a statement for each set of parameters. Raises `ValueRefused` if they would lose or misplace rows."""
     rules, zone = RULES[session.dialect], zone_of(normalised(session.time_zone))
     # Each set is copied as it comes, because a generator may yield the same list again with other values.
     cells = [_plain(parameters, zone) for parameters in sets]
     statements = [with_parameters(operation, parameters, rules) for parameters in cells]
     if not cells or not cells[0] or first_words(operation)[0] != "INSERT":
-        return statements, []
+        return statements
     from iotdb_cluster.client.statement_trees import inserted_rows
 
     # A row is the number of its statement, and the positions of its parameters.
@@ -43,16 +43,16 @@ def bind_parameters(session: Session, operation: str, sets: Iterable[Sequence[ob
     try:
         checked = check_single_rows([row.device for _, row in rows], times, cells_of, zone, session.precision)
     except ValueRefused:
-        return statements, []  # A time does not fit into 64 bits. The node refuses just the statements with such times.
+        return statements  # A time does not fit into 64 bits. The node refuses just the statements with such times.
     changes = checked.times.clock_changes
     for position in [] if changes is None else changes.repeated.tolist():
         # The node would take the first of the two hours for each of these rows.
         number, row = rows[position]
         cells[number][row.time] = int(checked.times.values[position])
         statements[number] = with_parameters(operation, cells[number], rules)
-    return statements, warnings_about(
-        checked, zone, session.precision, refuses_late_times=session.dialect == SqlDialect.CURRENT
-    )
+    is_current = session.dialect == SqlDialect.CURRENT
+    check_rows(checked, zone, session.precision, session.write_choices, refuses_late_times=is_current)
+    return statements
 
 
 def _as_time(value: object) -> object:

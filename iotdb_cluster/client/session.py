@@ -1,19 +1,30 @@
 """The session of users' programs, which checks their writes before it sends them."""
 
 from collections.abc import Callable
+from datetime import datetime
 from functools import cached_property
 
 import numpy as np
 
-from iotdb_cluster.client.base_session import BaseSession
+from iotdb_cluster.client.base_session import BaseSession, Time
 from iotdb_cluster.client.calls.row_calls import Refused
 from iotdb_cluster.client.connections.one_thread import OneThreadAtATime, Turn
 from iotdb_cluster.client.data_warnings import WarningIssuer, as_warning_lines
+from iotdb_cluster.client.encoding.plain_values import plain_time
+from iotdb_cluster.client.tables.given_rows import GivenRows
+from iotdb_cluster.client.tables.given_times import rest_of
+from iotdb_cluster.client.tables.latest_writes import LatestWrites
+from iotdb_cluster.client.tables.single_rows import RowValues
 from iotdb_cluster.client.tables.write_checks import (
     CheckedRows,
-    warnings_about,
+    check_rows,
+    check_single_rows,
+    may_be_misplaced,
+    stored_or_same,
 )
+from iotdb_cluster.storage.columns.latest_values import RowWrite
 from iotdb_cluster.types.dialect import SqlDialect
+from iotdb_cluster.types.paths import stored_nodes
 
 
 class Session(BaseSession):
@@ -30,12 +41,14 @@ class Session(BaseSession):
       that cannot be reached. `insert_rows` always goes to one node, as all calls do without `direct`.
     - `dialect` of SQL: `"current"`, that of Apache IoTDB 2, or `"2020"` (docs/compatibility.md). The default is the
       variable `IOTDB_DIALECT`, or else the current dialect.
+    - `keep_last`: let a value replace another one of its call that has the same timestamp, or one of an earlier call
+      whose time differs only below the cluster's unit. The write methods also take this argument for a single call.
+    - `elapsed_times`: the times count from the start of a recording, so none is taken for a date in a wrong unit.
     - `ca_file` turns TLS on: each node needs a certificate for its address from this authority. `tls=True` alone trusts
       the system's authorities. `cert_file` and `key_file` are a client certificate. Without any of these, the variables
       `IOTDB_CA_FILE`, `IOTDB_CERT_FILE` and `IOTDB_KEY_FILE` count, unless `tls=False`.
 
-    A write that would lose or misplace rows first issues a `DataWarning`, and sets `warning`. To refuse such writes,
-    call `warnings.simplefilter("error", DataWarning)`. docs/clients.md lists the cases.
+    A write that would lose or misplace rows raises `ValueRefused`, and writes nothing. docs/clients.md lists the cases.
 
     A statement whose result would probably be wrong, such as one with a misspelt name, is refused with advice.
 
@@ -52,22 +65,49 @@ class Session(BaseSession):
     def _warnings(self) -> WarningIssuer:
         return WarningIssuer()
 
-    def _check(
-        self, describe: Callable[[], CheckedRows], warning: str | None = None, *, is_atomic: bool = False
-    ) -> Refused:
-        """Warn of the rows that a write would lose or misplace, and return the rows that must not be sent.
+    @cached_property
+    def _latest(self) -> LatestWrites:
+        return LatestWrites()
 
-        In the current dialect, rows after the year 2286 must not be sent. Raises `ValueRefused` if that applies to all
-        rows, or if it applies to any and the write `is_atomic`.
-        """
+    def _write_row(
+        self, device: str, time: Time, at: int, cells: RowValues, send: Callable[[], object], *, keep_last: bool
+    ) -> None:
+        """Check, send and remember a single row. Most rows need no arrays for that."""
         self.warning = None
-        rows, precision = describe(), self.precision
-        times, is_current = rows.times.values, self.dialect == SqlDialect.CURRENT
+        zone, precision, given = self._zone, self.precision, plain_time(time)
+        if may_be_misplaced(given, at, zone, precision):
+            checked = check_single_rows([device], [time], lambda _: (), zone, precision)
+            self._check_rows(checked, keep_last=keep_last, is_atomic=True)
+        rest_ns = rest_of(given, precision) if isinstance(given, datetime) else 0
+        row = RowWrite(stored_or_same(device), at, rest_ns, stored_nodes(cells.names), cells.values)
+        if rest_ns and not (keep_last or self.write_choices.keep_last):
+            self._latest.check_row(row, zone, precision)
+        send()
+        self._latest.remember(row)
+
+    def _check(self, given: GivenRows, *, keep_last: bool, is_atomic: bool = False) -> Refused:
+        self.warning = None
+        refused = self._check_rows(given.checked, keep_last=keep_last, is_atomic=is_atomic)
+        if not (keep_last or self.write_choices.keep_last):
+            self._latest.check(given, self._zone, self.precision)
+        return refused
+
+    def _check_rows(self, rows: CheckedRows, *, keep_last: bool, is_atomic: bool) -> Refused:
+        """Raise `ValueRefused` if a write would lose or misplace rows, and else return the rows that must not be sent.
+
+        In the current dialect, rows after the year 2286 must not be sent. They refuse the whole write if that applies
+        to all rows, or if the write `is_atomic`.
+        """
+        times, precision, is_current = rows.times.values, self.precision, self.dialect == SqlDialect.CURRENT
         late = np.flatnonzero(times > precision.latest).tolist() if is_current else []
         if late and (is_atomic or len(late) == len(times)):
             raise precision.refusal(int(times[late[0]]))
-        self._warn(warning, *warnings_about(rows, self._zone, precision, refuses_late_times=is_current))
+        choices = self.write_choices._replace(keep_last=True) if keep_last else self.write_choices
+        check_rows(rows, self._zone, precision, choices, refuses_late_times=is_current)
         return {row: precision.refusal(int(times[row])) for row in late}
+
+    def _note_stored(self, given: GivenRows, refused: Refused) -> None:
+        self._latest.note_stored(given, refused)
 
     def _warn(self, *messages: str | None) -> None:
         """Replace `warning` by the messages that are not None, and issue each as a `DataWarning`."""

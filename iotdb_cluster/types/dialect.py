@@ -18,6 +18,9 @@ Nodes before format 8 do not answer it.
 """
 PROGRESS_NOTES = "progress_notes"
 """The key with which our client says that empty frames may precede a response while its request advances."""
+KEEP_LAST = "keep_last"
+"""The key with which a guarded client lets its INSERTs replace values that have the same timestamp."""
+
 GUARDED = "guarded"
 """The key with which a client says that it would rather get a refusal than a result or effect that is probably wrong.
 

@@ -46,7 +46,7 @@ class WriteRules:
     integer_encoding: Encoding | None
     compression: Compression
     rounds_texts: bool = True
-    """If true, a text that is an integer beyond 2^53 may be rounded for a FLOAT or DOUBLE series."""
+    """If true, a FLOAT or DOUBLE series may round an integer beyond 2^53, or turn a large number into an infinity."""
     passes_waiting_expiry: bool = False
     """If true, an expired row is written while its deletion waits for continuous queries.
 
@@ -107,7 +107,7 @@ V2020_WRITES = WriteRules(
     compression=Compression.SNAPPY,
 )
 EXACT_TEXT_WRITES = replace(V2020_WRITES, rounds_texts=False)
-"""The rules for values that our own client sends as texts. They refuse to round a large integer.
+"""The rules for values that our own client sends as texts. They refuse a number that would change.
 
 A block with these rules goes to the leader, but never into the log.
 """

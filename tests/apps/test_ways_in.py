@@ -10,6 +10,7 @@ import re
 from contextlib import closing
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
+from zoneinfo import ZoneInfo
 
 import pytest
 
@@ -62,6 +63,8 @@ class Case:
     """The ways whose outcome is not the usual one. A key has their names between spaces."""
     series_type: str = ""
     """The type of a series that exists before."""
+    is_alias: bool = False
+    """True if that series has another name, and `v` is its alias."""
 
     def outcome_of(self, way):
         return next((outcome for names, outcome in self.others.items() if way in names.split()), self.usual)
@@ -119,21 +122,39 @@ CASES = {
     "an exact copy of a row": Case(
         [(T, 0.5), (T, 0.5)], stored([(T, 0.5)]), {"import_csv": warned("repeated with the same value", [(T, 0.5)])}
     ),
+    "finer digits that keep apart, as those of Telegraf do": Case(
+        FAST[1::2], stored(FAST_KEPT), {ONLY_NUMBERS: CANNOT_SAY}
+    ),
+    "one value twice within a millisecond": Case(
+        [(time, 0.5) for time, _ in FAST[:2]],
+        stored([(T, 0.5)]),
+        {ONLY_NUMBERS: CANNOT_SAY, "import_csv": warned("repeated with the same value", [(T, 0.5)])},
+    ),
+    "different fields within a millisecond": Case(
+        [FAST[0], (FAST[1][0], GAP)], stored([(T, 0.5)]), {ONLY_NUMBERS: CANNOT_SAY}
+    ),
+    "small timestamps": Case(numbered([0, 1, 1_000]), stored(numbered([0, 1, 1_000])), {"mqtt import_csv": CANNOT_SAY}),
+    "a time with an offset where the clocks skip": Case(
+        [(SPRING[2][0].replace(tzinfo=ZoneInfo(ZONE)), 2.5)],
+        stored(SPRING_SHIFTED[2:]),
+        {ONLY_NUMBERS: CANNOT_SAY},
+    ),
+    "a measurement that is an alias": Case(TWO_MINUTES, stored(TWO_MINUTES), {}, "DOUBLE", is_alias=True),
     "two values for one time": Case(
         [(T, 0.5), (T + 1, 1.5), (T, 2.5)],
-        warned("1 of 3 rows would be overwritten.*its own device", [(T, 2.5), (T + 1, 1.5)]),
+        refused("would be overwritten.*its own device.*keep_last=True"),
         {
-            "insert_row insert_statement rest line_protocol": specified(LAST_WINS, [(T, 2.5), (T + 1, 1.5)]),
+            "insert_row rest line_protocol": specified(LAST_WINS, [(T, 2.5), (T + 1, 1.5)]),
             "mqtt": warned("replaces the value of an earlier message", [(T, 2.5), (T + 1, 1.5)]),
             "import_csv": refused("1 of 3 rows would be overwritten"),
         },
     ),
     "times finer than the cluster's unit": Case(
         FAST,
-        warned("2 of 4 rows would be overwritten.*timestamp_precision: us", FAST_KEPT),
+        refused("would be overwritten.*--precision us.*keep_last=True"),
         {
             ONLY_NUMBERS: CANNOT_SAY,
-            "insert_row insert_statement": specified(f"finer digits are cut off, and {LAST_WINS}", FAST_KEPT),
+            "insert_row": refused("this session has written.*--precision us", [(T, 0.5)]),
             "line_protocol": refused("partial write.*--precision us.*dropped=2", FAST_KEPT),
             "mqtt": warned("replaces the value of an earlier message.*send finer times", FAST_KEPT),
             "import_csv": refused("2 of 4 rows would be overwritten.*timestamp_precision: us"),
@@ -141,8 +162,9 @@ CASES = {
     ),
     "local times that do not exist": Case(
         SPRING,
-        warned(r"of (2 of 3 rows|1 of 1 row) do not exist.*time_zone='\+01:00'", SPRING_SHIFTED),
+        refused(r"of 2 of 3 rows do not exist.*time_zone='\+01:00'"),
         {
+            "insert_row": refused("of 1 of 1 row do not exist", SPRING_SHIFTED[:1]),
             NO_LOCAL_TIMES: CANNOT_SAY,
             "insert_statement": specified("a skipped time keeps the earlier offset", SPRING_SHIFTED),
             "mqtt": warned(r"does not exist.*--time-zone=\+01:00", SPRING_SHIFTED),
@@ -154,7 +176,8 @@ CASES = {
         stored(AUTUMN_RIGHT),
         {
             NO_LOCAL_TIMES: CANNOT_SAY,
-            "insert_row insert_statement": specified(FIRST_HOUR, autumn_with(0.5, 3.5, 4.5, None, None, 5.5)),
+            "insert_row": specified(FIRST_HOUR, autumn_with(0.5, 3.5, 4.5, None, None, 5.5)),
+            "insert_statement": refused("would be overwritten"),
             "mqtt": warned("replaces the value of an earlier message", autumn_with(0.5, None, None, 3.5, 4.5, 5.5)),
         },
     ),
@@ -163,13 +186,14 @@ CASES = {
         stored(AUTUMN_RIGHT),
         {
             NO_LOCAL_TIMES: CANNOT_SAY,
-            "insert_row insert_statement": specified(FIRST_HOUR, autumn_with(0.5, 1.5, 2.5, None, None, 5.5)),
+            "insert_row": specified(FIRST_HOUR, autumn_with(0.5, 1.5, 2.5, None, None, 5.5)),
+            "insert_statement": refused("would be overwritten"),
             "mqtt": warned("replaces the value of an earlier message", autumn_with(0.5, None, None, 1.5, 2.5, 5.5)),
         },
     ),
     "an autumn night of a logger without summer time": Case(
         NO_SUMMER_TIME,
-        warned(r"the clocks repeat an hour on 2025-10-26, but .* no summer time.*time.zone='?\+01:00", WITH_FALSE_GAP),
+        refused(r"the clocks repeat an hour on 2025-10-26, but .* no summer time.*time_zone='\+01:00"),
         {
             NO_LOCAL_TIMES: CANNOT_SAY,
             "insert_row insert_statement": specified(FIRST_HOUR, WITH_FALSE_GAP),
@@ -179,7 +203,7 @@ CASES = {
     ),
     "rows that begin in the second of the repeated hours": Case(
         AUTUMN[3:],
-        warned("too few to show when the clocks", AUTUMN_RIGHT[3:]),
+        refused("too few to show when the clocks"),
         {
             NO_LOCAL_TIMES: CANNOT_SAY,
             "insert_row insert_statement": specified(FIRST_HOUR, autumn_with(None, 3.5, 4.5, None, None, 5.5)),
@@ -189,7 +213,7 @@ CASES = {
     ),
     "rows that all lie in the repeated hour": Case(
         AUTUMN[1:3],
-        warned("too few to show when the clocks", AUTUMN_RIGHT[1:3]),
+        refused("too few to show when the clocks"),
         {
             NO_LOCAL_TIMES: CANNOT_SAY,
             "insert_row insert_statement": specified(FIRST_HOUR, AUTUMN_RIGHT[1:3]),
@@ -217,7 +241,7 @@ CASES = {
     ),
     "seconds": Case(
         SECONDS,
-        warned("look like seconds since 1970.*on 1970-01-21. Multiply by 1,000", SECONDS),
+        refused("look like seconds since 1970.*on 1970-01-21. Multiply by 1,000"),
         {
             "insert_statement line_protocol rest": specified("the request or the cluster states the unit", SECONDS),
             "mqtt import_csv": stored(TWO_MINUTES),
@@ -225,7 +249,7 @@ CASES = {
     ),
     "dates that are written as digits": Case(
         DIGITS,
-        warned("look like dates that are written as digits.*on 1976-06-01.*format='%Y%m%d%H%M'", DIGITS),
+        refused("look like dates that are written as digits.*on 1976-06-01.*format='%Y%m%d%H%M'"),
         {
             "insert_statement line_protocol rest": specified("the request or the cluster states the unit", DIGITS),
             "mqtt import_csv": stored(TWO_MINUTES),
@@ -263,12 +287,7 @@ CASES = {
     "a number beyond the range of FLOAT": Case(
         at_steps(1e300),
         refused("FLOAT"),
-        {
-            "insert_row insert_rows dbapi insert_statement": specified(
-                "values travel as text, and such a text is an infinite FLOAT, as in IoTDB", at_steps(math.inf)
-            ),
-            "mqtt": warned("v__number takes values of", []),
-        },
+        {"mqtt": warned("v__number takes values of", [])},
         "FLOAT",
     ),
     "a string with quotes": Case(at_steps(QUOTES), stored(at_steps(QUOTES)), {}),
@@ -292,10 +311,10 @@ def doors(tmp_path_factory):
             yield Doors(session, importer, subscriber, http, directory, node)
 
 
-def points_of(doors, device):
-    if f"{device}.v" not in doors.importer.paths(device):
+def points_of(doors, device, name="v"):
+    if f"{device}.{name}" not in doors.importer.paths(device):
         return []
-    rows = doors.importer.query(f"SELECT v FROM {device}")
+    rows = doors.importer.query(f"SELECT {name} FROM {device}")
     return [(time, "NaN" if isinstance(value, float) and math.isnan(value) else value) for time, value in rows]
 
 
@@ -305,14 +324,16 @@ def points_of(doors, device):
 def test_a_way_in_has_the_stated_outcome(doors, name, way):
     case, device = CASES[name], f"root.{DATABASE}.d{next(_NUMBERS)}"
     expected = case.outcome_of(way)
-    if case.series_type:
+    if case.is_alias:
+        doors.session.execute(f"CREATE TIMESERIES {device}.real(v) WITH DATATYPE={case.series_type}")
+    elif case.series_type:
         doors.session.create_timeseries(f"{device}.v", case.series_type)
     warnings, refusal = "", ""
     try:
         warnings = "\n".join(WAYS[way](doors, device, case.rows))
     except (ClusterError, Error) as error:
         refusal = str(error)
-    seen = Outcome(points_of(doors, device), warnings, refusal)
+    seen = Outcome(points_of(doors, device, "real" if case.is_alias else "v"), warnings, refusal)
     assert (expected.points, bool(expected.warning), bool(expected.refusal)) == (
         seen.points,
         bool(warnings),

@@ -6,7 +6,6 @@ Each way returns the warnings that its user would see, and raises an error if it
 
 import json
 import math
-import warnings
 from dataclasses import dataclass
 from datetime import datetime
 from pathlib import Path
@@ -16,7 +15,7 @@ import numpy as np
 import pandas as pd
 import pyarrow as pa
 
-from iotdb_cluster import Connection, DataWarning, Session
+from iotdb_cluster import Connection, Session
 from iotdb_cluster.apps.import_export.importer.importer import open_import
 from iotdb_cluster.apps.import_export.importer.layout import ImportOptions
 from iotdb_cluster.apps.import_export.importer.loader import load
@@ -70,66 +69,61 @@ def _time_text(time):
     return time.isoformat() if isinstance(time, datetime) else time
 
 
-def _python_warnings(write):
-    """Make a way of a Python call. `Session.warning` must have each warning that the call issues."""
+def _of_session(write):
+    """Make a way of a Python call, which never warns."""
 
     def way(doors, device, rows):
-        with warnings.catch_warnings(record=True) as caught:
-            warnings.simplefilter("always", DataWarning)
-            write(doors.session, device, rows)
-        messages = [str(each.message) for each in caught if each.category is DataWarning]
-        assert [f"warning: {each}" for each in messages] == (doors.session.warning or "").splitlines()
-        return messages
+        write(doors.session, device, rows)
+        assert doors.session.warning is None
+        return []
 
     return way
 
 
-def insert_row(doors, device, rows):
-    @_python_warnings
-    def write_one(session, device, row):
-        session.insert_row(device, row[0], ["v", "beside"], [pd.NA if row[1] is GAP else row[1], 0.0])
-
-    return [message for row in rows for message in write_one(doors, device, row)]
+@_of_session
+def insert_row(session, device, rows):
+    for time, value in rows:
+        session.insert_row(device, time, ["v", "beside"], [pd.NA if value is GAP else value, 0.0])
 
 
-@_python_warnings
+@_of_session
 def insert_rows(session, device, rows):
     values = _values(rows, np.ma.masked)
     session.insert_rows([(device, at, ["v", "beside"], [v, 0.0]) for at, v in zip(_times(rows), values, strict=True)])
 
 
-@_python_warnings
+@_of_session
 def typed_lists(session, device, rows):
     session.insert_tablet(device, ["v"], [_type_name(rows)], _times(rows), [_values(rows, pd.NA)])
 
 
-@_python_warnings
+@_of_session
 def typed_arrays(session, device, rows):
     session.insert_tablet(device, ["v"], [_type_name(rows)], pd.Index(_times(rows)), [_masked(rows)])
 
 
-@_python_warnings
+@_of_session
 def data_frame(session, device, rows):
     session.insert_tablet(device, pd.DataFrame({"time": _times(rows), "v": _values(rows, pd.NA)}))
 
 
-@_python_warnings
+@_of_session
 def series(session, device, rows):
     session.insert_tablet(device, pd.Series(_values(rows, None), pd.Index(_times(rows), name="at"), name="v"))
 
 
-@_python_warnings
+@_of_session
 def arrow_table(session, device, rows):
     table = pa.table({"device": [device] * len(rows), "time": _times(rows), "v": _values(rows, None)})
     session.insert_table(table, rows_max=2)
 
 
-@_python_warnings
+@_of_session
 def dict_of_lists(session, device, rows):
     session.insert_table({"device": [device] * len(rows), "time": _times(rows), "v": _values(rows, pd.NA)})
 
 
-@_python_warnings
+@_of_session
 def dbapi(session, device, rows):
     parameters = zip(_times(rows), _values(rows, pd.NA), strict=True)
     Connection(session).cursor().executemany(f"INSERT INTO {device}(time, v, beside) VALUES (?, ?, 0)", parameters)

@@ -1,5 +1,6 @@
 """Dates, timestamps and decimals as values: results can be written back, and no whole number is rounded."""
 
+import math
 from collections import deque
 from datetime import UTC, date, datetime
 from decimal import Decimal
@@ -113,26 +114,36 @@ def test_a_whole_decimal_is_stored_exactly_or_refused(session, device, way):
     assert [(T, 1e30)] == content(session, f"{device}.double", "v")[1]
 
 
-@pytest.mark.parametrize(
-    ("way", "value", "count"),
-    [
-        ("row", np.datetime64(T * 10**6 + 7, "ns"), T * 10**6 + 7),
-        ("row", np.timedelta64(1_500, "ns"), 1_500),
-        ("dbapi", np.timedelta64(1_500, "ns"), 1_500),
-    ],
-)
-def test_a_single_value_in_nanoseconds_is_stored_as_their_number(session, device, way, value, count):
-    WRITES[way](session, device, value)
-    session.insert_rows([(device, T + 1, ["v"], [value])])
-    session.insert_rows([(device, T + 2, ["v", "day"], [value, DAY])])
-    assert [(T, count), (T + 1, count), (T + 2, count)] == content(session, device, "v")[1]
-
-
-def test_a_table_has_no_exception_for_nanoseconds(current, device):
-    with pytest.raises(ValueRefused, match="convert durations"):
-        WRITES["table"](current, device, np.timedelta64(5, "ns"))
-    WRITES["table"](current, device, np.datetime64(T * 10**6, "ns"))
+@pytest.mark.parametrize("way", ["row", "dbapi", "table"])
+def test_numpy_scalars_in_nanoseconds_are_converted_as_any_other_unit(current, device, way):
+    with pytest.raises((ValueRefused, Error), match="convert durations"):
+        WRITES[way](current, device, np.timedelta64(5, "ns"))
+    current.execute(f"CREATE TIMESERIES {device}.v TIMESTAMP")
+    WRITES[way](current, device, np.datetime64(T * 10**6 + 7, "ns"))
     assert (("TIMESTAMP",), [(T, T - 3_600_000)]) == content(current, device, "v")
+
+
+@pytest.mark.parametrize("way", ["row", "dbapi", "table"])
+def test_a_text_series_stores_bytes_as_they_are(current, device, way):
+    current.execute(f"CREATE TIMESERIES {device}.v TEXT")
+    WRITES[way](current, device, b"ok")
+    assert (("TEXT",), [(T, "ok")]) == content(current, device, "v")
+
+
+def test_a_number_beyond_float_is_refused_in_a_prepared_row_and_in_a_typed_column(session, device):
+    session.create_timeseries(f"{device}.v", "FLOAT")
+    values = [0.5, 3.4028235e38, -math.inf, 1e-300]
+    for step, value in enumerate(values):
+        session.insert_row(device, T + step, ["v"], [value])
+    for write in (
+        lambda: session.insert_row(device, T, ["v"], [-1e39]),
+        lambda: session.insert_row(device, T, ["v"], [10**39]),
+        lambda: session.insert_tablet(device, ["v"], ["FLOAT"], [T, T + 1], [[math.inf, 1e39]]),
+        lambda: session.execute(f"INSERT INTO {device}(time, v) VALUES ({T}, 1.0E39)"),
+    ):
+        with pytest.raises(RequestError, match="beyond (its|the) range"):
+            write()
+    assert [0.5, 3.4028235e38, -math.inf, 0] == [value for _, value in content(session, device, "v")[1]]
 
 
 def test_a_missing_duration_is_a_gap(current, device):

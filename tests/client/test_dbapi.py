@@ -80,7 +80,6 @@ def test_a_generator_may_reuse_its_row(connection: iotdb_cluster.Connection, row
     assert [(0, 0), (1, 10), (2, 20)] == cursor.execute(f"SELECT s FROM {device}").fetchall()
 
 
-@pytest.mark.filterwarnings("error::iotdb_cluster.DataWarning")
 def test_the_times_of_numpy_are_checked_and_placed_as_datetimes_are(node: RunningNode) -> None:
     def insert(*times: str) -> None:
         rows = [(np.datetime64(time), number) for number, time in enumerate(times)]
@@ -88,9 +87,9 @@ def test_the_times_of_numpy_are_checked_and_placed_as_datetimes_are(node: Runnin
 
     with iotdb_cluster.connect([node.client_address], time_zone="Europe/Berlin") as berlin:
         cursor = berlin.cursor()
-        with pytest.raises(iotdb_cluster.DataWarning, match="do not exist"):
+        with pytest.raises(iotdb_cluster.DataError, match="do not exist"):
             insert("2024-03-31T02:30")
-        with pytest.raises(iotdb_cluster.DataWarning, match="overwritten.*timestamp_precision: ns"):
+        with pytest.raises(iotdb_cluster.DataError, match="overwritten.*--precision ns"):
             insert("2024-01-01T00:00:00.000000001", "2024-01-01T00:00:00.000000002")
         insert("2024-10-27T02:58", "2024-10-27T02:59", "2024-10-27T02:00")
         times = [time for time, _ in cursor.execute("SELECT s FROM root.pep.numpy")]

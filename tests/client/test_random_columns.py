@@ -4,7 +4,6 @@ A column that the client knows must be stored without a warning. Any other must 
 """
 
 import math
-import warnings
 from dataclasses import dataclass
 from datetime import date
 from random import Random
@@ -15,7 +14,7 @@ import polars as pl
 import pyarrow as pa
 import pytest
 
-from iotdb_cluster import Connection, DataWarning, Error, Session
+from iotdb_cluster import Connection, Error, Session
 from iotdb_cluster.errors import ValueRefused
 from tests.client.random_columns import FAMILIES, ZONE, Column, Moment, device_column, time_column, value_column
 from tests.nodes.rig import one_node
@@ -63,9 +62,7 @@ def can_express(way, values):
     plain = values.plain or []
     if way == "typed columns":
         return bool(values.type_name)
-    if way == "dbapi":
-        return math.inf not in plain
-    return not way.startswith("insert_row") or not any(isinstance(value, bytes) for value in plain)
+    return way != "dbapi" or math.inf not in plain
 
 
 def expected_points(case, per_second):
@@ -125,16 +122,13 @@ def stored_points(session, prefix):
 
 
 def outcome_of(session, prefix, case):
-    """Write a case, and return the points that were stored, with the message of any warning or refusal."""
+    """Write a case, and return the points that were stored, with the message of any refusal."""
     message = ""
-    with warnings.catch_warnings(record=True) as caught:
-        warnings.simplefilter("always", DataWarning)
-        try:
-            write(session, prefix, case)
-        except (ValueRefused, Error) as error:
-            message = f"refused: {error}"
-        message += "".join(str(each.message) for each in caught if each.category is DataWarning)
-        return stored_points(session, prefix), message
+    try:
+        write(session, prefix, case)
+    except (ValueRefused, Error) as error:
+        message = f"refused: {error}"
+    return stored_points(session, prefix), message
 
 
 @pytest.fixture(scope="module", params=["ms", "ns"])

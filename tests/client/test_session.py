@@ -93,11 +93,6 @@ def test_every_value_has_one_text(value: object, text: str) -> None:
     assert text == text_of(value)
 
 
-def test_the_refusal_of_bytes_names_the_only_form_of_a_tablet_that_stores_them_as_a_blob():
-    with pytest.raises(ValueRefused, match="insert_tablet in a table"):
-        text_of(b"x")
-
-
 @pytest.mark.parametrize("value", [b"x", [1], None, 1j])
 def test_a_value_of_another_kind_is_refused_by_name(value: object) -> None:
     with pytest.raises(ValueRefused, match=type(value).__name__):

@@ -1,6 +1,5 @@
-"""A write warns before it sends rows that would be lost or misplaced. `tests/apps/test_ways_in.py` has each method."""
+"""A write of rows that would be lost or misplaced is refused. `tests/apps/test_ways_in.py` has each method."""
 
-import warnings
 from datetime import UTC, datetime
 
 import numpy as np
@@ -8,7 +7,7 @@ import pandas as pd
 import pyarrow as pa
 import pytest
 
-from iotdb_cluster import DataWarning, Session
+from iotdb_cluster import Session
 from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.client.tables.mixed_rows import DeviceColumns
 from iotdb_cluster.client.tables.time_units import find_other_unit
@@ -16,8 +15,6 @@ from iotdb_cluster.errors import RowsRefused, ValueRefused
 from iotdb_cluster.types.precision import Precision
 from tests.client.internal import internal
 from tests.client.rig import client_ports
-
-pytestmark = pytest.mark.filterwarnings("error::iotdb_cluster.DataWarning")
 
 T = 1_741_161_600_000
 MINUTES = pd.date_range("2025-03-05 08:00", periods=3, freq="min", tz="UTC")
@@ -43,8 +40,8 @@ def rows_of(session, device, names="v"):
     ("write", "pattern"),
     [
         (
-            lambda s: s.insert_tablet("root.a.d", pd.DataFrame({"v": 1.5}, TEN_KILOHERTZ), rows_max=7),
-            "9,000 of 10,000 rows would be overwritten.*root.a.d.v at 2025-03-05T01:00:00.*timestamp_precision: us",
+            lambda s: s.insert_tablet("root.a.d", pd.DataFrame({"v": range(10_000)}, TEN_KILOHERTZ), rows_max=7),
+            "9,000 of 10,000 rows would be overwritten.*root.a.d.v at 2025-03-05T01:00:00.*--precision us",
         ),
         (
             lambda s: s.insert_table(
@@ -66,8 +63,6 @@ def rows_of(session, device, names="v"):
         ),
         (lambda s: s.insert_row("root.a.d", T * 10**6, ["v"], [1]), "look like nanoseconds.*Divide by 1,000,000"),
         (lambda s: s.insert_row("root.a.d", pd.Timestamp("2025-03-30 02:30"), ["v"], [1]), "do not exist"),
-        (lambda s: s.delete_data("root.a.d.v", 202405011000), "written as digits.*no recent point would be deleted"),
-        (lambda s: s.delete_data("root.a.d.v", T * 10**6), "looks like nanoseconds.*all points would be deleted"),
         (
             lambda s: s.insert_tablet(
                 "root.a.d",
@@ -77,25 +72,14 @@ def rows_of(session, device, names="v"):
         ),
     ],
 )
-def test_a_program_that_makes_the_warning_an_error_sends_nothing(write, pattern):
+def test_a_refused_write_sends_nothing(write, pattern):
     with (
         client_ports(1) as (ports, servers),
         Session([servers[0].address], time_zone="Europe/Berlin", dialect="2020") as session,
     ):
-        with pytest.raises(DataWarning, match=pattern) as caught:
+        with pytest.raises(ValueRefused, match=pattern):
             write(session)
         assert [] == ports[0].calls
-        assert f"warning: {caught.value}" == session.warning
-        session.insert_row("root.a.d", T, ["v"], [1])
-        assert session.warning is None
-
-
-def test_a_warning_points_at_the_call_and_a_logger_gets_it_once(session, device):
-    with warnings.catch_warnings(record=True) as caught:
-        warnings.simplefilter("default", DataWarning)
-        for second in range(3):
-            session.insert_row(device, T // 1000 + second, ["v"], [1.5])
-    assert [__file__] == [each.filename for each in caught]
 
 
 def test_our_own_programs_get_neither_warnings_nor_the_guard(node, device):
@@ -117,7 +101,7 @@ def test_rows_with_one_time_and_different_measurements_do_not_collide(session, d
 )
 def test_the_remedy_for_hours_that_are_labelled_by_their_ends_works(session, device, day, hours):
     totals = pd.Series([1.5, 2.5, 3.5, 4.5], pd.to_datetime([f"{day} {hour}:00" for hour in hours]), name="v")
-    with pytest.raises(DataWarning, match="If each time is the end of an interval.*subtract"):
+    with pytest.raises(ValueRefused, match="If each time is the end of an interval.*subtract"):
         session.insert_tablet(device, totals)
     session.insert_tablet(device, totals.shift(freq="-1h"))
     assert [3_600_000] * 3 == np.diff([time for time, _ in rows_of(session, device)]).tolist()
@@ -128,7 +112,7 @@ def test_the_remedy_for_dates_that_are_written_as_digits_works(node, device, for
     days = pd.date_range("2024-04-30", periods=3, tz="UTC")
     frame = pd.DataFrame({"time": [int(text[:17]) for text in days.strftime(form)], "v": 1.5})
     with Session([node.client_address], dialect="2020", time_zone="UTC") as session:
-        with pytest.raises(DataWarning, match=f"3 of 3 rows look like dates.*format='{form}'"):
+        with pytest.raises(ValueRefused, match=f"3 of 3 rows look like dates.*format='{form}'"):
             session.insert_tablet(device, frame)
         session.insert_tablet(device, frame.assign(time=pd.to_datetime(frame["time"].astype(str), format=form)))
         assert days.as_unit("ms").asi8.tolist() == [time for time, _ in rows_of(session, device)]

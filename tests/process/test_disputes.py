@@ -48,7 +48,11 @@ class Plant:
         self._switch = switch
         self._tls = tls
         self.session = Session(
-            [(node.ip, node.client_port) for node in cluster.nodes], timeout_ms=120_000, repeatable=True, **tls
+            [(node.ip, node.client_port) for node in cluster.nodes],
+            timeout_ms=120_000,
+            repeatable=True,
+            elapsed_times=True,
+            **tls,
         )
         wait_for(lambda: has_settled(cluster, len(cluster.nodes)), "nothing changes")
         self.write({0: 1.5})

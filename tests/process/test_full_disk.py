@@ -48,7 +48,7 @@ def plant(kind, node_count, tmp_path):
 
 
 def session_of(cluster):
-    return Session([(node.ip, node.client_port) for node in cluster.nodes], dialect="current")
+    return Session([(node.ip, node.client_port) for node in cluster.nodes], dialect="current", elapsed_times=True)
 
 
 def load(cluster):

@@ -167,14 +167,16 @@ class LineAdmission:
             rows = replace(rows, times=self._free_times(write, request))
             memory.end(write, is_stored=False)
             write = begun(rows)
-        left_out = []
+        left_out, rivals = [], {}
         for row, name, rival in memory.collisions(write):
             reason = _reason("a value of an earlier request", self._cluster, write.rests_ns[row], rival.rest_ns)
             self._refusals[id(batch)].append(Refusal(batch.line_numbers[places[row]], name, reason))
             left_out.append((row, name))
+            rivals[write.devices[row], name, int(write.times[row])] = rival
         if left_out:
             memory.end(write, is_stored=False)
             write = begun(_without(rows, left_out))
+            write.rivals = rivals
         return write, left_out
 
     def finish(self) -> None:

@@ -10,7 +10,7 @@ from itertools import pairwise
 
 import numpy as np
 
-from iotdb_cluster.client.encoding.plain_values import plain_scalar
+from iotdb_cluster.client.encoding.plain_values import plain_value
 from iotdb_cluster.client.encoding.values import text_of
 from iotdb_cluster.errors import ValueRefused
 from iotdb_cluster.sql.rules import V2020, Rules
@@ -33,7 +33,7 @@ def literal_of(value: object, rules: Rules = V2020) -> str:
         if rules.has_2020_syntax:
             raise ValueRefused("SQL has no literal for None: leave its column out")
         return "null"
-    match plain := value.isoformat() if isinstance(value, time) else plain_scalar(value):
+    match plain := value.isoformat() if isinstance(value, time) else plain_value(value):
         case datetime():
             moment = plain.astimezone(UTC) if plain.tzinfo else plain
             if getattr(moment, "nanosecond", 0):  # a timestamp of pandas

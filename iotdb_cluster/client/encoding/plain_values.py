@@ -1,7 +1,6 @@
 """Lists the kinds of single value that the client knows, and converts each to one of Python's plain types.
 
-Rows, columns of objects and the parameters of DB-API all use these rules, so a value means the same in each. The only
-exception is in `plain_scalar`.
+Rows, columns of objects and the parameters of DB-API all use these rules, so a value means the same in each.
 """
 
 import math
@@ -59,15 +58,6 @@ def plain_value(value: object) -> PlainValue:
         case _:
             advice = "convert it to a bool, int, float, str, date or datetime, as with str() or an Enum's .value"
     raise ValueRefused(f"{value!r:.80} is a {type(value).__name__}, which no series holds: {advice}")
-
-
-def plain_scalar(value: object) -> PlainValue:
-    """Convert a value of a row or a parameter, as `plain_value` does, but a scalar of numpy as its `item()`.
-
-    A `datetime64[ns]` or a `timedelta64[ns]` thus becomes its number of nanoseconds. Programs fill INT64 series that
-    way, and the client does not know the type of a series, so it must not send a timestamp in another unit instead.
-    """
-    return plain_value(value.item() if isinstance(value, np.generic) else value)
 
 
 def number_of_decimal(value: Decimal) -> int | float:

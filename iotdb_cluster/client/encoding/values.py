@@ -12,7 +12,7 @@ from typing import Any
 import numpy as np
 from numpy.typing import ArrayLike, NDArray
 
-from iotdb_cluster.client.encoding.plain_values import plain_scalar, plain_time, plain_value
+from iotdb_cluster.client.encoding.plain_values import plain_time, plain_value
 from iotdb_cluster.errors import ValueRefused
 from iotdb_cluster.protocol.payloads.reader import blob
 from iotdb_cluster.storage.columns.values import DECIMALS, NATIVE, PACKED, object_array
@@ -40,13 +40,10 @@ def text_of(value: object) -> str:
     """
     formatter = _FORMATTERS.get(type(value))
     if formatter is None:
-        value = plain_scalar(value)
+        value = plain_value(value)
         formatter = _FORMATTERS.get(type(value))
     if formatter is None:
-        raise ValueRefused(
-            f"{value!r:.80} is a {type(value).__name__}, which rows cannot hold: decode it, or pass it to "
-            "insert_tablet in a table, such as a dict of columns"
-        )
+        raise ValueRefused(f"{value!r:.80} is a {type(value).__name__}, which cannot be sent as a string")
     return formatter(value)
 
 
@@ -73,8 +70,7 @@ def time_of(time: object, zone: tzinfo, precision: Precision = Precision.MS) -> 
 def typed_column(name: str, data_type: DataType, values: ArrayLike | Sequence[str]) -> NDArray[Any]:
     """Convert the values of one series to the numpy type in which a tablet sends them, or to bytes objects for TEXT.
 
-    Raises `ValueRefused` for values of another kind, and for integers beyond the range of INT32 or INT64. FLOAT and
-    DOUBLE round instead, and a number that is too large for FLOAT becomes infinite.
+    Raises `ValueRefused` for values of another kind, and for numbers beyond the range of the type.
     """
     if data_type is DataType.TEXT:
         return object_array([_text(name, value) for value in values])  # type: ignore[union-attr]
@@ -93,7 +89,14 @@ def typed_column(name: str, data_type: DataType, values: ArrayLike | Sequence[st
         return _integers(array, name, PACKED[data_type])
     if array.dtype.kind not in "fiu":
         raise ValueRefused(f"{name}: {array.dtype} values for a {data_type.name} series: {_NUMBER_ADVICE}")
-    return array.astype(PACKED[data_type])
+    if data_type is DataType.DOUBLE or array.dtype.kind != "f" or array.dtype.itemsize <= 4:
+        return array.astype(PACKED[data_type])
+    try:
+        with np.errstate(over="raise"):
+            return array.astype(PACKED[data_type])
+    except FloatingPointError:
+        largest = np.abs(array[np.isfinite(array)]).max()
+        raise ValueRefused(f"{name}: {largest} is beyond the range of FLOAT: use a DOUBLE series") from None
 
 
 def packed_column(name: str, data_type: DataType, values: ArrayLike | Sequence[str]) -> bytes:

@@ -4,7 +4,7 @@ Values keep their types.
 """
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import tzinfo
 from typing import Any
 
@@ -71,8 +71,6 @@ class TableRows:
     """The distinct devices, sorted."""
     device_of: NDArray[Any]
     """For each row, the position of its device."""
-    warning: str | None = None
-    """A warning that the wrong column has probably been taken for the timestamps, or None."""
 
     def checked(self) -> CheckedRows:
         """Describe the rows for the checks of a write."""
@@ -149,7 +147,7 @@ def read_table(
     check_length(device, len(places), len(time_cells))
     times = read_times(clock.name, time_cells, zone, precision, lambda: places)
     arrow, kinds = _measurements(measured, times, zone, precision)
-    return TableRows(arrow, kinds, times, paths, places, _lost_index(table, time, clock.name, times, precision))
+    return TableRows(arrow, kinds, _with_lost_index(times, table, time, clock.name, precision), paths, places)
 
 
 def read_tablet(device: str, table: Table, time: str | None, zone: tzinfo, precision: Precision) -> TableRows:
@@ -157,15 +155,13 @@ def read_tablet(device: str, table: Table, time: str | None, zone: tzinfo, preci
     clock, measured = split_columns(columns_of(table, time), time)
     times = read_times(clock.name, clock.container, zone, precision)
     arrow, kinds = _measurements(measured, times, zone, precision)
-    return of_one_device(device, arrow, kinds, times, _lost_index(table, time, clock.name, times, precision))
+    return of_one_device(device, arrow, kinds, _with_lost_index(times, table, time, clock.name, precision))
 
 
-def of_one_device(
-    device: str, arrow: pa.Table, kinds: Mapping[str, DataType], times: GivenTimes, warning: str | None = None
-) -> TableRows:
+def of_one_device(device: str, arrow: pa.Table, kinds: Mapping[str, DataType], times: GivenTimes) -> TableRows:
     """Combine the columns of one device with their times. Raises `PathIllegal` if no device can have that path."""
     check_device(path := stored_path(device))
-    return TableRows(arrow, kinds, times, [path], np.zeros(len(arrow), np.uint8), warning)
+    return TableRows(arrow, kinds, times, [path], np.zeros(len(arrow), np.uint8))
 
 
 def _measurements(
@@ -183,21 +179,22 @@ def _measurements(
     return pa.Table.from_arrays(arrays, schema=pa.schema(fields)), kinds
 
 
-def _lost_index(table: Any, time: str | None, clock: str, times: GivenTimes, precision: Precision) -> str | None:
-    """Return a warning if a column that looks like elapsed time was taken for the timestamps.
+def _with_lost_index(times: GivenTimes, table: Any, time: str | None, clock: str, precision: Precision) -> GivenTimes:
+    """Add a doubt to the times if a column that looks like elapsed time was taken for them.
 
     That happens if the column has the usual name of times, although the DataFrame has an index of timestamps.
     """
     if time is not None or not len(times.numbers) or not has_index_of_times(table):
-        return None
+        return times
     if not is_early(times.numbers, UNITS_NS[precision]).all():
-        return None
+        return times
     count = len(times.numbers)
-    return (
+    doubt = (
         f"the column {clock!r} is taken for the timestamps instead of the DatetimeIndex, so {count:,} "
         f"{plural(count, 'row')} would be stored around 1970. To use the index, rename the column, as in "
         f"frame.rename(columns={{{clock!r}: 'elapsed'}}). To use the column, pass time={clock!r}"
     )
+    return replace(times, doubt=doubt)
 
 
 def _device_names(cells: Cells) -> tuple[list[str], NDArray[Any]]:
@@ -229,6 +226,12 @@ def _devices(names: Sequence[str], codes: NDArray[Any], prefix: str | None) -> t
     places = {path: place for place, path in enumerate(devices)}
     # numpy sorts small integers much faster than large ones.
     return devices, np.array([places.get(path, 0) for path in paths], np.min_scalar_type(len(devices)))[codes]
+
+
+def values_at(table: pa.Table, kinds: Mapping[str, DataType], row: int) -> dict[str, object]:
+    """Return the values of one row of a table, by measurement in stored form."""
+    cells = ((name, table.column(name).slice(row, 1)) for name in kinds)
+    return {stored_node(name): _values(cell, kinds[name])[0] for name, cell in cells if not cell.null_count}
 
 
 def _values(column: pa.ChunkedArray, data_type: DataType) -> NDArray[Any]:

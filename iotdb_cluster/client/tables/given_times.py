@@ -24,6 +24,8 @@ class GivenTimes:
     """For each row, the nanoseconds that the cluster's unit has cut off. None if the input cannot have finer digits."""
     clock_changes: ClockChanges | None = None
     """The rows whose local times fall into a change of the clocks. It may be None if no time was local."""
+    doubt: str | None = None
+    """Why these times around 1970 are probably a mistake, unless they count from the start of a recording."""
 
 
 def read_single_times(
@@ -41,8 +43,7 @@ def read_single_times(
     if not moments:
         return GivenTimes(values, numbers=values)
     rests_ns = np.zeros(len(given), np.int64)
-    unit_ns = 10**9 // precision.per_second
-    rests_ns[list(moments)] = [_fraction_ns(moment) % unit_ns for moment in moments.values()]
+    rests_ns[list(moments)] = [rest_of(moment, precision) for moment in moments.values()]
     skipped = np.array([row for row, moment in moments.items() if is_skipped(moment, zone)], np.int64)
     changes = ClockChanges(skipped)
     if len(moments) == len(given) and not any(moment.tzinfo or moment.fold for moment in moments.values()):
@@ -51,6 +52,7 @@ def read_single_times(
     return GivenTimes(values, np.delete(values, list(moments)), rests_ns, changes)
 
 
-def _fraction_ns(moment: datetime) -> int:
+def rest_of(moment: datetime, precision: Precision) -> int:
+    """Return the nanoseconds that the cluster's unit cuts off from a time."""
     # The timestamps of pandas have nanoseconds, too.
-    return moment.microsecond * 1_000 + int(getattr(moment, "nanosecond", 0))
+    return (moment.microsecond * 1_000 + int(getattr(moment, "nanosecond", 0))) % precision.unit_ns

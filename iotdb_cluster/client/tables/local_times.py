@@ -399,11 +399,13 @@ class ClockChanges(NamedTuple):
 
 
 def is_skipped(moment: datetime, zone: tzinfo) -> bool:
-    """Return True if the clocks skip a datetime. `zone` applies if it has none of its own.
+    """Return True if the clocks of `zone` skip a datetime. One with its own zone has an offset, and always exists.
 
     Midnight never counts as skipped, because a single one stands for the start of its day.
     """
-    local = datetime.combine(moment.date(), moment.time(), moment.tzinfo or zone)
+    if moment.tzinfo:
+        return False
+    local = datetime.combine(moment.date(), moment.time(), zone)
     before, after = (local.replace(fold=fold).utcoffset() or timedelta() for fold in (0, 1))
     return before < after and moment.time() != time.min
 

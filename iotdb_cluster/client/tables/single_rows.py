@@ -1,7 +1,7 @@
 """Prepares the values of rows that are given one by one, as `insert_row` and `insert_rows` take them.
 
-Such rows are usually sent as strings. But a string cannot tell a new series that it is a DATE or a TIMESTAMP, so a call
-with such a value is sent in typed blocks.
+Such rows are usually sent as strings. But a string cannot tell a new series that it is a DATE, TIMESTAMP or BLOB, so a
+call with such a value is sent in typed blocks.
 """
 
 from collections.abc import Sequence
@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 
 import numpy as np
 
-from iotdb_cluster.client.encoding.plain_values import PLAIN_TYPES, PlainValue, plain_scalar
+from iotdb_cluster.client.encoding.plain_values import PLAIN_TYPES, PlainValue, plain_value
 from iotdb_cluster.client.encoding.values import text_of, time_of
 from iotdb_cluster.client.tables.missing_values import is_missing
 from iotdb_cluster.client.tables.mixed_rows import Field, MixedRows
@@ -22,15 +22,18 @@ from iotdb_cluster.types.paths import check_device, stored_nodes, stored_path
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.schema import DataType, LogicalType, properties_of
 
+_TEXT_TYPES = PLAIN_TYPES - {bytes}
+
 
 class RowValues(NamedTuple):
     """The measurements of one row that have a value, and those values."""
 
-    names: list[str]
-    values: Sequence[PlainValue]
+    names: tuple[str, ...]
+    values: tuple[PlainValue, ...]
     texts: list[str]
-    """The values as strings. Those of dates only serve to compare rows."""
+    """The values as strings. Those of dates and bytes only serve to compare rows."""
     has_dates: bool
+    """True if a value is a date, a datetime or bytes."""
 
 
 def read_row(measurements: Sequence[str], values: Sequence[Any]) -> RowValues:
@@ -39,14 +42,16 @@ def read_row(measurements: Sequence[str], values: Sequence[Any]) -> RowValues:
         raise ValueRefused(f"measurements: a list of names is needed, not the text {measurements!r}")
     if len(measurements) != len(values):
         raise ValueRefused(f"{len(measurements)} measurements and {len(values)} values")
-    if len(values) and PLAIN_TYPES.issuperset(map(type, values)):
-        return RowValues(list(measurements), values, list(map(text_of, values)), False)
+    if len(values) and _TEXT_TYPES.issuperset(map(type, values)):
+        return RowValues(tuple(measurements), tuple(values), list(map(text_of, values)), False)
     pairs = [(name, value) for name, value in zip(measurements, values, strict=True) if not is_missing(value)]
     if not pairs:
         raise ValueRefused("a row without a single value")
-    plain = [plain_scalar(value) for _, value in pairs]
-    texts = [repr(value) if isinstance(value, date) else text_of(value) for value in plain]
-    return RowValues([name for name, _ in pairs], plain, texts, any(isinstance(value, date) for value in plain))
+    plain = tuple([plain_value(value) for _, value in pairs])
+    texts = [repr(value) if isinstance(value, date | bytes) else text_of(value) for value in plain]
+    return RowValues(
+        tuple([name for name, _ in pairs]), plain, texts, any(isinstance(value, date | bytes) for value in plain)
+    )
 
 
 def as_mixed_rows(rows: Sequence[RowValues], checked: CheckedRows, zone: tzinfo, precision: Precision) -> MixedRows:
@@ -95,6 +100,9 @@ def _typed_cell(
         case str():
             texts.append(value.encode("utf-8", "surrogateescape"))
             return Field(name, DataType.TEXT), len(texts) - 1
+        case bytes():
+            texts.append(value)
+            return _logical_field(name, LogicalType.BLOB), len(texts) - 1
         case datetime():
             return _logical_field(name, LogicalType.TIMESTAMP), time_of(value, zone, precision)
         case date():

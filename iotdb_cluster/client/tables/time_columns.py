@@ -21,7 +21,10 @@ from iotdb_cluster.types.precision import Precision
 
 def times_of(name: str, given: ArrayLike, zone: tzinfo, precision: Precision) -> NDArray[np.int64]:
     """Convert timestamps, dates or integers to times in the unit of the cluster. Raises `ValueRefused`."""
-    return read_times(name, given, zone, precision).values
+    times = read_times(name, given, zone, precision)
+    if times.doubt:
+        raise ValueRefused(f"{name}: {times.doubt}")
+    return times.values
 
 
 def read_times(
@@ -45,12 +48,13 @@ def read_times(
                 f"times are timestamps or integers ({precision}), not {column.type}: {_conversion(column.type)}"
             )
         times, rests_ns = in_unit_of_cluster(column, precision)
+        doubt = None
         if rests_ns is not None:
-            _check_unit(column.cast(pa.int64()).to_numpy(), column.type.unit, precision)
+            doubt = _doubt_about_unit(column.cast(pa.int64()).to_numpy(), column.type.unit, precision)
     if not is_local(column.type):
-        return GivenTimes(times, rests_ns=rests_ns)
+        return GivenTimes(times, rests_ns=rests_ns, doubt=doubt)
     times, changes = place_local_times(times, zone, precision, devices)
-    return GivenTimes(times, rests_ns=rests_ns, clock_changes=changes)
+    return GivenTimes(times, rests_ns=rests_ns, clock_changes=changes, doubt=doubt)
 
 
 def _is_plain_local_time(time: object) -> bool:
@@ -85,15 +89,16 @@ def in_unit_of_cluster(column: pa.ChunkedArray, precision: Precision) -> tuple[T
     return times, (numbers - times * (UNITS_NS[precision] // unit_ns)) * unit_ns
 
 
-def _check_unit(numbers: Times, unit: str, precision: Precision) -> None:
-    """Refuse timestamps that were made of numbers in a coarser unit, as `pandas.to_datetime` does by default.
+def _doubt_about_unit(numbers: Times, unit: str, precision: Precision) -> str | None:
+    """Return a message if timestamps were made of numbers in a coarser unit, as `pandas.to_datetime` does by default.
 
-    The column is refused only if all its timestamps look mistaken. If only some do, it more likely holds the time
+    The column is doubted only if all its timestamps look mistaken. If only some do, it more likely holds the time
     elapsed since some start.
     """
     units = mistaken_units(numbers, UNITS_NS[unit], precision, time_ns())
-    if units and len(units) == len(numbers):
-        raise ValueRefused(
-            f"the time {numbers[0]} {unit} is in January 1970: "
-            f"convert the numbers with their unit, as in pandas.to_datetime(numbers, unit='{units[0]}', utc=True)"
-        )
+    if not units or len(units) < len(numbers):
+        return None
+    return (
+        f"the time {numbers[0]} {unit} is in January 1970: "
+        f"convert the numbers with their unit, as in pandas.to_datetime(numbers, unit='{units[0]}', utc=True)"
+    )

@@ -1,6 +1,6 @@
-"""Finds the rows that a write would lose or misplace, before anything is sent, and words the warnings about them.
+"""Finds the rows that a write would lose or misplace, before anything is sent, and words the refusal.
 
-All write methods of `Session` describe their rows as `CheckedRows`, so the same input gets the same warning in each.
+All write methods of `Session` describe their rows as `CheckedRows`, so the same input gets the same refusal in each.
 """
 
 from collections import defaultdict
@@ -26,12 +26,12 @@ from iotdb_cluster.client.tables.local_times import (
     zone_that_repeats,
 )
 from iotdb_cluster.client.tables.time_units import find_digit_dates, find_other_unit, unit_mistaken_for
-from iotdb_cluster.errors import PathIllegal
+from iotdb_cluster.errors import PathIllegal, ValueRefused
 from iotdb_cluster.storage.columns.mistaken_units import UNITS_NS
 from iotdb_cluster.storage.columns.values import Times
 from iotdb_cluster.types.dates.datetimes import exact_time_text
 from iotdb_cluster.types.dates.digit_dates import digit_date_format
-from iotdb_cluster.types.messages.overwrites import advice_on_unit
+from iotdb_cluster.types.messages.overwrites import KEEP_LAST_ADVICE, advice_on_precision
 from iotdb_cluster.types.messages.wording import plural
 from iotdb_cluster.types.paths import series_path, stored_node, stored_path
 from iotdb_cluster.types.precision import Precision
@@ -78,12 +78,13 @@ class CheckedRows:
 
 def number_devices(paths: Sequence[str]) -> tuple[list[str], NDArray[np.intp]]:
     """Return the distinct devices of some rows, and the position of each row's device among them."""
-    stored = {path: _stored_or_same(path) for path in dict.fromkeys(paths)}
+    stored = {path: stored_or_same(path) for path in dict.fromkeys(paths)}
     places = {path: place for place, path in enumerate(dict.fromkeys(stored.values()))}
     return list(places), np.array([places[stored[path]] for path in paths], np.intp)
 
 
-def _stored_or_same(path: str) -> str:
+def stored_or_same(path: str) -> str:
+    """Return the path of a device in stored form, or unchanged if it is malformed."""
     try:
         return stored_path(path)
     except PathIllegal:
@@ -122,22 +123,35 @@ def check_single_rows(
     return CheckedRows(read_single_times(times, zone, precision, sequences), distinct, device_of, values_in)
 
 
-def warnings_about(rows: CheckedRows, zone: tzinfo, precision: Precision, *, refuses_late_times: bool) -> list[str]:
-    """Return a message for each way in which these rows would be lost or misplaced. Clean rows get none.
+class WriteChoices(NamedTuple):
+    """What the caller has stated about the rows of a write."""
 
-    With `refuses_late_times`, times after the year 2286 get no warning about their unit, because they are not written.
+    keep_last: bool = False
+    """A value may replace another one that has the same timestamp."""
+    elapsed_times: bool = False
+    """The times count from the start of a recording, so their size tells nothing about their unit."""
+
+
+def check_rows(
+    rows: CheckedRows, zone: tzinfo, precision: Precision, choices: WriteChoices, *, refuses_late_times: bool
+) -> None:
+    """Raise `ValueRefused`, with a line for each way in which these rows would be lost or misplaced.
+
+    With `refuses_late_times`, the unit of times after the year 2286 is not checked, because they are not written.
     """
     times = rows.times
     if refuses_late_times and times.numbers.max(initial=0) > precision.latest:
         times = replace(times, numbers=times.numbers[times.numbers <= precision.latest])
     words = _Wording(times, zone, precision)
+    unit = None if choices.elapsed_times else times.doubt or words.digit_dates() or words.other_unit()
     messages = [
-        words.digit_dates() or words.other_unit(),
+        unit and f"{unit}. If the times count from the start of a recording, open the session with elapsed_times=True",
         words.skipped_times() or words.hour_not_repeated(),
-        _collisions(rows, words),
+        None if choices.keep_last else _collisions(rows, words),
         words.guessed_hours(),
     ]
-    return [message for message in messages if message]
+    if any(messages):
+        raise ValueRefused("\n".join(filter(None, messages)))
 
 
 def may_be_misplaced(given: object, time: int, zone: tzinfo, precision: Precision) -> bool:
@@ -150,24 +164,6 @@ def may_be_misplaced(given: object, time: int, zone: tzinfo, precision: Precisio
     if isinstance(given, datetime):
         return is_skipped(given, zone)
     return bool(unit_mistaken_for(time, precision) or digit_date_format(time))
-
-
-def warning_about_deletion(time: int, precision: Precision) -> str | None:
-    """Return a message if the end of a deletion looks like a time in another unit, or like a date."""
-    effect = "all points" if time > precision.latest else "no recent point"
-    if digit_date_format(time):
-        return (
-            f"the time looks like a date that is written as digits, but this cluster counts {_UNIT_WORDS[precision]} "
-            f"since 1970, so {effect} would be deleted. Pass a datetime"
-        )
-    found = find_other_unit(np.array([time], np.int64), precision)
-    if found is None:
-        return None
-    unit, _ = found
-    return (
-        f"the time looks like {_UNIT_WORDS[unit]} since 1970, but this cluster counts {_UNIT_WORDS[precision]}, so "
-        f"{effect} would be deleted. {_conversion(unit, precision)}, or pass a datetime"
-    )
 
 
 def _collisions(rows: CheckedRows, words: "_Wording") -> str | None:
@@ -183,10 +179,12 @@ def _collisions(rows: CheckedRows, words: "_Wording") -> str | None:
     for name, with_value, fingerprints in rows.values_in(shared):
         order, is_replaced = find_replaced(times.values[with_value], device_of[with_value])
         places = np.flatnonzero(is_replaced)
-        earlier, later = with_value[order[places]], with_value[order[places + 1]]
-        lost = earlier[
-            (fingerprints[order[places]] != fingerprints[order[places + 1]]) | _differ(times, earlier, later)
-        ]
+        earlier = with_value[order[places]]
+        differ = fingerprints[order[places]] != fingerprints[order[places + 1]]
+        if times.clock_changes is not None:
+            # Even equal values are two measurements if their local time occurs twice.
+            differ |= np.isin(earlier, times.clock_changes.repeated)
+        lost = earlier[differ]
         is_lost[lost] = True
         if example is None and len(lost):
             example = int(lost[0]), name
@@ -197,23 +195,9 @@ def _collisions(rows: CheckedRows, words: "_Wording") -> str | None:
     return words.collisions(int(is_lost.sum()), series_path(rows.devices[device_of[row]], name), rivals)
 
 
-def _differ(times: GivenTimes, earlier: Rows, later: Rows) -> NDArray[np.bool_]:
-    """Mark the pairs of rows with equal timestamps that may have been measured at different moments.
-
-    That is so if digits that were cut off differ, or if the local time occurs twice. An exact copy of a row loses
-    nothing.
-    """
-    differ = np.zeros(len(earlier), np.bool_)
-    if times.rests_ns is not None:
-        differ |= times.rests_ns[earlier] != times.rests_ns[later]
-    if times.clock_changes is not None:
-        differ |= np.isin(earlier, times.clock_changes.repeated)
-    return differ
-
-
 @dataclass(frozen=True, slots=True)
 class _Wording:
-    """Writes the warnings about the times of one write. Each names its cause, the number of rows and the remedy."""
+    """Writes the messages about the times of one write. Each names its cause, the number of rows and the remedy."""
 
     times: GivenTimes
     zone: tzinfo
@@ -277,20 +261,20 @@ class _Wording:
         )
 
     def collisions(self, count: int, series: str, rivals: Rows) -> str:
-        """Return the warning that `count` rows would be overwritten, with `series` as the example.
+        """Return the message that `count` rows would be overwritten, with `series` as the example.
 
         `rivals` are the rows that have the device and the time of the example.
         """
         time = int(self.times.values[rivals[0]])
         return (
             f"{self._count(count)} would be overwritten by later rows with the same time, such as {series} at "
-            f"{self._text(time)}. Only the last value of each time is kept. {self._remedy(time, rivals)}"
+            f"{self._text(time)}. {self._remedy(time, rivals)}. {KEEP_LAST_ADVICE}"
         )
 
     def _remedy(self, time: int, rivals: Rows) -> str:
         rests_ns, changes = self.times.rests_ns, self.times.clock_changes
         if rests_ns is not None and (finer := unit_that_keeps_apart(rests_ns[rivals].tolist(), self.precision)):
-            return advice_on_unit(self.precision, finer, "write them")
+            return advice_on_precision(self.precision, finer)
         if changes is not None:
             if np.isin(rivals, changes.skipped).any():
                 return "The clocks skip an hour there: give the zone of the logger"
@@ -305,11 +289,10 @@ class _Wording:
                 return f"Some clocks repeat an hour there. Give the zone of the logger, such as time_zone='{other}'"
         return (
             "If the rows are of different sensors, give each sensor its own device, as with insert_table(table, "
-            "device='sensor', prefix=...). If the last value is the right one, remove the earlier rows"
+            "device='sensor', prefix=...)"
         )
 
     def _place(self, numbers: Times) -> str:
-        # Python shows equal warnings only once. An exact time would repeat the warning for each row of a logger.
         is_early = numbers[0] <= self.precision.latest
         return f"on {self._text(int(numbers[0]))[:10]}" if is_early else "centuries ahead, and hide all newer values"
 

@@ -26,6 +26,7 @@ from iotdb_cluster.types.dates.time_zones import normalised
 from iotdb_cluster.types.dialect import (
     ENDS_WITH_PASSWORD,
     GUARDED,
+    KEEP_LAST,
     PROGRESS_NOTES,
     REMOTE_CLIENT,
     SQL,
@@ -100,6 +101,7 @@ class Clients:
         session.password = password or ""
         session.has_current_password = lambda: self._logins.is_current(login, session.password)
         session.is_guarded = GUARDED in configuration
+        session.keeps_last = KEEP_LAST in configuration
         session.is_confirmed = is_confirmed
         session.ends_with_password = ENDS_WITH_PASSWORD in configuration
         is_limited = not Permissions(self.node, session).is_unlimited

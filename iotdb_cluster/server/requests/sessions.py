@@ -10,6 +10,7 @@ from iotdb_cluster.clock import Clock
 from iotdb_cluster.cluster.metagroup.accounts import Accounts
 from iotdb_cluster.errors import Busy, RequestError, StatusCode
 from iotdb_cluster.sql.rules import PLAIN_2020, Rules
+from iotdb_cluster.storage.columns.latest_values import LatestValues
 from iotdb_cluster.types.dialect import ClientProtocol
 
 SESSIONS_MAX_COUNT = 100_000
@@ -81,6 +82,10 @@ class Session:
 
     All other clients get what IoTDB would give them, and so do continuous queries, pipes and restores.
     """
+    keeps_last: bool = False
+    """True if an INSERT of a guarded session may replace a value with which it collides."""
+    latest_values: LatestValues | None = field(default=None, repr=False)
+    """What the INSERTs of a guarded session have last written to each series. It is None before the first one."""
     reports_refusals: bool = False
     """True if the client itself reports its refused rows for SHOW REFUSED WRITES."""
     consistency: str | None = None

@@ -24,7 +24,7 @@ from iotdb_cluster.server.requests.ingest.layout import RowBlocks
 from iotdb_cluster.server.requests.ingest.parts import routed_block, routed_plan
 from iotdb_cluster.server.requests.ingest.prepared_writes import PreparedRow, PreparedWrite, ReadRow
 from iotdb_cluster.server.requests.sessions import Caller, Session
-from iotdb_cluster.storage.columns.values import is_large_integer
+from iotdb_cluster.storage.columns.values import may_not_fit
 from iotdb_cluster.system.large_requests import LARGE_BYTES
 
 _FIELD = struct.Struct(">Bh").pack
@@ -172,7 +172,7 @@ def _head_of(message: bytes, name_end: int, end: int) -> bytes:
 @lru_cache(256)
 def _reader_of_texts(count: int) -> ReadRow:
     """Return the reader for the rest of an `insert` with so many values. Thrift encodes them as a plan does."""
-    checks = (is_large_integer,) * count
+    checks = (may_not_fit,) * count
 
     def read_row(message: bytes, at: int, session: Session, state: MetaState) -> tuple[bytes, bytes] | None:
         values = message[at:-13]

@@ -15,7 +15,7 @@ Almost no request collides, so the memory avoids work for each value:
 from collections.abc import Collection, Hashable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import count
-from operator import attrgetter
+from operator import attrgetter, length_hint
 from typing import NamedTuple
 
 import numpy as np
@@ -46,7 +46,8 @@ class Point(NamedTuple):
 
 
 def are_different(one: object, other: object) -> bool:
-    """Compare two values of a series. Unlike for `!=`, NaN equals NaN."""
+    """Compare two values of a series. Unlike for `!=`, NaN equals NaN, and a string equals its bytes."""
+    one, other = (each.encode(errors="surrogateescape") if isinstance(each, str) else each for each in (one, other))
     return one != other and (one == one or other == other)  # noqa: PLR0124 - only NaN differs from itself
 
 
@@ -87,34 +88,34 @@ class Write:
 class RowWrite(Write):
     """A write of a single row."""
 
-    __slots__ = ("_device", "_names", "_rest_ns", "_values")
+    __slots__ = ("device", "names", "rest_ns", "values")
 
     def __init__(
         self, device: str, time: int, rest_ns: int, names: Sequence[str], values: Sequence[object], sender: str = ""
     ) -> None:
-        self._device, self._rest_ns, self._names, self._values = device, rest_ns, names, values
+        self.device, self.rest_ns, self.names, self.values = device, rest_ns, names, values
         self.sender, self.layout, self.newest = sender, hash((sender, device, *names)), time
-        self.now, self.size_bytes = LEAST_TIME, _SERIES_BYTES * len(names)
+        self.now, self.size_bytes = LEAST_TIME, _SERIES_BYTES * len(names) + sum(map(length_hint, values))
 
     def groups(self) -> Sequence[SeriesGroup]:
-        return ((self._names, (self._device,)),)
+        return ((self.names, (self.device,)),)
 
     def row_keys(self) -> Times:
-        return np.array([hash(self._device)]) + self.newest
+        return np.array([hash(self.device)]) + self.newest
 
     def point(self, device: str, name: str, time: int) -> Point | None:
-        if time != self.newest or device != self._device or name not in self._names:
+        if time != self.newest or device != self.device or name not in self.names:
             return None
-        return Point(self._rest_ns, self._values[self._names.index(name)])
+        return Point(self.rest_ns, self.values[self.names.index(name)])
 
     def clock_times(self) -> Iterable[int]:
-        return (self.newest,) if self._rest_ns == NO_TIME else ()
+        return (self.newest,) if self.rest_ns == NO_TIME else ()
 
 
 class RowsWrite(Write):
     """A write of at least one row. Of several values for one timestamp, the one with the greatest rest counts."""
 
-    __slots__ = ("_at", "_order", "_row_keys", "devices", "rests_ns", "times")
+    __slots__ = ("_at", "_order", "_row", "_row_keys", "devices", "rests_ns", "rivals", "times")
 
     def __init__(
         self, devices: Sequence[str], times: Times, rests_ns: Times, form: Hashable, value_bytes: int, sender: str = ""
@@ -123,8 +124,15 @@ class RowsWrite(Write):
         self.devices, self.times, self.rests_ns = devices, times, rests_ns
         self.sender, self.layout, self.newest = sender, hash((sender, tuple(devices), form)), int(times.max())
         self.now, self.size_bytes = LEAST_TIME, value_bytes + _SERIES_BYTES * len(times)
+        self.rivals: Mapping[tuple[str, str, int], Point] = {}
+        """The earlier values that stay because values of this write were refused, by device, measurement and timestamp.
+
+        This write takes the place of the one that had them.
+        """
         self._row_keys: Times | None = None
         self._order: Times | None = None
+        self._row: tuple[int, Mapping[str, object]] = -1, {}
+        """The row that was last looked up, and its values."""
         self._at: tuple[int | None, dict[str, list[int]]] = None, {}
         """The timestamp that was last looked up, and its rows by device, with the greatest rest first."""
 
@@ -139,9 +147,11 @@ class RowsWrite(Write):
 
     def point(self, device: str, name: str, time: int) -> Point | None:
         for row in self._rows_at(time).get(device, ()):
-            if (value := self.values_of(row).get(name)) is not None:
+            if self._row[0] != row:
+                self._row = row, self.values_of(row)
+            if (value := self._row[1].get(name)) is not None:
                 return Point(int(self.rests_ns[row]), value)
-        return None
+        return self.rivals.get((device, name, time))
 
     def clock_times(self) -> Iterable[int]:
         return sorted(set(self.times[self.rests_ns == NO_TIME].tolist()), reverse=True)
@@ -228,10 +238,6 @@ class LatestValues:
             slot.write = write
         if self._size_bytes > self._max_bytes:
             self._shrink()
-
-    def clear(self) -> None:
-        """Forget all stored values, for example because some of them may have been deleted."""
-        self._keep_only(())
 
     def _new_slot(self, write: Write) -> _Slot:
         slot, known = _Slot(write.layout, LEAST_TIME, is_late=False), len(self._by_device)
@@ -322,14 +328,30 @@ class LatestValues:
                     return earlier if point.collides_with(earlier) else None
         return None
 
+    def row_collision(self, row: RowWrite) -> tuple[str, Point] | None:
+        """Return the measurement and the `rival` of a value of a row that has not begun, or None if none has one."""
+        if row.rest_ns > 0 and row.newest <= self.horizon(row.device):
+            for name, value in zip(row.names, row.values, strict=True):
+                if rival := self.rival(row.device, name, row.newest, Point(row.rest_ns, value), row.sender):
+                    return name, rival
+        return None
+
     def collisions(self, write: RowsWrite) -> Iterator[tuple[int, str, Point]]:
         """Yield the row, the measurement and the `rival` of each value that has one. The write must have begun."""
-        oldest = int(write.times.min())
-        if oldest > write.horizon or write.rests_ns.max() <= 0:
-            return
+        if int(write.times.min()) > write.horizon or write.rests_ns.max() <= 0:
+            return iter(())
         request, own = self._pending[write]
+        return self._collisions(write, request, None if own.write is None or own.is_late else own)
+
+    def collisions_of_unsent(self, write: RowsWrite) -> Iterator[tuple[int, str, Point]]:
+        """Yield the same as `collisions`, for a write that has not begun."""
+        return self._collisions(write, None, None)
+
+    def _collisions(self, write: RowsWrite, request: Hashable, own: _Slot | None) -> Iterator[tuple[int, str, Point]]:
+        """`own` is the slot that has the newest values of all series of the write, if there is one."""
+        oldest = int(write.times.min())
         slots: set[_Slot | None] = {own}
-        if own.write is None or own.is_late:
+        if own is None:
             for names, devices in write.groups():
                 for table in (each.get((write.sender, name)) for name in names for each in (self._newest, self._late)):
                     slots.update(map(table.get, devices) if table else ())

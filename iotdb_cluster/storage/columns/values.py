@@ -95,8 +95,30 @@ def is_large_integer(text: str) -> bool:
     return abs(number := int(text)) > EXACT_IN_DOUBLE and -(2**63) <= number < 2**63
 
 
+def may_not_fit(text: str) -> bool:
+    """Return False if no type of series has a `rounding_error` for a text. This is quick for ordinary values."""
+    if len(text) < _LARGE_DIGITS and "e" not in text and "E" not in text:
+        return False
+    return is_large_integer(text) or _overflows(text, DataType.FLOAT)
+
+
+def _overflows(text: str, data_type: DataType) -> bool:
+    try:
+        number = float(text)
+    except ValueError:
+        return False
+    return math.isinf(_narrowed(number) if data_type is DataType.FLOAT else number) and text[-1].lower() not in "fy"
+
+
 def rounding_error(text: str, data_type: DataType, measurement: str) -> WrongType | None:
-    """The error for an INT64 beyond 2^53 that a FLOAT or DOUBLE series would change. None for any other text."""
+    """Return the error for a number that a FLOAT or DOUBLE series would change by more than its last digits.
+
+    That is an INT64 beyond 2^53 that it would round, or a finite number that would become infinite.
+    """
+    if data_type in DECIMALS and _overflows(text, data_type):
+        is_double = data_type is DataType.FLOAT and not _overflows(text, DataType.DOUBLE)
+        advice = widening_advice(data_type, DataType.DOUBLE) if is_double else ""
+        return WrongType(f"{measurement} is {data_type.name}, and {text[:60]} is beyond its range{advice}")
     if data_type not in DECIMALS or not is_large_integer(text) or CONVERTERS[data_type](text) == int(text):
         return None
     return WrongType(

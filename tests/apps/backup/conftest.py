@@ -42,7 +42,7 @@ class Server:
         self.node = node
 
     def session(self, *login):
-        return Session(self.address, *login, dialect="current", timeout_ms=60_000)
+        return Session(self.address, *login, dialect="current", timeout_ms=60_000, elapsed_times=True)
 
     def sql(self, *statements):
         """The rows of the last statement. A series that does not exist has no rows, as for IoTDB's clients."""

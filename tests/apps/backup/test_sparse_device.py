@@ -27,7 +27,9 @@ def test_every_reader_finds_the_points_of_a_sparse_device(server, other, tmp_pat
     with server.session() as session:
         for _ in range(2):
             cells = [(name, chance.randrange(1_000), chance.randrange(1_000)) for name in NAMES * 5]
-            session.insert_rows([("root.plant.d", time, [name], [value]) for name, time, value in cells])
+            session.insert_rows(
+                [("root.plant.d", time, [name], [value]) for name, time, value in cells], keep_last=True
+            )
             model |= {(name, time): value for name, time, value in cells}
             check_answers(session, model)
             session.execute("FLUSH")

@@ -82,7 +82,9 @@ class Doors:
 
     def rows_2020(self, rows):
         path = self.path
-        self.session.insert_rows([(path("rows_2020", d), t, list(cells), list(cells.values())) for d, t, cells in rows])
+        self.session.insert_rows(
+            [(path("rows_2020", d), t, list(cells), list(cells.values())) for d, t, cells in rows], keep_last=True
+        )
 
     def records(self, rows):
         request = IDL.TSInsertRecordsReq(
@@ -120,7 +122,7 @@ class Doors:
     def table(self, rows):
         columns = {name: [cells.get(name) for _, _, cells in rows] for name in FIELDS}
         table = pa.table({"device": [each[0] for each in rows], "time": [each[1] for each in rows], **columns})
-        self.session.insert_table(table, prefix=f"root.{self.database}.table")
+        self.session.insert_table(table, prefix=f"root.{self.database}.table", keep_last=True)
 
 
 DOORS = ["lines", "rest", "rows_2020", "records", "tablets", "sql", "table"]

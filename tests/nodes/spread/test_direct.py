@@ -65,7 +65,7 @@ def each_leader_alone(trio):
 
 def test_each_leader_gets_only_its_own_rows_and_the_last_row_counts(trio, server, path, groups_of_requests):
     with Session(server.address, direct=True) as session:
-        assert ROWS == session.insert_table(table(), prefix=path)
+        assert ROWS == session.insert_table(table(), prefix=path, keep_last=True)
     assert each_leader_alone(trio) == sorted(groups_of_requests)
     assert table()["v"].to_pylist()[-DEVICES * TIMES :] == values_in(server, path)
 
@@ -75,7 +75,7 @@ def test_a_user_with_few_rights_learns_the_positions_of_refused_rows(trio, serve
     grants = [f"GRANT WRITE_DATA ON {path}.d{number}.** TO USER {user}" for number in range(DEVICES) if number != 7]
     server.sql(f"CREATE USER {user} '{password}'", *grants, f"CREATE TIMESERIES {path}.d20.v BOOLEAN")
     with Session(server.address, user, password, direct=True) as session, pytest.raises(RowsRefused) as refusal:
-        session.insert_table(table(), prefix=path)
+        session.insert_table(table(), prefix=path, keep_last=True)
     expected = dict.fromkeys(range(7, ROWS, DEVICES), StatusCode.NO_PERMISSION_ERROR)
     expected |= dict.fromkeys(range(20, ROWS, DEVICES), StatusCode.METADATA_ERROR)
     assert expected == {row: error.code for row, error in refusal.value.errors.items()}

@@ -128,6 +128,12 @@ def _decimal(value: Any) -> float:
     return float(value)
 
 
+def _float(value: Any) -> float:
+    number = _decimal(value)
+    struct.pack("<f", number)  # This raises `OverflowError` for a finite number beyond the range.
+    return number
+
+
 def _date(value: Any) -> int:
     """Convert a date to its stored number.
 
@@ -140,7 +146,7 @@ _CONVERTERS: dict[DataType | LogicalType, Callable[[Any], float]] = {
     DataType.BOOLEAN: _boolean,
     DataType.INT32: _integer(32),
     DataType.INT64: _integer(64),
-    DataType.FLOAT: _decimal,
+    DataType.FLOAT: _float,
     DataType.DOUBLE: _decimal,
     LogicalType.TIMESTAMP: _integer(64),
     LogicalType.DATE: _date,

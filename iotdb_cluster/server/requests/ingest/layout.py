@@ -294,7 +294,7 @@ def blocks_of_plans(rows: Sequence[InsertPlan]) -> RowBlocks:
 
 
 def with_exact_texts(rows: RowBlocks, rules: Rules) -> RowBlocks:
-    """Mark untyped blocks so that leaders refuse to round large integers, if the dialect demands that."""
+    """Mark untyped blocks so that leaders refuse numbers with a `rounding_error`, if the dialect demands that."""
     if rules.rounds_integers:
         return rows
     blocks = [

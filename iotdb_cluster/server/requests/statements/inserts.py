@@ -9,10 +9,11 @@ from iotdb_cluster.server.requests.ingest.layout import RowBlocks, blocks_of_pla
 from iotdb_cluster.server.requests.ingest.literals import LiteralRows, Row, StatementRows
 from iotdb_cluster.server.requests.ingest.time_units import with_likely_times
 from iotdb_cluster.server.requests.ingest.typed_rows import blocks_of_typed_rows
+from iotdb_cluster.server.requests.statements.insert_collisions import InsertCollisions
 from iotdb_cluster.server.requests.statements.update_context import UpdateContext
 from iotdb_cluster.server.requests.writes import row_plan
 from iotdb_cluster.sql import statements as sql
-from iotdb_cluster.storage.columns.values import is_large_integer
+from iotdb_cluster.storage.columns.values import may_not_fit
 from iotdb_cluster.types.plans import InsertPlan, PlanKind
 
 
@@ -20,6 +21,7 @@ class InsertStatements:
     def __init__(self, update: UpdateContext) -> None:
         self._node = update.node
         self._writes = update.writes
+        self._session = update.session
         self._rules = update.session.rules
         self._finder = update.finder
         self._deadline = update.deadline
@@ -27,22 +29,39 @@ class InsertStatements:
     async def insert(self, statements: Sequence[sql.InsertRows]) -> list[Outcome]:
         """Write the rows of INSERT statements together, and return an outcome for each.
 
-        The caller has checked the privileges.
+        The caller has checked the privileges. For a guarded session, values that collide refuse all statements.
         """
+        if not self._session.is_guarded:
+            return await self._insert(statements)
+        collisions = InsertCollisions(self._node, self._session, statements)
+        collisions.check()
+        outcomes = await self._insert(collisions.statements)
+        collisions.note_stored(outcomes)
+        return outcomes
+
+    async def insert_one(self, statement: sql.InsertRows) -> None:
+        if not self._session.is_guarded:
+            return await self._insert_one(statement)
+        collisions = InsertCollisions(self._node, self._session, [statement])
+        collisions.check()
+        await self._insert_one(collisions.statements[0])
+        return collisions.note_stored([None])
+
+    async def _insert(self, statements: Sequence[sql.InsertRows]) -> list[Outcome]:
         if self._rules.inserts_texts:
             return await self._write(statements, self._text_rows, blocks_of_plans)
-        literals = LiteralRows(self._node.now())
+        literals = LiteralRows(self._node.now(), takes_bytes_as_text=self._session.is_guarded)
         await literals.read_types(statements, self._finder)
         return await self._write(statements, literals.rows_of, blocks_of_typed_rows)
 
-    async def insert_one(self, statement: sql.InsertRows) -> None:
+    async def _insert_one(self, statement: sql.InsertRows) -> None:
         first, *others = statement.rows
-        needs_no_check = self._rules.rounds_integers or not any(is_large_integer(each.text) for each in first)
+        needs_no_check = self._rules.rounds_integers or not any(may_not_fit(each.text) for each in first)
         if self._rules.inserts_texts and needs_no_check and not others:
             for plan in self._text_rows(statement).rows:
                 await self._writes.execute(PlanKind.INSERT, statement.device, encode_plan(plan), self._deadline)
             return
-        (outcome,) = await self.insert([statement])
+        (outcome,) = await self._insert([statement])
         if outcome is not None:
             raise outcome
 

@@ -47,7 +47,7 @@ from iotdb_cluster.server.services.v2020.row_batches import RowBatch, answer_to_
 from iotdb_cluster.server.services.v2020.values import first_reply, next_reply, tablet_plan
 from iotdb_cluster.sql import statements as sql
 from iotdb_cluster.storage.columns.tablets import Tablet
-from iotdb_cluster.storage.columns.values import is_large_integer
+from iotdb_cluster.storage.columns.values import may_not_fit
 from iotdb_cluster.types import paths
 from iotdb_cluster.types.dates.time_zones import normalised
 from iotdb_cluster.types.devices import STRONG_READS
@@ -246,12 +246,12 @@ class ClientService(ClientCalls[structs.TSStatus]):
         checked = self._node.cluster.state
         device = await self._writable(session, request)
         plan = row_plan(device, request.timestamp, request.measurements, request.values)
-        if session.rules.rounds_integers or not any(map(is_large_integer, request.values)):
+        if session.rules.rounds_integers or not any(map(may_not_fit, request.values)):
             encoded = encode_plan(plan)
             await self._writes.of(session).execute(PlanKind.INSERT, device, encoded, self._deadline())
             self.prepared.prepare_insert(request, session, checked, device, encoded)
         elif refused := await self._clients.insert_rows(blocks_of_plans([plan]), session):
-            raise refused[0]  # The row went as a block, because only a block can forbid the rounding of integers.
+            raise refused[0]  # The row went as a block, because only a block can forbid changing a number.
         return self._row_written
 
     async def insert_batch(

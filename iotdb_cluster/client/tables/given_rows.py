@@ -1,0 +1,203 @@
+"""Presents the input of each write method in one form, for the checks and the memory of a `Session`.
+
+The memory gets only the latest row of each series, and a copy of it, because callers reuse their lists and arrays.
+"""
+
+from collections.abc import Callable, Collection, Hashable, Iterable, Mapping, Sequence
+from functools import cached_property, partial
+from typing import Any, Protocol
+
+import numpy as np
+import pyarrow as pa
+from numpy.typing import NDArray
+
+from iotdb_cluster.client.tables.blocks import TableRows, values_at
+from iotdb_cluster.client.tables.containers import decoded
+from iotdb_cluster.client.tables.given_times import GivenTimes
+from iotdb_cluster.client.tables.single_rows import RowValues
+from iotdb_cluster.client.tables.typed_columns import TypedColumns
+from iotdb_cluster.client.tables.write_checks import CheckedRows, Rows
+from iotdb_cluster.storage.columns.latest_values import RowsWrite, RowWrite, SeriesGroup, Write
+from iotdb_cluster.types.paths import stored_node, stored_nodes, stored_path
+
+_VIEWS = frozenset({pa.string_view(), pa.binary_view()})
+_VALUE_BYTES = 40
+"""The estimated memory of a Python value, without the characters of a string."""
+
+
+class GivenRows(Protocol):
+    """The rows of one call of a write method."""
+
+    @property
+    def checked(self) -> CheckedRows: ...
+
+    def names(self) -> Iterable[str]:
+        """Return the measurements of all rows, in stored form."""
+
+    def values_of(self, row: int) -> Mapping[str, object]:
+        """Return the values of the row at a position, by measurement in stored form."""
+
+    def latest(self, refused: Collection[int]) -> Write | None:
+        """Return the latest value of each series outside of the `refused` rows, or None if there is none."""
+
+
+class ChosenRows(RowsWrite):
+    """A write of some rows of a call. The arguments of `values_of` are positions among these rows."""
+
+    __slots__ = ("_groups", "_values_of")
+
+    def __init__(
+        self,
+        checked: CheckedRows,
+        rows: Rows,
+        values_of: Callable[[int], Mapping[str, object]],
+        groups: Callable[[Sequence[str]], Sequence[SeriesGroup]],
+        form: Hashable = None,
+        value_bytes: int = 0,
+    ) -> None:
+        """`groups` gets the device of each of these rows. Neither function may keep the whole call in memory."""
+        places = [0] * len(rows) if checked.device_of is None else checked.device_of[rows].tolist()
+        devices = list(map(checked.devices.__getitem__, places))
+        rests_ns = checked.times.rests_ns
+        rests_ns = np.zeros(len(rows), np.int64) if rests_ns is None else rests_ns[rows]
+        super().__init__(devices, checked.times.values[rows], rests_ns, form, value_bytes)
+        self._values_of, self._groups = values_of, groups
+
+    def values_of(self, row: int) -> Mapping[str, object]:
+        return self._values_of(row)
+
+    def groups(self) -> Sequence[SeriesGroup]:
+        return self._groups(self.devices)
+
+
+class ListedRows:
+    """The rows of `insert_rows`."""
+
+    def __init__(self, checked: CheckedRows, cells: Sequence[RowValues]) -> None:
+        self.checked = checked
+        self._cells = cells
+
+    def names(self) -> Iterable[str]:
+        return set(map(stored_node, {name for row in self._cells for name in row.names}))
+
+    def values_of(self, row: int) -> Mapping[str, object]:
+        return _values_of(self._cells, row)
+
+    def latest(self, refused: Collection[int]) -> Write | None:
+        assert self.checked.device_of is not None
+        cells, places = self._cells, self.checked.device_of.tolist()
+        order = self.checked.times.values.argsort(kind="stable").tolist()
+        latest = {(places[row], cells[row].names): row for row in order if row not in refused}
+        if not latest:
+            return None
+        rows = sorted(latest.values())
+        kept = [cells[row] for row in rows]
+        texts = [text for row in kept for text in row.texts]
+        value_bytes = 2 * (sum(map(len, texts)) + _VALUE_BYTES * len(texts))
+        form = tuple([row.names for row in kept])
+        return ChosenRows(
+            self.checked, np.array(rows), partial(_values_of, kept), partial(_groups_of, form), form, value_bytes
+        )
+
+
+def _values_of(cells: Sequence[RowValues], row: int) -> Mapping[str, object]:
+    return dict(zip(stored_nodes(cells[row].names), cells[row].values, strict=True))
+
+
+def _groups_of(names: Sequence[tuple[str, ...]], devices: Sequence[str]) -> list[SeriesGroup]:
+    by_names: dict[tuple[str, ...], list[str]] = {}
+    for own, device in zip(names, devices, strict=True):
+        by_names.setdefault(own, []).append(device)
+    return [(stored_nodes(own), members) for own, members in by_names.items()]
+
+
+class TabletRows:
+    """The rows of `insert_tablet` with stated types and without gaps."""
+
+    def __init__(self, typed: TypedColumns) -> None:
+        self._typed = typed
+
+    @cached_property
+    def checked(self) -> CheckedRows:
+        return self._typed.checked()
+
+    def names(self) -> Sequence[str]:
+        return stored_nodes(self._typed.measurements)
+
+    def values_of(self, row: int) -> Mapping[str, object]:
+        return dict(zip(self.names(), [column[row] for column in self._typed.values], strict=True))
+
+    def latest(self, refused: Collection[int]) -> Write | None:
+        times = self._typed.times
+        row = len(times.values) - 1 - int(times.values[::-1].argmax())
+        rest_ns = 0 if times.rests_ns is None else int(times.rests_ns[row])
+        values = [column[row] for column in self._typed.values]
+        return RowWrite(stored_path(self._typed.device), int(times.values[row]), rest_ns, self.names(), values)
+
+
+class TableValues:
+    """The rows of a table."""
+
+    def __init__(self, rows: TableRows) -> None:
+        self._rows = rows
+
+    @cached_property
+    def checked(self) -> CheckedRows:
+        return self._rows.checked()
+
+    def names(self) -> Iterable[str]:
+        return stored_nodes(list(self._rows.kinds))
+
+    def values_of(self, row: int) -> Mapping[str, object]:
+        return values_at(self._rows.arrow, self._rows.kinds, row)
+
+    def latest(self, refused: Collection[int]) -> Write | None:
+        table, kinds = self._rows.arrow, self._rows.kinds
+        if not kinds or len(refused) == len(table):
+            return None
+        order = _in_order_of_time(self._rows.times, self._rows.device_of, len(self._rows.devices))
+        if refused:
+            order = order[~np.isin(order, list(refused))]
+        with_gaps = [name for name in kinds if table.column(name).null_count]
+        latest = {tuple([name for name in kinds if name not in with_gaps]): self._last_of_devices(order)}
+        for name in with_gaps:
+            latest[(name,)] = self._last_of_devices(order[table.column(name).is_valid().to_numpy()[order]])
+        rows = np.unique(np.concatenate(list(latest.values()))) if with_gaps else next(iter(latest.values()))
+        places = {names: rows.searchsorted(own) if with_gaps else np.arange(len(rows)) for names, own in latest.items()}
+        form = tuple([(names, own.tobytes()) for names, own in places.items()])
+        kept = _copy_of(table, rows)
+        values_of, groups = partial(values_at, kept, kinds), partial(_groups_at, places)
+        return ChosenRows(self.checked, rows, values_of, groups, form, kept.get_total_buffer_size())
+
+    def _last_of_devices(self, rows: Rows) -> Rows:
+        """Return the last of some rows for each device that has any."""
+        if len(self._rows.devices) == 1:
+            return rows[-1:]
+        last = np.full(len(self._rows.devices), -1)
+        last[self._rows.device_of[rows]] = rows
+        return last[last >= 0]
+
+
+def _copy_of(table: pa.Table, rows: Rows) -> pa.Table:
+    """Copy some rows of a table. Arrow cannot take rows from views of strings, so these are decoded first."""
+    if not _VIEWS.isdisjoint(table.schema.types):
+        table, rows = table[rows.min() : rows.max() + 1], rows - rows.min()
+        columns = [decoded(each) if each.type in _VIEWS else each for each in table.columns]
+        table = pa.Table.from_arrays(columns, table.column_names)
+    return table.take(pa.array(rows))
+
+
+def _in_order_of_time(times: GivenTimes, device_of: NDArray[Any], device_count: int) -> Rows:
+    """Return the positions of all rows, in an order in which the newest row of each device is its last one."""
+    rows = np.arange(len(device_of))
+    if device_count == 1:
+        is_in_order = times.values[-1] == times.values.max()
+    else:
+        last = np.empty(device_count, np.int64)
+        last[device_of] = times.values
+        is_in_order = (times.values <= last.take(device_of)).all()
+    return rows if is_in_order else times.values.argsort(kind="stable")
+
+
+def _groups_at(places: Mapping[tuple[str, ...], Rows], devices: Sequence[str]) -> list[SeriesGroup]:
+    return [(stored_nodes(names), [devices[at] for at in own.tolist()]) for names, own in places.items()]

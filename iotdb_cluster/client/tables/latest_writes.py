@@ -1,0 +1,56 @@
+"""Keeps a call of a `Session` from replacing a value of an earlier call with which it collides.
+
+`storage/columns/latest_values.py` defines the terms.
+"""
+
+from collections.abc import Collection
+from datetime import tzinfo
+
+import numpy as np
+
+from iotdb_cluster.client.tables.given_rows import ChosenRows, GivenRows
+from iotdb_cluster.errors import ValueRefused
+from iotdb_cluster.storage.columns.latest_values import LatestValues, Point, RowWrite
+from iotdb_cluster.types.dates.datetimes import exact_time_text
+from iotdb_cluster.types.helpers.sizes import MIB
+from iotdb_cluster.types.messages.overwrites import collides_with_earlier_call
+from iotdb_cluster.types.paths import series_path
+from iotdb_cluster.types.precision import Precision
+
+MEMORY_MAX_BYTES = 64 * MIB
+
+
+class LatestWrites(LatestValues):
+    """A session's memory of the latest value of each series. Its checks raise `ValueRefused`."""
+
+    def __init__(self) -> None:
+        super().__init__(MEMORY_MAX_BYTES)
+
+    def check_row(self, row: RowWrite, zone: tzinfo, precision: Precision) -> None:
+        if collision := self.row_collision(row):
+            name, rival = collision
+            raise _refusal(series_path(row.device, name), row.newest, row.rest_ns, rival, zone, precision)
+
+    def check(self, given: GivenRows, zone: tzinfo, precision: Precision) -> None:
+        checked = given.checked
+        times, rests_ns = checked.times.values, checked.times.rests_ns
+        if rests_ns is None or not rests_ns.any():
+            return
+        horizons = np.array(list(map(self.horizon, checked.devices)))
+        rows = np.flatnonzero(times <= (horizons[0] if checked.device_of is None else horizons[checked.device_of]))
+        if not len(rows):
+            return
+        names = list(given.names())
+        write = ChosenRows(checked, rows, lambda at: given.values_of(rows[at]), lambda devices: [(names, set(devices))])
+        for at, name, rival in self.collisions_of_unsent(write):
+            series = series_path(write.devices[at], name)
+            raise _refusal(series, int(write.times[at]), int(write.rests_ns[at]), rival, zone, precision)
+
+    def note_stored(self, given: GivenRows, refused: Collection[int]) -> None:
+        if write := given.latest(refused):
+            self.remember(write)
+
+
+def _refusal(series: str, time: int, rest_ns: int, rival: Point, zone: tzinfo, precision: Precision) -> ValueRefused:
+    place = f"{series} at {exact_time_text(time, zone, precision) or time}"
+    return ValueRefused(collides_with_earlier_call(place, precision, rest_ns, rival.rest_ns))

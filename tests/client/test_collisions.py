@@ -1,0 +1,155 @@
+"""A session never drops a value behind a success, within a call or between two. `tests/apps` has each method."""
+
+import itertools
+from datetime import UTC, datetime, timedelta
+
+import numpy as np
+import pandas as pd
+import pytest
+
+import iotdb_cluster
+from iotdb_cluster import Session
+from iotdb_cluster.client.internal_session import InternalSession
+from iotdb_cluster.errors import RequestError, RowsRefused, ValueRefused
+
+START = datetime(2025, 3, 5, 8, tzinfo=UTC)
+T = 1_741_161_600_000
+_NUMBERS = itertools.count()
+
+
+def at(microseconds):
+    return START + timedelta(microseconds=microseconds)
+
+
+@pytest.fixture(params=["current", "2020"])
+def session(node, request):
+    with Session([node.client_address], dialect=request.param, time_zone="UTC") as opened:
+        yield opened
+
+
+@pytest.fixture
+def device():
+    return f"root.collisions.d{next(_NUMBERS)}"
+
+
+def values_of(session, device):
+    return [value for _, value in session.query(f"SELECT v FROM {device}")] if session.paths(device) else []
+
+
+WRITES = {
+    "row": lambda s, d, time, v, **options: s.insert_row(d, time, ["v"], [v], **options),
+    "rows": lambda s, d, time, v, **options: s.insert_rows([(d, time, ["v"], [v])], **options),
+    "tablet": lambda s, d, time, v, **options: s.insert_tablet(d, ["v"], ["DOUBLE"], [time], [[v]], **options),
+    "frame": lambda s, d, time, v, **options: s.insert_tablet(d, {"time": [time], "v": [v]}, **options),
+    "table": lambda s, d, time, v, **options: s.insert_table({"device": [d], "time": [time], "v": [v]}, **options),
+}
+
+
+@pytest.mark.parametrize(("first", "second"), itertools.product(WRITES.values(), repeat=2), ids=lambda _: "")
+def test_a_call_collides_with_the_latest_value_of_any_method(node, device, first, second):
+    with Session([node.client_address]) as session:
+        first(session, device, T, 0.5)
+        second(session, device, at(1), 0.5)
+        with pytest.raises(ValueRefused, match=f"{device}.v at .* this session has written.*--precision us.*keep_last"):
+            second(session, device, at(2), 1.5)
+        assert [0.5] == values_of(session, device)
+        second(session, device, at(2), 1.5, keep_last=True)
+        first(session, device, at(2), 2.5)
+        assert [2.5] == values_of(session, device)
+
+
+def test_each_series_of_a_table_keeps_its_own_latest_value(session, device):
+    table = {
+        "device": ["a", "b", "a", "b"],
+        "time": [at(9_001), at(1), at(1), at(5_001)],
+        "v": [None, 1.5, 2.5, 3.5],
+        "text": ["x", "y", "z", None],
+    }
+    session.insert_table(table, prefix=device)
+    for name, microseconds, measurement, same in [("a", 2, "v", 2.5), ("b", 5_002, "v", 3.5), ("b", 2, "text", "y")]:
+        with pytest.raises(ValueRefused, match="this session has written"):
+            session.insert_row(f"{device}.{name}", at(microseconds), [measurement], [same * 2])
+        session.insert_row(f"{device}.{name}", at(microseconds), [measurement], [same])
+    session.insert_row(f"{device}.a", at(9_002), ["v"], [4.5])
+
+
+def test_the_memory_does_not_change_with_the_lists_and_arrays_of_the_caller(session, device):
+    row, column = [0.5], np.array([0.5])
+    session.insert_row(f"{device}.row", at(1), ["v"], row)
+    session.insert_rows([(f"{device}.rows", at(1), ["v"], row)])
+    session.insert_tablet(f"{device}.tablet", ["v"], ["DOUBLE"], [at(1)], [column])
+    session.insert_tablet(f"{device}.table", {"time": [at(1)], "v": column})
+    row[0] = column[0] = 1.5
+    for name in ("row", "rows", "tablet", "table"):
+        with pytest.raises(ValueRefused, match="this session has written"):
+            session.insert_row(f"{device}.{name}", at(2), ["v"], row)
+
+
+def test_a_refused_value_blocks_no_later_one(session, device):
+    session.insert_row(device, at(-1), ["v"], [0.5])
+    for write in (WRITES["row"], WRITES["rows"], WRITES["frame"]):
+        with pytest.raises(RequestError):
+            write(session, device, at(1), "wrong")
+    session.insert_row(device, at(2), ["v"], [1.5])
+    with pytest.raises(RowsRefused):
+        session.execute_batch([f"INSERT INTO {device}(time, v) VALUES ({at(1_001).isoformat()}, 'wrong')"])
+    session.execute(f"INSERT INTO {device}(time, v) VALUES ({at(1_002).isoformat()}, 2.5)")
+    assert [0.5, 1.5, 2.5] == values_of(session, device)
+
+
+def test_a_call_may_keep_the_last_of_its_values(session, device):
+    fast = pd.Series(np.arange(20) + 0.5, pd.date_range(START, periods=20, freq="100us"), name="v")
+    session.insert_tablet(device, fast, keep_last=True)
+    assert [9.5, 19.5] == values_of(session, device)
+
+
+@pytest.mark.parametrize("columns_and_time", ["(v) VALUES (", "(time, v) VALUES (now(), "])
+def test_single_inserts_without_a_time_get_free_timestamps(session, device, monkeypatch, columns_and_time):
+    monkeypatch.setattr("iotdb_cluster.server.query.node_parts.NodeParts.now", lambda _: T)
+    for number in range(5):
+        session.execute(f"INSERT INTO {device}{columns_and_time}{number // 2}.5)")
+    assert [(T + number, number // 2 + 0.5) for number in range(5)] == list(session.query(f"SELECT v FROM {device}"))
+
+
+def test_a_time_relative_to_now_is_not_moved_and_replaces_nothing(session, device, monkeypatch):
+    monkeypatch.setattr("iotdb_cluster.server.query.node_parts.NodeParts.now", lambda _: T)
+    session.execute(f"INSERT INTO {device}(time, v) VALUES (now() - 1s, 0.5)")
+    with pytest.raises(RequestError, match="this session has written"):
+        session.execute(f"INSERT INTO {device}(time, v) VALUES (now() - 1s, 1.5)")
+    assert [(T - 1_000, 0.5)] == list(session.query(f"SELECT v FROM {device}"))
+
+
+@pytest.mark.parametrize("columns_and_time", ["(v) VALUES (", "(time, v) VALUES (now(), "])
+def test_rows_without_a_time_collide_within_a_call(node, session, device, columns_and_time):
+    statement, rows = f"INSERT INTO {device}{columns_and_time}?)", [[number + 0.5] for number in range(1_000)]
+    with pytest.raises(iotdb_cluster.Error, match="get the time of their request.*keep_last=True"):
+        iotdb_cluster.Connection(session).cursor().executemany(statement, rows)
+    assert [] == values_of(session, device)
+    with iotdb_cluster.connect([node.client_address], keep_last=True) as connection:
+        connection.cursor().executemany(statement, rows)
+    assert [999.5] == values_of(session, device)
+
+
+def test_a_batch_with_two_values_for_one_time_writes_nothing(session, device):
+    with pytest.raises(RequestError, match="would be overwritten by a later row"):
+        session.execute_batch([f"INSERT INTO {device}(time, v) VALUES ({n % 2}, {n}.5)" for n in range(3)])
+    assert [] == values_of(session, device)
+
+
+def test_other_clients_keep_the_last_value_of_an_insert(node, device):
+    with InternalSession([node.client_address]) as session:
+        session.execute(f"INSERT INTO {device}(time, v) VALUES (1, 0.5), (1, 1.5)")
+        assert [1.5] == values_of(session, device)
+
+
+def test_a_recording_that_counts_from_zero_never_stops_in_a_session_that_says_so(node, device):
+    times = [20_240_305, 10**8, 1_709_622_000]
+    minute_20 = pd.Series([0.5], pd.to_datetime([1_200 * 10**9], utc=True), name="v")
+    writes = [lambda s, time=time: s.insert_row(device, time, ["v"], [0.5]) for time in times]
+    writes += [lambda s: s.insert_tablet(device, minute_20)]
+    with Session([node.client_address]) as plain, Session([node.client_address], elapsed_times=True) as recorder:
+        for write in writes:
+            with pytest.raises(ValueRefused, match="elapsed_times=True"):
+                write(plain)
+            write(recorder)
+        assert [1_200_000, *times] == [time for time, _ in plain.query(f"SELECT v FROM {device}")]
