@@ -15,8 +15,8 @@ import typer
 from iotdb_cluster.apps.import_export.importer.layout import IMPORT_FORMS, ImportOptions, parse_types
 from iotdb_cluster.cli.file_commands import resumable
 from iotdb_cluster.cli.options import NodeOption, PasswordOption, UserOption, ZoneOption, complain, zone_named
-from iotdb_cluster.client.encoding.local_time import machine_zone
 from iotdb_cluster.errors import ClusterError, CommandRefused, RequestError, Unreachable
+from iotdb_cluster.machine_zones import machine_zone
 from iotdb_cluster.system.option_defaults import UNPACKED_MAX_BYTES
 from iotdb_cluster.types.helpers.sizes import GIB
 from iotdb_cluster.types.messages.wording import counted

@@ -5,7 +5,7 @@ from typing import Annotated
 
 import typer
 
-from iotdb_cluster.client.encoding.local_time import machine_zone
+from iotdb_cluster.machine_zones import machine_zone
 from iotdb_cluster.system.journald import print_error
 from iotdb_cluster.system.secret_files import secret_in_environment
 from iotdb_cluster.types.dates.time_zones import normalised

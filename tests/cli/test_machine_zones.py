@@ -13,8 +13,8 @@ import pytest
 import yaml
 from typer.testing import CliRunner
 
+from iotdb_cluster import machine_zones
 from iotdb_cluster.cli import main
-from iotdb_cluster.client.encoding import local_time
 from iotdb_cluster.client.encoding.local_time import local_time_zone
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.types.dates.time_zones import zone_of
@@ -42,7 +42,7 @@ def set_tz():
 
         def set_tz(value, claimed="Etc/UTC"):
             patch.setenv("TZ", str(value))
-            patch.setattr(local_time, "_configured_name", lambda: claimed)
+            patch.setattr(machine_zones, "_configured_name", lambda: claimed)
             time.tzset()
 
         yield set_tz
@@ -81,7 +81,7 @@ def test_the_variable_sets_the_zone(set_tz, variable, zone):
 def test_a_name_that_the_clock_does_not_follow_is_not_used(set_tz, rules, claimed):
     set_tz(rules, claimed)
     before = zones_in_use()
-    zone = local_time.machine_zone()
+    zone = machine_zones.machine_zone()
     assert not zone.is_known
     assert datetime.now(UTC).astimezone().utcoffset() == datetime.now(zone_of(zone.zone_id)).utcoffset()
     assert before == zones_in_use()
@@ -128,7 +128,8 @@ def test_without_a_zone_init_needs_the_option(set_tz, tmp_path):
     assert [] == list(tmp_path.iterdir())
     assert 0 == run(*init, "--time-zone", "Europe/Oslo").exit_code
     written = yaml.safe_load((tmp_path / "conf/iotdb-cluster.yaml").read_text())
-    assert "Europe/Oslo" == written["time_zone"] == written["http_time_zone"]
+    assert "Europe/Oslo" == written["time_zone"]
+    assert "http_time_zone" not in written
     assert 0 == run(*init, "--if-needed", "--time-zone", "Europe/Oslo").exit_code
     assert "instead of 'UTC'" in str(run(*init, "--if-needed", "--time-zone", "UTC").exception)
     assert "no effect" in str(run(*init, "10.0.0.4", "--join", "--time-zone", "UTC").exception)

@@ -9,8 +9,8 @@ from iotdb_cluster.cli.local.installation import START_COMMAND, Installation
 from iotdb_cluster.cli.local.systemd_units import SERVICE_DATA_DIR, write_units
 from iotdb_cluster.cli.local.time_unit import precision_setting
 from iotdb_cluster.client.admin.health.zone_verdict import ZonePlan
-from iotdb_cluster.client.encoding.local_time import NO_ZONE, machine_zone
 from iotdb_cluster.errors import CommandRefused
+from iotdb_cluster.machine_zones import NO_ZONE, machine_zone
 from iotdb_cluster.server.node.configuration.config import YAML_NAME, files_in
 from iotdb_cluster.server.node.configuration.config_text import as_yaml
 from iotdb_cluster.settings import SeedNode, Settings, new_secret, seed_nodes_text
@@ -136,16 +136,6 @@ def seeds_of(hosts: Sequence[str]) -> list[SeedNode]:
     return [SeedNode(host, default.local_meta_port, default.local_data_port) for host in hosts or [default.local_ip]]
 
 
-def new_cluster_settings(time_zone: str) -> dict[str, Any]:
-    """Return the settings in which a new cluster differs from the defaults.
-
-    The defaults themselves cannot change, because existing clusters rely on them.
-
-    `init` writes these settings, and the Compose file of docs/containers.md has them as variables.
-    """
-    return {"time_zone": time_zone, "http_time_zone": time_zone}
-
-
 def _zone_of_machine() -> str:
     """Return the ID of this machine's time zone, or raise `CommandRefused` if it is unknown.
 
@@ -163,7 +153,7 @@ def _shared_settings(hosts: Sequence[str], password: str | None, time_zone: str,
     values: dict[str, Any] = {
         "seed_nodes": seed_nodes_text(seeds),
         "replica_num": min(default.replica_num, len(seeds)),
-        **new_cluster_settings(time_zone),
+        "time_zone": time_zone,
         **directory_settings(systemd=systemd),
     }
     if hosts:

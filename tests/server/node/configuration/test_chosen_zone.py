@@ -4,7 +4,6 @@ from datetime import datetime
 
 import pytest
 
-from iotdb_cluster.cli.local.new_configuration import new_cluster_settings
 from iotdb_cluster.server.node.children.gateway import GatewaySupervisor
 from iotdb_cluster.server.node.configuration.config import YAML_NAME, load
 from iotdb_cluster.server.node.configuration.config_text import as_yaml
@@ -28,7 +27,7 @@ def loaded(tmp_path, text, **variables):
         pytest.param(OF_INIT, None, id="of init"),
         pytest.param(OF_INIT + "http_time_zone: Asia/Tokyo\n", "Asia/Tokyo", id="of init, with a zone for REST"),
         pytest.param("time_zone: UTC\nhttp_time_zone: Asia/Tokyo\n", "Asia/Tokyo", id="both written by hand"),
-        pytest.param(as_yaml(new_cluster_settings("Asia/Tokyo")), "Asia/Tokyo", id="of a new cluster"),
+        pytest.param(as_yaml({"time_zone": "Asia/Tokyo"}), "Asia/Tokyo", id="of a new cluster"),
         pytest.param(OF_INIT.replace('"Europe/Berlin"', "Asia/Tokyo"), "Asia/Tokyo", id="of init, and changed"),
         pytest.param(OLD_ENTRY.format("+08:00"), None, id="shipped with 0.6.0"),
         pytest.param(OLD_ENTRY.format("+01:00"), "+01:00", id="shipped with 0.6.0, and changed"),
