@@ -277,7 +277,7 @@ def points_of(machine, device):
 from iotdb_cluster import Session
 login = "root", "$IOTDB_PASSWORD"
 with Session("{machine.address}:55560", *login, ca_file="{CA_FILE}", dialect="current") as session:
-    for row in session.query("SELECT level FROM {device}"):
+    for row in session.query("SELECT level FROM {device}") if list(session.query("SHOW DEVICES {device}")) else ():
         print(*row, sep=",")
 END"""
     return [(int(at), float(value)) for at, value in csv.reader(machine.shell(code).splitlines())]

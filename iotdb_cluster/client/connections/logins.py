@@ -53,7 +53,7 @@ class Account:
     user: str
     password: str
     time_zone: str
-    dialect: SqlDialect = SqlDialect.CURRENT
+    dialect: SqlDialect = SqlDialect.V2020
     is_guarded: bool = True
     """True if the node should refuse statements whose result or effect is probably not what the user has meant."""
     tls: Tls | None = None
