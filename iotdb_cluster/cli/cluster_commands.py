@@ -32,8 +32,7 @@ def status(
     Example, after the restart of a node:
       until iotdb-cluster status --check; do sleep 1; done
     """
-    from rich.console import Console
-
+    from iotdb_cluster.cli.console import EscapingConsole
     from iotdb_cluster.cli.status_overview import show_overview
     from iotdb_cluster.cli.status_tables import show_details, show_status
     from iotdb_cluster.cli.target import meta_node
@@ -42,7 +41,7 @@ def status(
 
     asked = meta_node(meta)
     cluster = examine_cluster(asked)
-    console = Console()
+    console = EscapingConsole()
     if as_json:
         print(json.dumps(cluster.as_json(), indent=2))
     elif verbose:

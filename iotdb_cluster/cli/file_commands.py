@@ -1,6 +1,5 @@
 """The commands `export`, which writes data to a file, and `read`, which prints a series as CSV."""
 
-import csv
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -108,10 +107,9 @@ def read(
     password: PasswordOption = "root",
 ) -> None:
     """Print a series as CSV, which `import` takes again."""
+    from iotdb_cluster.apps.import_export.csv_output import csv_of, with_few_quotes
     from iotdb_cluster.apps.import_export.exporter.exporter import select_of
-    from iotdb_cluster.apps.import_export.guard import guarded
     from iotdb_cluster.cli.target import logged_in
-    from iotdb_cluster.cli.text import cell_texts
     from iotdb_cluster.client.tables.arrow import with_blob_texts
 
     zone = zone_named(time_zone)
@@ -122,11 +120,9 @@ def read(
                 raise CommandRefused(
                     f"{series} names {len(result.columns)} series, not one: 'iotdb-cluster export' takes them"
                 )
-            rows = csv.writer(sys.stdout, lineterminator="\n")
-            rows.writerow(["time", *result.columns])
-            tables = map(with_blob_texts, result.tables())
-            for table in map(guarded, tables) if guard else tables:
-                rows.writerows(zip(*map(cell_texts, table.columns), strict=True))
+            schema = result.schema.set(0, result.schema.field(0).with_name("time"))
+            for chunk in csv_of(schema, map(with_blob_texts, result.tables()), time_places=[0], guard=guard):
+                sys.stdout.write(with_few_quotes(chunk).decode())
 
 
 @contextmanager

@@ -11,6 +11,7 @@ from iotdb_cluster.cli.options import complain
 from iotdb_cluster.cli.subcommands import Subcommands
 from iotdb_cluster.errors import ClusterError, MalformedInput, NodeEnded, PathIllegal, ValueRefused
 from iotdb_cluster.system.init_process import run_under_init
+from iotdb_cluster.system.terminal import protect_terminal
 
 app = typer.Typer(
     name="iotdb-cluster",
@@ -72,6 +73,7 @@ def main() -> None:
     _widen_ascii_output()
     if sys.platform == "win32":
         _use_utf_8_on_windows()
+    protect_terminal()
     try:
         # On Windows, Click would expand `*`, `$` and `%` in all arguments, also in statements and passwords.
         app(windows_expand_args=False)

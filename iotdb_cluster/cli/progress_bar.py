@@ -2,8 +2,9 @@
 
 from typing import Self
 
-from rich.console import Console
 from rich.progress import BarColumn, Progress, Task, TaskProgressColumn, TextColumn, TimeRemainingColumn
+
+from iotdb_cluster.cli.console import EscapingConsole
 
 
 class ProgressBar:
@@ -13,7 +14,7 @@ class ProgressBar:
     """
 
     def __init__(self) -> None:
-        console = Console(stderr=True, soft_wrap=True)
+        console = EscapingConsole(stderr=True, soft_wrap=True)
         step, note = TextColumn("{task.description}", markup=False), TextColumn("{task.fields[note]}", markup=False)
         columns = (step, BarColumn(20), TaskProgressColumn(), note, TimeRemainingColumn())
         self._bar = Progress(*columns, console=console, disable=not console.is_terminal, transient=True)

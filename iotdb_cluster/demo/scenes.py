@@ -8,6 +8,7 @@ from pathlib import Path
 
 from rich.console import Console
 
+from iotdb_cluster.cli.console import EscapingConsole
 from iotdb_cluster.cli.local.cluster import LocalCluster
 from iotdb_cluster.cli.local.running_clusters import note_cluster
 from iotdb_cluster.demo.disaster import disaster
@@ -25,7 +26,7 @@ _PARENTS_OF_SITES = {"grow-shrink": DATABASE, "two-sites": SOURCE}
 
 def run_scene(scene: str, parent: Path, data: Path = EXAMPLES, *, keep: bool = False) -> int:
     """Run a scene in a new directory below `parent`. Returns the exit status."""
-    console = Console(highlight=False)
+    console = EscapingConsole(highlight=False)
     begun = datetime.now().astimezone()
     directory = (parent / f"demo-{begun:%Y%m%d-%H%M%S}").resolve()
     slowness = measure_slowness()

@@ -5,6 +5,7 @@ repetition writes only what is still missing. The comparison and the write are t
 writes between them, at the very time of a saved one, is replaced.
 """
 
+import shlex
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
@@ -100,7 +101,7 @@ def check_tag_keys(generation: BackupGeneration, path: str, devices: Iterable[st
         f"a merge would give the points of {counted(len(conflicts), 'measurement')} the wrong tags: "
         f"{current_path_text(first.path)} has the tag keys ({', '.join(first.source_keys)}) in the backup, "
         f"but ({', '.join(first.target_keys)}) in the cluster. Merge into a new database with "
-        f"--database {current_path_text(path)} --as root.NEW, or choose other series with --path"
+        f"--database {shlex.quote(current_path_text(path))} --as root.NEW, or choose other series with --path"
     )
 
 

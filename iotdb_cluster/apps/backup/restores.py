@@ -4,6 +4,7 @@ The points are written through the log, like any others, so the number of nodes 
 with its final value only. So a call may be repeated, or arrive late, and so may the whole restore.
 """
 
+import shlex
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
@@ -221,7 +222,8 @@ def group_limit_of(generation: BackupGeneration, path: str) -> int | None:
 
 def _ways_around(state: MetaState, path: str, target: str) -> str:
     """Return the advice for a user who tries to restore a database that already exists."""
-    ways = f"Add the points that it lacks with --merge, or restore beside it with --database {path} --as {target}_old"
+    beside = shlex.join(["--database", path, "--as", f"{target}_old"])
+    ways = f"Add the points that it lacks with --merge, or restore beside it with {beside}"
     writers = [query.name for query in state.continuous_queries.queries if overlap(query.writes, [target + BELOW])]
     if writers:
         return f"The continuous query {writers[0]} writes to it, and creates it again after a DROP. {ways}"

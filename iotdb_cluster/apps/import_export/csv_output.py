@@ -1,6 +1,7 @@
-"""Writes the tables of a result as CSV, for exported files and for the gateway."""
+"""Writes the tables of a result as CSV, for `export`, `read`, `sql` and the gateway."""
 
 import io
+import re
 from collections.abc import Callable, Collection, Iterator
 from typing import Any
 
@@ -10,6 +11,9 @@ import pyarrow.csv
 from iotdb_cluster.apps.import_export.binary_columns import as_digits
 from iotdb_cluster.apps.import_export.guard import guarded_tables
 from iotdb_cluster.client.encoding.time_texts import time_texts
+
+_QUOTED_CELL = re.compile(rb'(?:"[^"]*")+')
+_NEEDLESSLY_QUOTED = re.compile(rb'"[^",\r\n]+"')
 
 
 def csv_of(
@@ -36,6 +40,11 @@ def csv_of(
         return pa.table(columns, schema=written)
 
     return written_parts(pyarrow.csv.CSVWriter, written, map(converted, tables))
+
+
+def with_few_quotes(chunk: bytes) -> bytes:
+    """Remove the quotes that a chunk of `csv_of` does not need, for tools such as `cut`. Arrow quotes every string."""
+    return _QUOTED_CELL.sub(lambda cell: cell[0][1:-1] if _NEEDLESSLY_QUOTED.fullmatch(cell[0]) else cell[0], chunk)
 
 
 def written_parts(writer_of: Callable[..., Any], schema: pa.Schema, tables: Iterator[pa.Table]) -> Iterator[bytes]:

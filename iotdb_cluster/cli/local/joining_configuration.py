@@ -2,6 +2,7 @@
 
 import os
 import secrets
+import shlex
 import socket
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
@@ -320,7 +321,8 @@ class _Growth:
         steps = []
         if needs_restart and self.existing.file is not None:
             conf = self.existing.file.parent
-            by_hand = f"iotdb-cluster stop -c {conf} && iotdb-cluster start -d -c {conf}"
+            option = shlex.join(["-c", str(conf)])
+            by_hand = f"iotdb-cluster stop {option} && iotdb-cluster start -d {option}"
             restart = "systemctl restart iotdb-cluster" if conf == SERVICE_CONF else by_hand
             steps.append(f"restart the existing node: '{restart}'")
         if self._irreplaceable:

@@ -25,6 +25,7 @@ from iotdb_cluster.errors import CommandRefused, NodeEnded
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.storage.logstore.identity import Identity
 from iotdb_cluster.system.interruptions import explain_interruption
+from iotdb_cluster.types.damage import shell_word
 from iotdb_cluster.types.identity import Node, NodeId, address_text
 from iotdb_cluster.types.status.needed_members import group_that_needs
 from iotdb_cluster.types.status.report import Report
@@ -129,7 +130,8 @@ class NodeOrders:
         self._check_stopped(belongs)
         aside = self._machine.put_aside(identifier)
         self._say(
-            f"the data of the second cluster is kept; 'iotdb-cluster backup DEST --from-dir {aside}' saves its points"
+            f"the data of the second cluster is kept; "
+            f"'iotdb-cluster backup DEST --from-dir {shell_word(str(aside))}' saves its points"
         )
 
     def _check_stopped(self, situation: str) -> None:

@@ -38,8 +38,7 @@ def sql(
     A statement that fails ends the command with exit status 1, except at the prompt.
     """
     with lasting_objects():
-        from rich.console import Console
-
+        from iotdb_cluster.cli.console import EscapingConsole
         from iotdb_cluster.cli.shell.statements import TABLE, Quit, Statements
         from iotdb_cluster.cli.target import logged_in
 
@@ -49,7 +48,7 @@ def sql(
         raise CommandRefused(f"--format {shape}: one of {', '.join(RESULT_FORMATS)} is needed")
     if ask_password:
         password = typer.prompt("password", hide_input=True, err=True)
-    zone, console = zone_named(time_zone), Console(soft_wrap=False)
+    zone, console = zone_named(time_zone), EscapingConsole(soft_wrap=False)
     with (
         logged_in(node, user, password, timeout_ms=int(timeout * 1000), time_zone=zone, dialect=dialect) as session,
         suppress(Quit),

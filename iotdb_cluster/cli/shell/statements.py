@@ -22,6 +22,7 @@ from iotdb_cluster.errors import CommandRefused, StatusError
 from iotdb_cluster.sql.rules import RULES
 from iotdb_cluster.sql.tree import Query
 from iotdb_cluster.system.new_files import synced
+from iotdb_cluster.system.terminal import utf_8_output
 from iotdb_cluster.types.messages.wording import plural
 
 _PICTURE = re.compile(r"""(?!select\s)(?P<path>(?P<quote>['"]?).+?\.png(?P=quote))(?:\s|$)""", re.IGNORECASE)
@@ -160,11 +161,11 @@ class Statements:
                 return write(*rows, file)
         if self._shape == PARQUET and sys.stdout.isatty():
             raise CommandRefused("cannot write Parquet to a terminal; use --output FILE")
-        sys.stdout.flush()
+        out = utf_8_output()
         try:
-            return write(*rows, sys.stdout.buffer)
+            return write(*rows, out)
         finally:
-            sys.stdout.buffer.flush()
+            out.flush()
 
     def _pause(self) -> bool:
         """Ask whether to show more rows. The time spent waiting for the user is not counted as the statement's."""

@@ -14,7 +14,7 @@ from iotdb_cluster.errors import CommandRefused
 from tests.client.internal import internal
 from tests.nodes.rig import one_node
 
-FORMULAS = ["=1+1", "+49 30", "-5", "@home", "'=1", "it's"]
+FORMULAS = ["=1+1", "+49 30", "-5+1", "@home", "'=1", "it's"]
 
 
 @pytest.fixture(scope="module")
@@ -182,3 +182,9 @@ def test_no_replace_keeps_a_file_that_appears_during_the_export(session, tmp_pat
             internal(session), "SELECT v FROM root.race.d", file, None, lambda _: file.touch(), may_replace=False
         )
     assert {file: b""} == {path: path.read_bytes() for path in tmp_path.iterdir()}
+
+
+def test_a_negative_last_value_stays_a_number(run, session):
+    session.insert_tablet("root.frost.d", ["t"], ["DOUBLE"], [1], [[-4.25]])
+    run("export", "SELECT LAST t FROM root.frost.d", "last.csv")
+    assert "-4.25" in list(csv.reader(Path("last.csv").read_text().splitlines()))[1]

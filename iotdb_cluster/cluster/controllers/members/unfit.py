@@ -1,6 +1,7 @@
 """Builds the messages that tell an operator why a replica no longer fits its group, and what to do."""
 
 from iotdb_cluster.errors import EntriesForgotten, LeaderResumed, UnfitReplica
+from iotdb_cluster.types.damage import shell_word
 from iotdb_cluster.types.identity import META_GROUP
 
 _REJOIN = (
@@ -20,8 +21,9 @@ def cause_and_remedy(error: UnfitReplica, data_dir: str) -> str:
     return (
         f"in {group}, {error}. {cause}. "
         "This directory may have acknowledged writes that the cluster has lost. First save them with "
-        f"'iotdb-cluster backup DESTINATION --from-dir {data_dir}'. 'iotdb-cluster restore DESTINATION --database NAME "
-        f"--as NEW_NAME' puts them beside the present data. Then {_REJOIN}"
+        f"'iotdb-cluster backup DESTINATION --from-dir {shell_word(data_dir)}'. "
+        f"'iotdb-cluster restore DESTINATION --database NAME --as NEW_NAME' puts them beside the present data. "
+        f"Then {_REJOIN}"
     )
 
 
@@ -29,5 +31,5 @@ def lone_copy_remedy(refusal: str, data_dir: str) -> str:
     """Return the advice for a directory that is an old copy from when its node was the whole cluster."""
     return (
         f"{refusal}. The copy is older than the other nodes, so it may have acknowledged writes that they lack. "
-        f"First save them with 'iotdb-cluster backup DESTINATION --from-dir {data_dir}'. Then {_REJOIN}"
+        f"First save them with 'iotdb-cluster backup DESTINATION --from-dir {shell_word(data_dir)}'. Then {_REJOIN}"
     )

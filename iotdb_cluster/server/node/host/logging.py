@@ -15,12 +15,14 @@ from iotdb_cluster.settings import Settings
 from iotdb_cluster.system.free_space import NO_SPACE
 from iotdb_cluster.system.journald import LogHandler
 from iotdb_cluster.system.new_files import make_directories
+from iotdb_cluster.system.terminal import unprotected
 from iotdb_cluster.system.text_log import text_renderers
 from iotdb_cluster.types.helpers.sizes import MIB
 
 
 def set_up_logging(settings: Settings, stream: TextIO = sys.stderr) -> None:
     """Log to `log_file`, or to `stream` if there is none. Replaces an earlier set-up."""
+    stream = unprotected(stream)  # The renderers escape the events, and may add colours.
     level = getattr(logging, settings.log_level.upper())
     handler = _file_handler(settings) if settings.log_file else LogHandler(stream)
     as_text = settings.log_format == "text" or (
