@@ -332,13 +332,13 @@ replica_num: 1
 
 # ---- The log of the node.
 
-# The lowest level that is logged: debug, info, warning or error. The audit log needs info or debug.
+# The lowest level that is logged: debug, info, warning or error. Audit lines are always written.
 #log_level: "info"
 
 # text, json, or auto: text on a terminal, else JSON.
 #log_format: "auto"
 
-# A file to log to (relative: in the data directory). Empty: standard error.
+# A file to log to (relative: in the data directory). Empty: standard error, or log/node.log with -d.
 #log_file: ""
 
 # Size at which a log file is renamed and a new one begins.

@@ -546,13 +546,15 @@ class Settings:
 
     log_level: str = LOGGING.setting(
         "info",
-        "The lowest level that is logged: debug, info, warning or error. The audit log needs info or debug.",
+        "The lowest level that is logged: debug, info, warning or error. Audit lines are always written.",
         _one_of("debug", "info", "warning", "error"),
     )
     log_format: str = LOGGING.setting(
         "auto", "text, json, or auto: text on a terminal, else JSON.", _one_of("auto", "text", "json")
     )
-    log_file: str = LOGGING.setting("", "A file to log to (relative: in the data directory). Empty: standard error.")
+    log_file: str = LOGGING.setting(
+        "", "A file to log to (relative: in the data directory). Empty: standard error, or log/node.log with -d."
+    )
     log_file_max_mb: int = LOGGING.setting(
         64, "Size at which a log file is renamed and a new one begins.", _between(1, 10_240)
     )

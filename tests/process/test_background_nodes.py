@@ -2,10 +2,12 @@
 
 import json
 import re
+from pathlib import Path
 
 import pytest
 
 from iotdb_cluster.cli.local.cluster import LOOPBACK, choose_ports
+from iotdb_cluster.server.node.configuration.config import load
 from tests.process.scripts import script
 
 pytestmark = [pytest.mark.process, pytest.mark.long]
@@ -153,3 +155,16 @@ def test_a_new_database_mentions_the_single_node(confs, tmp_path, monkeypatch):
     assert "'iotdb-cluster start --single'" in script("start-node.sh", "-c", str(second), "-d").stdout
     script("stop-node.sh", "-c", str(second))
     assert "note" not in script("start-node.sh", "-c", str(second), "-d").stdout
+
+
+def test_a_node_in_the_background_rotates_its_log(confs):
+    conf = confs[0][0]
+    logs = Path(load(conf).settings.data_dir, "log")
+    logs.mkdir(parents=True)
+    (logs / "node.log").write_text("an old line\n" * 100_000)
+    path = conf / "iotdb-cluster.yaml"
+    path.write_text(json.dumps(json.loads(path.read_text()) | {"log_file_max_mb": 1}))
+    begun = script("start-node.sh", "-c", str(conf), "-d")
+    assert 0 == begun.returncode, begun.stderr
+    assert (logs / "node.log.1").exists()
+    assert ("node_serves" in (logs / "node.log").read_text(), (logs / "output.txt").read_text()) == (True, "")

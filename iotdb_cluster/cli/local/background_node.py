@@ -46,6 +46,8 @@ from iotdb_cluster.types.status.report import Report
 
 OUTPUT_FILE = "log/output.txt"
 """The file in the data directory that receives the output of a node running in the background."""
+LOG_FILE = "log/node.log"
+"""The log of a node in the background if `log_file` is not set. Unlike `OUTPUT_FILE`, it is rotated."""
 
 START_TIMEOUT_S = 120.0
 GATEWAY_TIMEOUT_S = 60.0
@@ -208,14 +210,15 @@ class BackgroundNode:
         self._configuration.print_notices()
         make_directories(self.directory / "log")
         self._skip_old_lines()
-        return spawn_node(self.conf, self.directory / OUTPUT_FILE, *options, detached=True)
+        environment = None if self.settings.log_file else os.environ | {"IOTDB_LOG_FILE": LOG_FILE}
+        return spawn_node(self.conf, self.directory / OUTPUT_FILE, *options, detached=True, environment=environment)
 
     def _skip_old_lines(self) -> None:
         """Make `_new_lines` ignore what the logs contain now, because it may come from earlier runs of the node."""
         self._read_from = {path: path.stat().st_size for path in self._logs() if path.exists()}
 
     def _logs(self) -> tuple[Path, ...]:
-        return (self.directory / OUTPUT_FILE, self.directory / (self.settings.log_file or OUTPUT_FILE))
+        return (self.directory / OUTPUT_FILE, self.directory / (self.settings.log_file or LOG_FILE))
 
     def _new_lines(self, path: Path) -> list[str]:
         text = path.read_bytes()[self._read_from.get(path, 0) :] if path.exists() else b""

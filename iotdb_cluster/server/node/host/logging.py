@@ -21,10 +21,15 @@ from iotdb_cluster.types.helpers.sizes import MIB
 
 
 def set_up_logging(settings: Settings, stream: TextIO = sys.stderr) -> None:
-    """Log to `log_file`, or to `stream` if there is none. Replaces an earlier set-up."""
+    """Log to `log_file`, or to `stream` if there is none. Replaces an earlier set-up.
+
+    Audit lines are written whatever `log_level` is.
+    """
     stream = unprotected(stream)  # The renderers escape the events, and may add colours.
     level = getattr(logging, settings.log_level.upper())
     handler = _file_handler(settings) if settings.log_file else LogHandler(stream)
+    handler.addFilter(lambda record: record.levelno >= level or _is_audit_line(record))
+    lowest_level = min(level, logging.INFO)
     as_text = settings.log_format == "text" or (
         settings.log_format == "auto" and not settings.log_file and stream.isatty()
     )
@@ -45,15 +50,19 @@ def set_up_logging(settings: Settings, stream: TextIO = sys.stderr) -> None:
         root.removeHandler(old)
         old.close()
     root.addHandler(handler)
-    root.setLevel(level)
+    root.setLevel(lowest_level)
     structlog.configure(
         processors=[*shared, structlog.stdlib.ProcessorFormatter.wrap_for_formatter],
         logger_factory=structlog.stdlib.LoggerFactory(),
-        wrapper_class=structlog.make_filtering_bound_logger(level),
+        wrapper_class=structlog.make_filtering_bound_logger(lowest_level),
         cache_logger_on_first_use=False,
     )
     # NaN and infinities are answers of queries. numpy would report them on standard error.
     warnings.filterwarnings("ignore", ".* encountered in ", RuntimeWarning)
+
+
+def _is_audit_line(record: logging.LogRecord) -> bool:
+    return isinstance(record.msg, dict) and record.msg.get("event") in ("audit", "audit_continued")
 
 
 def _renderers(as_text: bool, stream: TextIO) -> list[Processor]:

@@ -12,6 +12,7 @@ import structlog
 
 from iotdb_cluster.errors import StartRefused
 from iotdb_cluster.server.node.host.logging import set_up_logging
+from iotdb_cluster.server.requests.audit import PART_MAX_CHARACTERS, audited
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.tls import CheckedCertificates
 from tests.certificates import issued
@@ -147,3 +148,14 @@ def test_control_characters_are_escaped(log_format):
     structlog.get_logger().error("failed", exc_info=ValueError(name))
     lines = stream.getvalue().split("\n")
     assert all(line.isprintable() and not line.startswith("forged") for line in lines)
+
+
+@pytest.mark.parametrize("level", ["warning", "error"])
+def test_audit_lines_are_written_at_every_level(level):
+    stream = io.StringIO()
+    set_up_logging(Settings(log_level=level), stream)
+    structlog.get_logger().info("vote_granted")
+    logging.getLogger("a library").info("audit")
+    with audited("DropUser", "x" * (PART_MAX_CHARACTERS + 1), "root", "127.0.0.1"):
+        pass
+    assert ["audit", "audit_continued"] == [json.loads(line)["event"] for line in stream.getvalue().splitlines()]
