@@ -200,7 +200,8 @@ replica_num: 1
 
 # The nodes of a cluster prove to each other that they know this secret. Use the same one on all machines;
 # 'iotdb-cluster secret' prints a new one. The environment variable IOTDB_CLUSTER_SECRET overrides it. Without
-# a secret a node only listens on loopback, and trusts every program on its machine.
+# a secret a node only listens on loopback, and shares a private one with the other nodes and the commands of
+# its Linux user.
 #cluster_secret: ""
 
 # A file with the cluster_secret, to keep it apart from the settings.
@@ -211,7 +212,8 @@ replica_num: 1
 #require_read_schema: true
 
 # Whether the meta port and the data port accept requests from callers without the secret. They can then read,
-# write and change nodes without a password. true, false, or auto: true on loopback, else false.
+# write and change nodes without a password. true, false, or auto: true on loopback until root has a password
+# of its own, else false.
 #open_cluster_ports: "auto"
 
 # TLS on the client, HTTP and PostgreSQL ports: off, allow or require.

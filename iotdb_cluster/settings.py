@@ -406,7 +406,8 @@ class Settings:
         "",
         "The nodes of a cluster prove to each other that they know this secret. Use the same one on all machines; "
         f"'iotdb-cluster secret' prints a new one. The environment variable {SECRET_VARIABLE} overrides it. "
-        "Without a secret a node only listens on loopback, and trusts every program on its machine.",
+        "Without a secret a node only listens on loopback, and shares a private one with the other nodes and the "
+        "commands of its Linux user.",
         _long_enough,
         secret=True,
     )
@@ -421,7 +422,8 @@ class Settings:
     open_cluster_ports: str = SECURITY.setting(
         "auto",
         "Whether the meta port and the data port accept requests from callers without the secret. They can "
-        "then read, write and change nodes without a password. true, false, or auto: true on loopback, else false.",
+        "then read, write and change nodes without a password. true, false, or auto: true on loopback until root "
+        "has a password of its own, else false.",
         _one_of("auto", "true", "false"),
     )
     client_tls: str = SECURITY.setting(
@@ -624,6 +626,7 @@ class Settings:
 
     @property
     def are_cluster_ports_open(self) -> bool:
+        """True if the meta and data ports serve callers without the secret, at least until root has a password."""
         return self.is_loopback_only if self.open_cluster_ports == "auto" else self.open_cluster_ports == "true"
 
     @property

@@ -130,8 +130,9 @@ struct TNodeStatus {}
  * A call that fails ends in a TApplicationException. If the call was well-formed, the message begins with a status code.
  * Only checkAlive and queryNodeStatus are always open to everybody. The five methods of Raft, from sendHeartBeat to
  * sendSnapshot, always need the cluster's secret, and with TLS the certificate of a node. All others need the secret unless
- * `open_cluster_ports` is true, as it is on loopback.
+ * `open_cluster_ports` is true, as it is on loopback until root has a password.
  * A cluster without a `cluster_secret` has the empty string as its secret: `hello` and `prove` are needed there, too.
+ * Once root has a password, such a cluster demands the secret of the Linux user who runs it (docs/security.md).
  */
 service RaftService {
   /**

@@ -78,6 +78,8 @@ struct HelloAnswer {
   1: required binary nonce
   2: required binary proof
   3: required Introduction introduction
+  /** From a node without a `cluster_secret`: the same proof, with the secret of the node's Linux user as the key. */
+  4: optional binary ownerProof
 }
 
 /** Both ends are included. */

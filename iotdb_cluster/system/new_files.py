@@ -80,6 +80,26 @@ def make_directories(directory: Path) -> None:
             sync_directory(level.parent)
 
 
+def make_private_directory(directory: Path) -> None:
+    """Create a directory that only its owner may enter, unless it exists. Missing parents get the usual mode."""
+    if not directory.is_dir():
+        make_directories(directory.parent)
+        directory.mkdir(mode=0o700, exist_ok=True)
+        sync_directory(directory.parent)
+
+
+def close_to_others(directory: Path) -> None:
+    """Take all rights on a directory from users who are neither its owner nor in its group. Raises `OSError`.
+
+    A directory with the sticky bit, such as /tmp, is meant for all users, and stays as it is.
+    """
+    mode = stat.S_IMODE(directory.stat().st_mode)
+    if mode & stat.S_ISVTX and mode & stat.S_IRWXO:
+        raise PermissionError(f"{directory} is shared by all users, so the node needs a directory of its own")
+    if mode & stat.S_IRWXO:
+        directory.chmod(mode & ~stat.S_IRWXO)
+
+
 def sync_file(output: IO[Any]) -> None:
     output.flush()
     os.fsync(output.fileno())

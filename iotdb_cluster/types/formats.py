@@ -88,6 +88,8 @@ class Feature(Enum):
 
     ORDERED_REPLACEMENTS = FORMAT_12, "records that say whether a person has ordered a replacement"
 
+    OWNER_SECRET = FORMAT_13, "the demand for a secret by nodes that have no cluster_secret"
+
     NAMED_SERIES_ABOVE = FORMAT_13, "refused rows that name the series below which their device would lie"
 
     def __init__(self, first_format: int, description: str) -> None:

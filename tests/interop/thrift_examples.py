@@ -63,7 +63,7 @@ class Cluster:
     def start(self) -> None:
         hosts = [f"{self.network}{number}" for number in "123"]
         self._shell(f"iotdb-cluster init {' '.join(hosts)} --password '{PASSWORD}' {'--tls' * self.has_tls}")
-        access = {"open_cluster_ports": "false"} if self.has_tls else {"cluster_secret": ""}
+        access = {} if self.has_tls else {"cluster_secret": "", "open_cluster_ports": "true"}
         for host in hosts:
             file = self.directory / host / "conf" / YAML_NAME
             # The gateway and the PostgreSQL port would only cost time here.

@@ -67,7 +67,9 @@ def test_a_node_lives_on_variables_alone(machine):
     assert machine.run("start -d --if-needed").startswith("nothing to do")
     Session([("127.0.0.1", machine.client_port)], "root", "from a file").open()
     machine.run("status")
-    machine.run("status", IOTDB_DATA_DIR="", IOTDB_NODE=f"127.0.0.1:{machine.client_port}")
+    elsewhere = {"IOTDB_DATA_DIR": "", "IOTDB_NODE": f"127.0.0.1:{machine.client_port}"}
+    assert "root has a password" in machine.run("status", 1, **elsewhere)
+    machine.run("status", IOTDB_CLUSTER_SECRET_FILE=str(machine.directory / "volume" / "owner-secret"), **elsewhere)
     assert "node stopped" in machine.run("stop --if-needed")
     assert "has no home directory: pass -c CONF_DIR" in machine.run("start", 1, IOTDB_DATA_DIR="")
     assert "next: " in machine.run("init 10.0.0.1 --dir elsewhere")

@@ -36,7 +36,7 @@ from iotdb_cluster.storage.logstore.earlier_node import has_files_of_node, set_n
 from iotdb_cluster.storage.logstore.identity import IDENTITY_FILE, Identity, IdentityStore, LocalAddress
 from iotdb_cluster.system.interruptions import NOTHING_CHANGED, explain_interruption
 from iotdb_cluster.system.launcher import command_for
-from iotdb_cluster.system.new_files import make_directories
+from iotdb_cluster.system.new_files import make_directories, make_private_directory
 from iotdb_cluster.system.option_defaults import CONFIGURED
 from iotdb_cluster.system.polling import Timeout
 from iotdb_cluster.topology.zones import IDENTIFIERS
@@ -208,6 +208,7 @@ class BackgroundNode:
 
     def _run(self, *options: str) -> subprocess.Popen[bytes]:
         self._configuration.print_notices()
+        make_private_directory(self.directory)
         make_directories(self.directory / "log")
         self._skip_old_lines()
         environment = None if self.settings.log_file else os.environ | {"IOTDB_LOG_FILE": LOG_FILE}

@@ -6,7 +6,7 @@ from collections.abc import Generator
 from contextlib import closing, suppress
 
 from iotdb_cluster.client.admin.calls import META_SERVICE
-from iotdb_cluster.client.connections.cluster_secrets import remember_configuration, tls_for
+from iotdb_cluster.client.connections.cluster_secrets import remember_configuration, secrets_to_try, tls_for
 from iotdb_cluster.client.connections.failover import Address
 from iotdb_cluster.clock import MonotonicClock
 from iotdb_cluster.errors import Fault, NotReady, RequestError
@@ -80,7 +80,8 @@ def _proves_secret(node: Node, settings: Settings) -> bool:
     """
     address, timeout_ms = node.meta_address, settings.election_timeout_max_ms
     remember_configuration(settings, address)
-    greeting = Greeting(settings.secret, None, expected=node)
+    secret, *others = secrets_to_try(address)
+    greeting = Greeting(secret, None, expected=node, others=others)
     try:
         with ThriftClient(address, META_SERVICE, connect_timeout_ms=timeout_ms, tls=tls_for(address)) as client:
             greeting.accepted(client.call("hello", (greeting.request(),), timeout_ms))

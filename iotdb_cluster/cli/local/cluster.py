@@ -30,7 +30,7 @@ from iotdb_cluster.server.node.configuration.variables import without_settings
 from iotdb_cluster.settings import PG_PORT, RPC_PORT, Settings, new_secret
 from iotdb_cluster.storage.logstore.disk import RealDisk
 from iotdb_cluster.storage.logstore.identity import IdentityStore
-from iotdb_cluster.system.new_files import make_directories, write_file
+from iotdb_cluster.system.new_files import make_directories, make_private_directory, write_file
 from iotdb_cluster.types.messages.wording import counted
 from iotdb_cluster.types.processes.exits import explain_exit
 from iotdb_cluster.types.status.report import Report
@@ -403,6 +403,7 @@ class LocalCluster:
             **(own or {}),
         }
         text = yaml.safe_dump(values, sort_keys=False)
+        make_private_directory(node.directory)
         write_file(node.directory / "conf" / "iotdb-cluster.yaml", text.encode())
         with suppress(StartRefused):  # The node reports an invalid configuration when it starts.
             remember_configuration(load_file(node.directory / "conf").settings)

@@ -1,16 +1,15 @@
 """Finds the local clusters that run on this machine, so that commands need no addresses for them."""
 
-import os
 import sys
 from contextlib import suppress
 from pathlib import Path
 
 from iotdb_cluster.cli.local.cluster import SECRET_FILE, LocalNode, remembered_nodes, secret_of
-from iotdb_cluster.cli.local.single_node import home_directory
 from iotdb_cluster.client.connections.cluster_secrets import remember_configuration, remember_secret
 from iotdb_cluster.errors import CommandRefused, StartRefused
 from iotdb_cluster.server.node.configuration.config import load, load_file
 from iotdb_cluster.storage.logstore.disk import LOCK_FILE, is_in_use
+from iotdb_cluster.system.owner_secret import state_directory
 
 
 def note_cluster(directory: Path) -> None:
@@ -22,7 +21,7 @@ def note_cluster(directory: Path) -> None:
         path.write_text("".join(f"{each}\n" for each in [*known, directory]), encoding="utf-8")
     except OSError as error:
         print(f"{path}: {error.strerror}; commands need --node and --meta", file=sys.stderr)
-    except CommandRefused:
+    except RuntimeError:
         print("this user has no home directory, so commands need --node and --meta", file=sys.stderr)
 
 
@@ -63,10 +62,9 @@ def check_ports(conf: Path) -> None:
 def _clusters_file() -> Path:
     """Return the path of the file that lists the directories of local clusters, one per line.
 
-    Raises `CommandRefused` if the user has no home directory.
+    Raises `RuntimeError` if the user has no home directory.
     """
-    state = os.environ.get("XDG_STATE_HOME") or home_directory() / ".local" / "state"
-    return Path(state, "iotdb-cluster", "local-clusters")
+    return state_directory() / "local-clusters"
 
 
 def _noted_clusters() -> list[Path]:
@@ -76,7 +74,7 @@ def _noted_clusters() -> list[Path]:
     """
     try:
         return [Path(line) for line in _clusters_file().read_text(encoding="utf-8").splitlines()]
-    except (OSError, CommandRefused):
+    except (OSError, RuntimeError):
         return []
 
 

@@ -9,7 +9,7 @@ from iotdb_cluster.errors import CommandRefused, StartRefused
 from iotdb_cluster.server.node.configuration.config import YAML_NAME, files_in, is_configured, load, load_file
 from iotdb_cluster.server.node.configuration.config_text import as_yaml
 from iotdb_cluster.storage.logstore.identity import IDENTITY_FILE
-from iotdb_cluster.system.new_files import write_file
+from iotdb_cluster.system.new_files import make_private_directory, write_file
 from iotdb_cluster.system.option_defaults import CONFIGURED
 from iotdb_cluster.types.precision import Precision
 
@@ -59,6 +59,7 @@ def conf_to_start(*, single: bool, precision: Precision | None = None) -> Path:
         return CONFIGURED
     conf = single_conf()
     if not files_in(conf):
+        make_private_directory(conf.parent)
         write_file(conf / YAML_NAME, as_yaml(SETTINGS | precision_setting(precision)).encode())
     elif precision:
         precision_of(conf, precision)

@@ -5,7 +5,7 @@ from contextlib import closing
 from time import perf_counter
 from typing import Any
 
-from iotdb_cluster.client.connections.cluster_secrets import remember_members, secret_for, tls_for
+from iotdb_cluster.client.connections.cluster_secrets import remember_members, secrets_to_try, tls_for
 from iotdb_cluster.client.connections.failover import Address, Failover
 from iotdb_cluster.errors import (
     ClusterError,
@@ -40,7 +40,8 @@ class NodeClient(ThriftClient):
     def __init__(self, address: Address, service: str, timeout_ms: int) -> None:
         super().__init__(address, service, connect_timeout_ms=timeout_ms, tls=tls_for(address))
         self._timeout_ms = timeout_ms
-        greeting = Greeting(secret_for(address).encode(), None)
+        secret, *others = secrets_to_try(address)
+        greeting = Greeting(secret, None, others=others)
         try:
             self.ask("prove", greeting.accepted(self.ask("hello", greeting.request()))[1])
         except ClusterError as error:

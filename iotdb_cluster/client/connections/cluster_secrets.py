@@ -3,11 +3,13 @@
 import os
 from collections.abc import Callable, Iterable
 from functools import lru_cache
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 from iotdb_cluster.client.connections.failover import Address
 from iotdb_cluster.errors import ValueRefused
 from iotdb_cluster.protocol.network.dialer import redirect
+from iotdb_cluster.system.owner_secret import readable_owner_secrets
 from iotdb_cluster.system.secret_files import secret_in_environment
 from iotdb_cluster.tls import Certificates, File, Tls
 from iotdb_cluster.types.processes.child_environment import TLS_VARIABLES
@@ -17,6 +19,8 @@ if TYPE_CHECKING:
 
 _known: dict[Address, str] = {}
 """The cluster secrets, by the address of a meta port or data port, because a process may deal with several clusters."""
+_data_directories: set[Path] = set()
+"""The data directories of the remembered nodes that have no `cluster_secret`."""
 _known_tls: dict[Address, Tls | None] = {}
 tls_flags: list[str | None] = []
 """The TLS flags of the running command: the mode, and the files of the authority, the certificate and its key."""
@@ -36,6 +40,16 @@ def secret_for(address: Address) -> str:
     if address in _known:
         return _known[address]
     return secret_in_environment(SECRET_VARIABLE, keeps_byte_order_mark=True) or ""
+
+
+def secrets_to_try(address: Address) -> list[bytes]:
+    """Return the secrets that the node at an address may have, with the strongest first.
+
+    Without a configured secret, these are the secrets of the nodes' owners that this user can read, and the empty one.
+    """
+    configured = secret_for(address)
+    secrets = [configured] if configured else [*readable_owner_secrets(tuple(_data_directories)), ""]
+    return [secret.encode() for secret in secrets]
 
 
 def remember_members(known: Address, members: Iterable[Address]) -> None:
@@ -63,6 +77,8 @@ def remember_configuration(settings: "Settings", *other_meta_ports: Address) -> 
     meta_ports = [own, *((node.ip, node.meta_port) for node in others), *other_meta_ports]
     if settings.cluster_secret:  # otherwise, the environment may have it
         remember_secret(meta_ports, settings.cluster_secret)
+    else:
+        _data_directories.add(Path(settings.data_dir))
     signed = _certificates(settings.tls_ca, settings.tls_cert, settings.tls_key)
     for_clients = signed if settings.tls_client_certificates else _certificates(settings.tls_ca)
     for host, port in [*meta_ports, (settings.local_ip, settings.local_data_port)]:

@@ -39,9 +39,9 @@ class Submit(Protocol):
 class Context:
     """The dependencies that a node's group members share, collected so that the simulator can replace them.
 
-    A real node replaces `large_queries` and `admission` while it starts. Apart from that, only `me` and the fields from
-    `is_closing` on change. `me` changes because a new node may take another identifier, as long as no other node relies
-    on the present one.
+    A real node replaces `large_queries`, `admission` and `owner_secret` while it starts. Apart from that, only `me` and
+    the fields from `is_closing` on change. `me` changes because a new node may take another identifier, as long as no
+    other node relies on the present one.
     """
 
     me: Node
@@ -58,6 +58,8 @@ class Context:
     hasher: Hasher
     large_queries: LargeQueries = field(default_factory=LargeQueries)
     admission: Admission = field(default_factory=Admission)
+    owner_secret: bytes = field(default=b"", repr=False)
+    """The secret that the nodes of this Linux user share. It is empty if the node has a `cluster_secret`."""
     background: BackgroundTime = field(init=False)
     optional_jobs: dict[Work, OptionalJobs] = field(init=False)
     is_closing: bool = False

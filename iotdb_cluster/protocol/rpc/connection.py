@@ -78,6 +78,8 @@ class Connection:
     """Set by `hello`: the nonces, and the node that the caller claims to be."""
     is_proven: bool = False
     """True once the caller has proved that it knows the cluster's secret."""
+    has_empty_secret: bool = False
+    """True if that secret was the empty one, which counts only until root has a password."""
     peer: Node | None = None
     """The node that the caller has proved to be; None for tools."""
     certificate: dict[str, Any] | None = None

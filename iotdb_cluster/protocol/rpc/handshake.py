@@ -4,14 +4,19 @@ The caller sends `hello` with a random nonce. The listener answers with its own 
 checks it and answers with a second HMAC. Each HMAC covers both nonces, the side and the node. So it is useless on other
 connections, and for anybody else.
 
+A listener without a `cluster_secret` sends two proofs: one with the empty secret, and one with the secret of its Linux
+user (`system/owner_secret.py`). The caller responds with the first of its own secrets that fits one of them.
+
 This keeps out callers without the secret. Only TLS protects from attackers who read or modify the traffic.
 """
 
 import hashlib
 import hmac
 import secrets
+from collections.abc import Iterable
 from dataclasses import dataclass
 from enum import Enum
+from itertools import chain
 
 from iotdb_cluster.errors import NotAuthenticated
 from iotdb_cluster.protocol.rpc import nodes
@@ -24,6 +29,12 @@ NONCE_BYTES = 32
 OTHER_SECRET = (
     "the two sides have different values of cluster_secret. All nodes of a cluster need the same one, by "
     "cluster_secret, cluster_secret_file or IOTDB_CLUSTER_SECRET"
+)
+
+OWNER_SECRET_NEEDED = (
+    "root has a password, so this node serves only callers that know its secret. Run the command as the Linux user of "
+    "the node, or set IOTDB_CLUSTER_SECRET_FILE to that user's ~/.local/state/iotdb-cluster/owner-secret. Nodes of "
+    "different Linux users need a common cluster_secret (see 'Other Linux users' in docs/security.md)"
 )
 
 MIXED_WITH_FORMAT_1 = (
@@ -71,15 +82,17 @@ class Handshake:
 class Greeting:
     """The caller's side of the handshake: it sends `request` by `hello`, then the proof by `prove`.
 
-    `own` is None for tools.
+    `own` is None for tools. `others` are secrets to try if the listener does not know `secret`. They are read lazily.
 
     Pass `expected` for a node that an unproven caller has named. Otherwise, a program at that address could pass both
     proofs on, and so get a proven connection to a real node.
     """
 
-    def __init__(self, secret: bytes, own: Introduction | None, *, expected: Node | None = None) -> None:
+    def __init__(
+        self, secret: bytes, own: Introduction | None, *, expected: Node | None = None, others: Iterable[bytes] = ()
+    ) -> None:
         self._expected = expected
-        self._secret = secret
+        self._secrets = chain([secret], others)
         self._own = own
         self._nonce = new_nonce()
 
@@ -93,8 +106,12 @@ class Greeting:
         Raise `NotAuthenticated` if the listener does not know the secret, or is not the `expected` node.
         """
         peer = nodes.introduction(answer.introduction)
-        handshake = Handshake(self._secret, self._nonce, answer.nonce)
-        if not handshake.is_proof(answer.proof, Side.LISTENER, peer.node):
+        proofs = [answer.proof] if answer.ownerProof is None else [answer.proof, answer.ownerProof]
+        for secret in self._secrets:
+            handshake = Handshake(secret, self._nonce, answer.nonce)
+            if any(handshake.is_proof(proof, Side.LISTENER, peer.node) for proof in proofs):
+                break
+        else:
             raise NotAuthenticated(f"{peer.node}: {OTHER_SECRET}")
         if self._expected not in (None, peer.node):
             raise NotAuthenticated(f"{peer.node} responds where {self._expected} was expected")

@@ -139,6 +139,7 @@ class HelloAnswer(_Struct):
     nonce: bytes
     proof: bytes
     introduction: Introduction
+    ownerProof: bytes | None = ...
 
 class HelloRequest(_Struct):
     nonce: bytes

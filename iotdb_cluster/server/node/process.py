@@ -48,6 +48,7 @@ from iotdb_cluster.server.services.backups import BackupService
 from iotdb_cluster.server.services.current.record_batches import current_codec
 from iotdb_cluster.server.services.devices import DeviceService
 from iotdb_cluster.server.services.methods import client_service, current_client_service, data_service, meta_service
+from iotdb_cluster.server.services.peers.trust import accepts_empty_secret
 from iotdb_cluster.server.services.pipes import PipeService
 from iotdb_cluster.server.services.v2020.client import ClientService
 from iotdb_cluster.server.services.v2020.row_batches import node_codec
@@ -59,7 +60,9 @@ from iotdb_cluster.system.admission import Admission
 from iotdb_cluster.system.interruptions import print_interruption
 from iotdb_cluster.system.large_queries import LargeQueries
 from iotdb_cluster.system.machine_memory import read_memory
+from iotdb_cluster.system.new_files import close_to_others, make_private_directory
 from iotdb_cluster.system.open_files import allow_open_files
+from iotdb_cluster.system.owner_secret import provide_owner_secret
 from iotdb_cluster.tls import Tls
 from iotdb_cluster.types.dialect import ClientProtocol
 from iotdb_cluster.types.helpers.passwords import Hasher
@@ -116,7 +119,9 @@ class NodeProcess:
         own = node_certificates(settings) if settings.has_tls else None
         self._peer_tls = Tls.in_mode(settings.peer_tls, own, verifies_callers=True)
         self._client_tls = Tls.in_mode(settings.client_tls, own, verifies_callers=settings.tls_client_certificates)
+        _keep_others_out(Path(settings.data_dir))
         self._disk = RealDisk(Path(settings.data_dir))
+        self._owner_secret = b"" if settings.cluster_secret else _owner_secret(Path(settings.data_dir))
         limits = Limits(frame_bytes=settings.frame_max_mb * MIB, elements=settings.element_max_count)
         codec = node_codec(limits)
         draw = random.Random().randint  # seeded by the system, so that nodes draw different numbers
@@ -127,6 +132,7 @@ class NodeProcess:
         self._node: ClusterNode = self._new_node(draw)
         self._seen = SeenMembers(Path(settings.data_dir))
         self._attach_machine()
+        self._parts = self._node.parts()
         self._sql_link = SqlProcessLink()
         self._servers = self._bind(codec)
         self._sql_port = (
@@ -142,12 +148,13 @@ class NodeProcess:
     def _new_connector(self, codec: Codec, draw: Callable[[int, int], int]) -> Connector:
         return Connector(
             codec,
-            self._settings.secret,
+            self._settings.secret or self._owner_secret,
             lambda: self._node.introductions,
             self._clock.now_ms,
             draw,
             self._metrics.round_trips,
             self._peer_tls,
+            lambda: accepts_empty_secret(self._parts.node),
         )
 
     def _new_node(self, draw: Callable[[int, int], int]) -> ClusterNode:
@@ -178,6 +185,7 @@ class NodeProcess:
         """Give the node what a simulated one lacks: memory and CPU limits, a disk reserve, child processes and DNS."""
         settings = self._settings
         context = self._node.context
+        context.owner_secret = self._owner_secret
         context.large_queries = LargeQueries(read_memory)
         context.admission = Admission(
             budget_bytes=settings.request_memory_limit_mb * MIB,
@@ -197,8 +205,7 @@ class NodeProcess:
 
         If only `rpc_port` cannot be bound, the node logs a warning and starts without that port.
         """
-        settings, node = self._settings, self._node
-        parts = node.parts()
+        settings, node, parts = self._settings, self._node, self._parts
         clients = Clients(parts.node, parts.writes, node, self._gateway_key)
         clients.statements.queries.in_standard_sql = partial(port_queries, parts.node, self._sql_link.queries)
         client = client_service(
@@ -352,6 +359,28 @@ class NodeProcess:
             server.drain(0.0)
         for server in for_clients:
             server.drain(max(0.0, ends_at_s - time.monotonic()))
+
+
+def _keep_others_out(directory: Path) -> None:
+    """Create the data directory, or close it to other users. The node starts even if that fails."""
+    try:
+        make_private_directory(directory)
+        close_to_others(directory)
+    except OSError as error:
+        log.warning("data_directory_not_private", why=str(error), remedy="as its owner, run chmod o= on the directory")
+
+
+def _owner_secret(directory: Path) -> bytes:
+    """Return the secret of this Linux user's nodes. If it cannot be stored, return one that nobody else knows."""
+    try:
+        secret, file = provide_owner_secret(directory)
+        log.info("owner_secret_used", file=str(file))
+    except (OSError, ValueError) as error:
+        secret = new_secret()
+        log.warning(
+            "owner_secret_not_stored", why=str(error), remedy="remove the cause and restart, or set cluster_secret"
+        )
+    return secret.encode()
 
 
 def run_node(

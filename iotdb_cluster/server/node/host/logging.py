@@ -14,7 +14,7 @@ from iotdb_cluster.errors import StartRefused
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.system.free_space import NO_SPACE
 from iotdb_cluster.system.journald import LogHandler
-from iotdb_cluster.system.new_files import make_directories
+from iotdb_cluster.system.new_files import make_directories, make_private_directory
 from iotdb_cluster.system.terminal import unprotected
 from iotdb_cluster.system.text_log import text_renderers
 from iotdb_cluster.types.helpers.sizes import MIB
@@ -88,6 +88,7 @@ class RotatingLog(RotatingFileHandler):
 def _file_handler(settings: Settings) -> RotatingLog:
     path = Path(settings.data_dir, settings.log_file)
     try:
+        make_private_directory(Path(settings.data_dir))
         make_directories(path.parent)
         return RotatingLog(path, settings)
     except OSError as error:

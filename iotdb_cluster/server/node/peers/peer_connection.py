@@ -4,7 +4,7 @@ The check of whether a node is still alive is an exception: it has a connection 
 """
 
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from contextlib import ExitStack
 from dataclasses import dataclass, field
 from time import perf_counter
@@ -60,6 +60,8 @@ class Connector:
     round_trips: Callable[[str], Durations]
     """Returns the `Durations` of a peer, which collect its answer times to heartbeats."""
     tls: Tls | None = None
+    accepts_empty_secret: Callable[[], bool] = lambda: False
+    """Tells whether a node that does not know `secret` may be called with the empty secret."""
     is_closed: bool = False
     _guard: threading.Lock = field(default_factory=threading.Lock)
     _backoffs: dict[tuple[Node, Port], Backoff] = field(default_factory=dict)
@@ -111,7 +113,7 @@ class Connector:
 
         Raises `RequestError`.
         """
-        greeting = Greeting(self.secret, None, expected=to)
+        greeting = Greeting(self.secret, None, expected=to, others=self._other_secrets())
         with self._connect(to.meta_address, Port.META, ends_at_ms) as client:
             ends_at_ms = client.greeting_ends_at_ms
             _, proof = greeting.accepted(client.call("hello", (greeting.request(),), self.left_ms(ends_at_ms)))
@@ -120,6 +122,10 @@ class Connector:
 
     def left_ms(self, ends_at_ms: int) -> int:
         return max(0, ends_at_ms - self.now_ms())
+
+    def _other_secrets(self) -> Iterator[bytes]:
+        if self.accepts_empty_secret():
+            yield b""
 
     def _open(self, to: Node, port: Port, ends_at_ms: int) -> PeerConnection:
         """Connect to exactly this node; raises `Unreachable`."""
@@ -160,7 +166,7 @@ class Connector:
 
     def _greet(self, client: PeerConnection, address: tuple[str, int], port: Port) -> tuple[Introduction, bytes]:
         timeout_ms = self.left_ms(client.greeting_ends_at_ms)
-        greeting = Greeting(self.secret, self.introductions().own())
+        greeting = Greeting(self.secret, self.introductions().own(), others=self._other_secrets())
         try:
             return greeting.accepted(client.call("hello", (greeting.request(),), timeout_ms))
         except (Unreachable, NotAuthenticated):

@@ -5,7 +5,7 @@ These are the methods of IoTDB 0.10's `RaftService`, and the *extension* calls, 
 
 from collections.abc import Sequence
 from contextlib import nullcontext
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, Protocol
 
 import structlog
@@ -35,7 +35,7 @@ from iotdb_cluster.errors import (
 from iotdb_cluster.protocol.payloads.plans import decode_plan, stored_plan, target_of
 from iotdb_cluster.protocol.payloads.schemas import encode_schemas
 from iotdb_cluster.protocol.rpc import nodes
-from iotdb_cluster.protocol.rpc.handshake import OTHER_SECRET, Handshake, Side, new_nonce
+from iotdb_cluster.protocol.rpc.handshake import OTHER_SECRET, OWNER_SECRET_NEEDED, Handshake, Side, new_nonce
 from iotdb_cluster.protocol.rpc.transport import Port
 from iotdb_cluster.protocol.wire import structs
 from iotdb_cluster.server.query.fragments.mirrored import MirroredReads
@@ -46,6 +46,7 @@ from iotdb_cluster.server.requests.writes import Writes
 from iotdb_cluster.server.services import convert
 from iotdb_cluster.server.services.convert import refused_rows, status, status_of
 from iotdb_cluster.server.services.peers.calls import PeerCalls
+from iotdb_cluster.server.services.peers.trust import accepts_empty_secret
 from iotdb_cluster.tls import is_issued_for
 from iotdb_cluster.topology.zones import IDENTIFIERS
 from iotdb_cluster.types import paths
@@ -69,6 +70,8 @@ class Caller(Protocol):
     """The state that `hello` leaves for `prove`: the nonces, and the node that the caller claims to be."""
     is_proven: bool
     """True once the caller has proved that it knows the cluster's secret."""
+    has_empty_secret: bool
+    """True if that secret was the empty one, which counts only until root has a password."""
     peer: Node | None
     """The node that the caller has proved to be, or None if it is not a node, but for example an operator's command."""
     certificate: dict[str, Any] | None
@@ -369,11 +372,18 @@ class RaftService:
         handshake = Handshake(self._node.context.settings.secret, request.nonce, new_nonce())
         caller.is_proven, caller.peer = False, None
         caller.handshake = (handshake, peer) if answer.refusal is None else None
+        as_owner = self._as_owner(handshake)
         return structs.HelloAnswer(
             nonce=handshake.listener_nonce,
             proof=handshake.proof(Side.LISTENER, answer.node),
             introduction=nodes.introduction_struct(answer),
+            ownerProof=None if as_owner is None else as_owner.proof(Side.LISTENER, answer.node),
         )
+
+    def _as_owner(self, handshake: Handshake) -> Handshake | None:
+        """Return the same handshake with the secret of this node's Linux user, or None if the node does not use it."""
+        secret = self._node.context.owner_secret
+        return replace(handshake, secret=secret) if secret else None
 
     async def prove(self, proof: bytes, caller: Caller) -> None:
         """End the handshake: check that the caller knows the cluster secret, and is the node that it claims to be."""
@@ -382,8 +392,14 @@ class RaftService:
         handshake, peer = caller.handshake
         node = None if peer is None else peer.node
         caller.handshake = None
-        if not handshake.is_proof(proof, Side.CALLER, node):
+        as_owner = self._as_owner(handshake)
+        if as_owner is not None and as_owner.is_proof(proof, Side.CALLER, node):
+            handshake = as_owner
+        elif not handshake.is_proof(proof, Side.CALLER, node):
             raise NotAuthenticated(OTHER_SECRET)
+        caller.has_empty_secret = not handshake.secret
+        if caller.has_empty_secret and not accepts_empty_secret(self._node):
+            raise NotAuthenticated(OWNER_SECRET_NEEDED)
         if peer is not None:
             await confirm_caller(self._node.context, self._parts.introductions, peer, host_of(caller.name))
             caller.reads_progress_notes = True

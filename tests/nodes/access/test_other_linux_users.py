@@ -1,0 +1,175 @@
+"""Other Linux users can neither enter a node's directory, nor get around root's password on the cluster ports.
+
+A caller stands for another user if it does not read the file with the owner's secret.
+"""
+
+import stat
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+from structlog.testing import capture_logs
+
+from iotdb_cluster import Session
+from iotdb_cluster.client.admin.calls import MetaClient
+from iotdb_cluster.client.connections import cluster_secrets
+from iotdb_cluster.errors import NotAuthenticated, RemoteError
+from iotdb_cluster.protocol.rpc import nodes
+from iotdb_cluster.protocol.wire import structs
+from iotdb_cluster.protocol.wire.codec import Codec
+from iotdb_cluster.system.new_files import write_file
+from iotdb_cluster.system.owner_secret import FILE_NAME, provide_owner_secret, readable_owner_secrets
+from iotdb_cluster.types.formats import FORMAT_12, Feature, supports
+from tests.nodes.rig import new_nodes, one_node, prove, refused, running, stock, wait_for
+from tests.server.node.peers.test_transport import introduction_of
+
+PASSWORD = "only ours"
+
+
+@pytest.fixture(autouse=True)
+def secret_file(tmp_path, monkeypatch):
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
+    monkeypatch.setattr(cluster_secrets, "_data_directories", set())
+    return tmp_path / "state" / "iotdb-cluster" / FILE_NAME
+
+
+def mode_of(path):
+    return stat.S_IMODE(path.stat().st_mode)
+
+
+def set_password(node, new=PASSWORD, old="root"):
+    with Session([node.client_address], password=old) as session:
+        session.execute(f"ALTER USER root SET PASSWORD '{new}'")
+
+
+def stranger(node):
+    return stock("MetaExtension", node.meta_address, knows_secret=False)
+
+
+@pytest.mark.parametrize(("before", "after"), [(None, 0o700), (0o755, 0o750), (0o2775, 0o2770), (0o1777, 0o1777)])
+def test_a_data_directory_is_closed_to_others(tmp_path, before, after):
+    if before is not None:
+        (tmp_path / "node-0").mkdir()
+        (tmp_path / "node-0").chmod(before)
+    with one_node(tmp_path) as node:
+        assert after == mode_of(node.directory)
+
+
+def test_a_node_starts_if_it_may_not_change_the_mode(tmp_path, monkeypatch):
+    def refuse(path, mode):
+        raise PermissionError(1, "Operation not permitted", str(path))
+
+    (tmp_path / "node-0").mkdir()
+    monkeypatch.setattr(Path, "chmod", refuse)
+    with capture_logs() as logs, one_node(tmp_path):
+        assert "data_directory_not_private" in [line["event"] for line in logs]
+
+
+def test_a_password_closes_the_cluster_ports_also_for_open_connections(tmp_path, secret_file):
+    with one_node(tmp_path) as node, stranger(node) as plain, stranger(node) as greeted:
+        prove(greeted)
+        assert plain.requestCommitIndex(None) >= 0
+        assert greeted.report().json
+        set_password(node)
+        assert "root has a password" in refused(lambda: plain.requestCommitIndex(None))
+        assert "root has a password" in refused(lambda: greeted.resetPassword("mine now"))
+        assert "root has a password" in refused(lambda: prove(greeted))
+        assert 0o600 == mode_of(secret_file)
+        prove(greeted, secret_file.read_text().strip().encode())
+        assert greeted.report().json
+        set_password(node, "root", PASSWORD)
+        assert plain.requestCommitIndex(None) >= 0
+
+
+def test_only_the_owners_commands_find_the_secret(tmp_path, secret_file, monkeypatch):
+    with one_node(tmp_path, password=PASSWORD) as node:
+        with MetaClient(node.meta_address) as client:
+            assert "root" == client.reset_password("another one")
+        monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "other user"))
+        with pytest.raises(RemoteError, match="Run the command as the Linux user of the node"):
+            MetaClient(node.meta_address)
+        assert not (tmp_path / "other user").exists()
+        monkeypatch.setattr(cluster_secrets, "_known", {})
+        monkeypatch.setenv("IOTDB_CLUSTER_SECRET_FILE", str(secret_file))
+        assert node.report() is not None
+
+
+@pytest.mark.parametrize("secret", ["", "known to the nodes of this test"])
+@pytest.mark.parametrize("setting", ["auto", "true"])
+def test_only_an_explicit_setting_keeps_the_ports_open(tmp_path, secret, setting):
+    with one_node(tmp_path, cluster_secret=secret, open_cluster_ports=setting) as node, stranger(node) as plain:
+        assert plain.requestCommitIndex(None) >= 0
+        set_password(node)
+        assert "602" in refused(lambda: plain.resetPassword("mine now"))
+        if setting == "true":
+            assert plain.requestCommitIndex(None) >= 0
+        else:
+            assert "602" in refused(lambda: plain.requestCommitIndex(None))
+
+
+def test_a_cluster_of_format_12_does_not_demand_the_secret(tmp_path, monkeypatch):
+    assert not supports(FORMAT_12, Feature.OWNER_SECRET)
+    monkeypatch.setattr("iotdb_cluster.server.services.peers.trust.supports", lambda _, each: supports(FORMAT_12, each))
+    with one_node(tmp_path, password=PASSWORD) as node, stranger(node) as old_release:
+        prove(old_release)
+        assert old_release.report().json
+
+
+def test_nodes_of_one_user_stay_together_and_refuse_a_node_of_another(tmp_path, monkeypatch):
+    with running(new_nodes(tmp_path, 2)) as (first, second):
+        set_password(first)
+        second.stop()
+        second.start()
+        set_password(second, "the next one", PASSWORD)
+        second.stop()
+        monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "other user"))
+        second.start()
+        connector = first._process._transport._connector
+        with pytest.raises(NotAuthenticated, match="different values of cluster_secret"):
+            connector.introduce(second.meta_address, connector.now_ms() + 10_000)
+
+
+def test_a_node_without_a_majority_is_closed_right_after_its_start(tmp_path):
+    with running(new_nodes(tmp_path, 2)) as (first, second):
+        set_password(first)
+        set_password(second, "the next one", PASSWORD)
+        second.stop()
+        first.stop()
+        first.start()
+        with stranger(first) as other:
+            assert "root has a password" in refused(lambda: prove(other))
+
+
+def test_without_a_writable_home_the_secret_is_in_the_data_directory(tmp_path):
+    (tmp_path / "state").write_text("not a directory")
+    with one_node(tmp_path / "cluster") as node:
+        set_password(node)
+        assert 0o600 == mode_of(node.directory / FILE_NAME)
+        assert node.report() is None
+        cluster_secrets.remember_configuration(node.settings)
+        assert wait_for(node.report, "a command with the configuration is served")
+
+
+def test_a_command_under_sudo_looks_in_the_home_of_the_directorys_owner(tmp_path, monkeypatch):
+    owner = SimpleNamespace(pw_name="iotdb", pw_dir=str(tmp_path / "iotdb"))
+    monkeypatch.setattr("pwd.getpwuid", lambda uid: owner)
+    monkeypatch.setattr("pwd.getpwnam", lambda name: owner)
+    write_file(tmp_path / "iotdb/.local/state/iotdb-cluster" / FILE_NAME, b"of the service\n")
+    assert ["of the service"] == list(readable_owner_secrets([tmp_path]))
+
+
+def test_nodes_that_start_at_the_same_moment_get_one_secret(tmp_path, secret_file):
+    with ThreadPoolExecutor(8) as pool:
+        assert 1 == len(set(pool.map(provide_owner_secret, [tmp_path] * 8)))
+    assert [secret_file] == list(secret_file.parent.iterdir())
+
+
+def test_the_owners_proof_is_field_4_of_the_response_to_hello():
+    codec = Codec()
+    request = codec.encode_call("MetaExtension", "hello", (structs.HelloRequest(nonce=b"a"),), seqid=1)
+    call = codec.decode_call(request, "MetaExtension")
+    answer = {"nonce": b"b", "proof": b"c", "introduction": nodes.introduction_struct(introduction_of(1))}
+    old = codec.encode_reply(call, structs.HelloAnswer(**answer))
+    new = codec.encode_reply(call, structs.HelloAnswer(**answer, ownerProof=b"owner"))
+    assert old[:-2] + b"\x0b\x00\x04\x00\x00\x00\x05owner\x00\x00" == new
