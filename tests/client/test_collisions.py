@@ -45,8 +45,9 @@ WRITES = {
 }
 
 
-@pytest.mark.parametrize(("first", "second"), itertools.product(WRITES.values(), repeat=2), ids=lambda _: "")
+@pytest.mark.parametrize(("first", "second"), list(itertools.product(WRITES, repeat=2)))
 def test_a_call_collides_with_the_latest_value_of_any_method(node, device, first, second):
+    first, second = WRITES[first], WRITES[second]
     with Session([node.client_address]) as session:
         first(session, device, T, 0.5)
         second(session, device, at(1), 0.5)

@@ -56,8 +56,9 @@ class ChosenRows(RowsWrite):
         value_bytes: int = 0,
     ) -> None:
         """`groups` gets the device of each of these rows. Neither function may keep the whole call in memory."""
-        places = [0] * len(rows) if checked.device_of is None else checked.device_of[rows].tolist()
-        devices = list(map(checked.devices.__getitem__, places))
+        places = np.zeros(len(rows), np.intp) if checked.device_of is None else checked.device_of[rows]
+        is_each_once = len(rows) == len(checked.devices) and (places[1:] > places[:-1]).all()
+        devices = checked.devices if is_each_once else list(map(checked.devices.__getitem__, places.tolist()))
         rests_ns = checked.times.rests_ns
         rests_ns = np.zeros(len(rows), np.int64) if rests_ns is None else rests_ns[rows]
         super().__init__(devices, checked.times.values[rows], rests_ns, form, value_bytes)
@@ -84,20 +85,24 @@ class ListedRows:
         return _values_of(self._cells, row)
 
     def latest(self, refused: Collection[int]) -> Write | None:
-        assert self.checked.device_of is not None
-        cells, places = self._cells, self.checked.device_of.tolist()
-        order = self.checked.times.values.argsort(kind="stable").tolist()
-        latest = {(places[row], cells[row].names): row for row in order if row not in refused}
-        if not latest:
+        rows = self._latest_rows(refused)
+        if not len(rows):
             return None
-        rows = sorted(latest.values())
-        kept = [cells[row] for row in rows]
-        texts = [text for row in kept for text in row.texts]
-        value_bytes = 2 * (sum(map(len, texts)) + _VALUE_BYTES * len(texts))
-        form = tuple([row.names for row in kept])
-        return ChosenRows(
-            self.checked, np.array(rows), partial(_values_of, kept), partial(_groups_of, form), form, value_bytes
-        )
+        kept = self._cells if len(rows) == len(self._cells) else [self._cells[row] for row in rows.tolist()]
+        names, _, texts, _ = zip(*kept, strict=True)
+        value_bytes = 2 * (sum(map(len, map("".join, texts))) + _VALUE_BYTES * sum(map(len, names)))
+        form = names[0] if names.count(names[0]) == len(names) else names
+        return ChosenRows(self.checked, rows, partial(_values_of, kept), partial(_groups_of, names), form, value_bytes)
+
+    def _latest_rows(self, refused: Collection[int]) -> Rows:
+        """Return the newest stored row of each device and list of measurements, in ascending order."""
+        cells, checked = self._cells, self.checked
+        if len(checked.devices) == len(cells) and not refused:
+            return np.arange(len(cells))
+        assert checked.device_of is not None
+        places, order = checked.device_of.tolist(), checked.times.values.argsort(kind="stable").tolist()
+        latest = {(places[row], cells[row].names): row for row in order if row not in refused}
+        return np.array(sorted(latest.values()), np.intp)
 
 
 def _values_of(cells: Sequence[RowValues], row: int) -> Mapping[str, object]:
@@ -128,11 +133,19 @@ class TabletRows:
         return dict(zip(self.names(), [column[row] for column in self._typed.values], strict=True))
 
     def latest(self, refused: Collection[int]) -> Write | None:
-        times = self._typed.times
-        row = len(times.values) - 1 - int(times.values[::-1].argmax())
-        rest_ns = 0 if times.rests_ns is None else int(times.rests_ns[row])
+        row = _newest_row(self._typed.times)
         values = [column[row] for column in self._typed.values]
-        return RowWrite(stored_path(self._typed.device), int(times.values[row]), rest_ns, self.names(), values)
+        return _row_write(stored_path(self._typed.device), self._typed.times, row, self.names(), values)
+
+
+def _newest_row(times: GivenTimes) -> int:
+    """Return the last of the rows that have the greatest timestamp."""
+    return len(times.values) - 1 - int(times.values[::-1].argmax())
+
+
+def _row_write(device: str, times: GivenTimes, row: int, names: Sequence[str], values: Sequence[object]) -> RowWrite:
+    rest_ns = 0 if times.rests_ns is None else int(times.rests_ns[row])
+    return RowWrite(device, int(times.values[row]), rest_ns, names, values)
 
 
 class TableValues:
@@ -145,7 +158,7 @@ class TableValues:
     def checked(self) -> CheckedRows:
         return self._rows.checked()
 
-    def names(self) -> Iterable[str]:
+    def names(self) -> Sequence[str]:
         return stored_nodes(list(self._rows.kinds))
 
     def values_of(self, row: int) -> Mapping[str, object]:
@@ -155,13 +168,19 @@ class TableValues:
         table, kinds = self._rows.arrow, self._rows.kinds
         if not kinds or len(refused) == len(table):
             return None
-        order = _in_order_of_time(self._rows.times, self._rows.device_of, len(self._rows.devices))
+        devices, times = self._rows.devices, self._rows.times
+        columns = dict(zip(table.column_names, table.columns, strict=True))
+        if len(devices) == 1 and not refused:
+            row = _newest_row(times)
+            if None not in (values := [columns[name][row].as_py() for name in kinds]):
+                return _row_write(devices[0], times, row, self.names(), values)
+        order = _in_order_of_time(times, self._rows.device_of, len(devices))
         if refused:
             order = order[~np.isin(order, list(refused))]
-        with_gaps = [name for name in kinds if table.column(name).null_count]
+        with_gaps = dict.fromkeys([name for name in kinds if columns[name].null_count])
         latest = {tuple([name for name in kinds if name not in with_gaps]): self._last_of_devices(order)}
         for name in with_gaps:
-            latest[(name,)] = self._last_of_devices(order[table.column(name).is_valid().to_numpy()[order]])
+            latest[(name,)] = self._last_of_devices(order[columns[name].is_valid().to_numpy()[order]])
         rows = np.unique(np.concatenate(list(latest.values()))) if with_gaps else next(iter(latest.values()))
         places = {names: rows.searchsorted(own) if with_gaps else np.arange(len(rows)) for names, own in latest.items()}
         form = tuple([(names, own.tobytes()) for names, own in places.items()])
@@ -171,6 +190,8 @@ class TableValues:
 
     def _last_of_devices(self, rows: Rows) -> Rows:
         """Return the last of some rows for each device that has any."""
+        if len(self._rows.devices) == len(self._rows.device_of):
+            return rows
         if len(self._rows.devices) == 1:
             return rows[-1:]
         last = np.full(len(self._rows.devices), -1)
@@ -190,6 +211,8 @@ def _copy_of(table: pa.Table, rows: Rows) -> pa.Table:
 def _in_order_of_time(times: GivenTimes, device_of: NDArray[Any], device_count: int) -> Rows:
     """Return the positions of all rows, in an order in which the newest row of each device is its last one."""
     rows = np.arange(len(device_of))
+    if device_count == len(rows):
+        return rows
     if device_count == 1:
         is_in_order = times.values[-1] == times.values.max()
     else:

@@ -11,6 +11,7 @@ from iotdb_cluster.client.admin.status import ask_cluster
 from iotdb_cluster.client.tables.mixed_rows import DeviceColumns
 from iotdb_cluster.errors import RequestError, RowsRefused
 from tests.client.internal import internal
+from tests.nodes.current_client import IDL, current_session
 from tests.nodes.rig import one_node
 
 _NUMBERS = itertools.count()
@@ -54,6 +55,16 @@ def test_each_kind_of_request_writes_to_the_series(node, session, prefix, dialec
     session.execute(f"INSERT INTO {prefix}_source(time, v) VALUES (9, 9)")
     list(session.query(f"SELECT cast(v AS INT32) INTO {prefix}(temp) FROM {prefix}_source"))
     assert {(f"{prefix}.ai07", time): time for time in range(10)} == points_below(session, prefix)
+
+
+def test_a_record_of_strings_gets_the_type_of_the_series(node, session, prefix):
+    session.execute(f"CREATE TIMESERIES {prefix}.ai07(temp) WITH DATATYPE=INT32")
+    with current_session(node) as current:
+        request = IDL.TSInsertStringRecordReq(
+            sessionId=0, prefixPath=prefix, measurements=["temp"], values=["7"], timestamp=1
+        )
+        assert 200 == current.client.insertStringRecord(request).code
+    assert {(f"{prefix}.ai07", 1): 7} == points_below(session, prefix)
 
 
 def test_a_row_with_both_the_name_and_the_alias_is_refused(session, prefix):
