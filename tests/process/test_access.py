@@ -18,7 +18,7 @@ from iotdb_cluster.types.status.report import Report
 from tests.apps.gateway.rig import Http
 from tests.nodes.current_client import DOUBLE, CurrentSession, connected, open_session
 from tests.nodes.rig import stock
-from tests.process.conftest import COMMAND, wait_for
+from tests.process.conftest import wait_for
 from tests.process.machines import CLIENT_PORT, PASSWORD, play, start_all
 
 pytestmark = pytest.mark.process
@@ -139,7 +139,7 @@ def users_are_shut_out_at_a_node_that_lags(site, lag):
         if lag == "frozen":
             os.kill(lagging.pid, signal.SIGSTOP)
         else:
-            lagging.filter("tcp dport 9003 drop")
+            lagging.filter("iif eth0 tcp dport 9003 drop")
         for name, statement in SHUT_OUTS.items():
             root.execute(statement.format(name=name))
         root.execute("GRANT WRITE ON root.plant.** TO USER granted")
@@ -157,14 +157,17 @@ def users_are_shut_out_at_a_node_that_lags(site, lag):
             login = f"--node {lagging.ip}:{CLIENT_PORT}"
             weak = lagging.run(f"sql {login} -e 'SET CONSISTENCY LEVEL WEAK' -e '{SELECT} LIMIT 1'")
             assert "1.5" in weak
-            assert "problems" in json.loads(lagging.execute(*COMMAND, "status", "--json", *login.split()).stdout)
+            assert "no status" not in lagging.problems()
+            console = Http(f"http://{lagging.ip}:18080")
+            assert "health" in console.get("/api/cluster", headers={"Authorization": f"Token root:{PASSWORD}"}).json
             lagging.filter("")
 
         wait_for(lambda: succeeds(granted.open_sessions["6667: write"]), "the node has caught up")
         assert set() == those_that_succeed(closing)
         assert granted.logins.keys() == those_that_succeed(granted.logins)
-        # Our own session has left the node that could not serve it, and its new login needs the new password.
-        assert {way for way in staying if not way[1].startswith("Session")} <= those_that_succeed(requests)
+        # `Session`, which the PostgreSQL port uses too, logs in again after a node could not serve it.
+        kept = {way: requests[way] for way in staying if lag == "frozen" or way[1].startswith("6667")}
+        assert kept.keys() == those_that_succeed(kept)
 
 
 @pytest.mark.long

@@ -30,9 +30,9 @@ def test_an_upgraded_node_that_was_frozen_sees_the_changes_of_the_others(tmp_pat
         upgraded.stop()
         upgraded.start(Release(PROJECT, NEWEST_FORMAT), machines)
         wait_until_settled(machines)
-        with Session([others[0].address]) as root, Session([upgraded.address], "anna", "first") as anna:
+        with Session([others[0].address]) as root:
             root.execute("CREATE USER anna 'first'")
-            anna.open()
+        with Session([others[0].address]) as root, Session([upgraded.address], "anna", "first") as anna:
             freeze_during("GRANT WRITE ON root.plant.** TO USER anna")
             anna.insert_row("root.plant.press", 1, ["bar"], [1.5])
             freeze_during("DROP USER anna")
