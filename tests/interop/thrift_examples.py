@@ -11,9 +11,9 @@ from contextlib import contextmanager
 from functools import cache
 from pathlib import Path
 
-from iotdb_cluster import Session
 from iotdb_cluster.cli.local.authority import Authority
 from iotdb_cluster.cli.local.stop_node import running_pid, stop_node
+from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.server.node.configuration.config import YAML_NAME, load
 from iotdb_cluster.server.node.configuration.config_text import with_settings
 from tests.ports import own_network
@@ -80,9 +80,9 @@ class Cluster:
             }
         wait_for(lambda: len(self.members()) == 3, "three nodes serve")
 
-    def session(self) -> Session:
+    def session(self) -> InternalSession:
         ca_file = self.environment.get("IOTDB_CA_FILE")
-        return Session(f"{self.host}:{CLIENT_PORT}", password=PASSWORD, ca_file=ca_file)
+        return InternalSession(f"{self.host}:{CLIENT_PORT}", password=PASSWORD, ca_file=ca_file)
 
     def members(self) -> list[str]:
         """The addresses of the nodes, as the first one knows them."""
