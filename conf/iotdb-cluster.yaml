@@ -127,8 +127,9 @@ replica_num: 1
 # Close a session after this time without a request.
 #session_idle_ms: 3600000
 
-# Time zone of a Thrift session that names none. For REST, see http_time_zone.
-#time_zone: "+08:00"
+# Time zone of a client that names none, on every port, such as Europe/Berlin. Empty: the zone of this
+# machine.
+#time_zone: ""
 
 # The main account, which may do everything.
 #username: "root"
@@ -162,8 +163,7 @@ replica_num: 1
 # The file with the private key of http_tls_cert.
 #http_tls_key: ""
 
-# Time zone of a REST request that names none. Empty: time_zone if you have set it yourself, or else the zone
-# of this machine.
+# Overrides time_zone for REST and for standard SQL over HTTP. Empty: time_zone applies.
 #http_time_zone: ""
 
 # Maximum size of a request, also after decompression.

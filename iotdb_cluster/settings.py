@@ -15,6 +15,7 @@ from enum import Enum
 from typing import Any, TypeVar
 
 from iotdb_cluster.errors import RequestError, StartRefused
+from iotdb_cluster.machine_zones import machine_zone
 from iotdb_cluster.types.dates.time_zones import normalised
 from iotdb_cluster.types.helpers.placeholders import NOT_REPLACED, is_placeholder, placeholder_hint
 from iotdb_cluster.types.helpers.sizes import MIB
@@ -122,12 +123,8 @@ def _bindable(host: str) -> str | None:
 
 
 def _time_zone_or_empty(name: str) -> str | None:
-    return _time_zone(name) if name else None
-
-
-def _time_zone(name: str) -> str | None:
     try:
-        normalised(name)
+        normalised(name or "UTC")
     except RequestError:
         return "must be an offset such as +08:00 or a zone such as Asia/Shanghai"
     return None
@@ -329,7 +326,9 @@ class Settings:
     query_open_max_count: int = CLIENTS.setting(1000, "Maximum number of open queries on this node.", COUNT)
     session_idle_ms: int = CLIENTS.setting(3_600_000, "Close a session after this time without a request.", TIME_MS)
     time_zone: str = CLIENTS.setting(
-        "+08:00", "Time zone of a Thrift session that names none. For REST, see http_time_zone.", _time_zone
+        "",
+        "Time zone of a client that names none, on every port, such as Europe/Berlin. Empty: the zone of this machine.",
+        _time_zone_or_empty,
     )
     username: str = CLIENTS.setting("root", "The main account, which may do everything.", _not_empty)
     password: str = CLIENTS.setting(
@@ -363,8 +362,7 @@ class Settings:
     http_tls_key: str = HTTP.setting("", "The file with the private key of http_tls_cert.")
     http_time_zone: str = HTTP.setting(
         "",
-        "Time zone of a REST request that names none. Empty: time_zone if you have set it yourself, or else the zone "
-        "of this machine.",
+        "Overrides time_zone for REST and for standard SQL over HTTP. Empty: time_zone applies.",
         _time_zone_or_empty,
     )
     http_body_max_mb: int = HTTP.setting(32, "Maximum size of a request, also after decompression.", _between(1, 1024))
@@ -619,6 +617,11 @@ class Settings:
     def placeholder_secrets(self) -> list[str]:
         """The names of the secrets whose whole value is a placeholder, such as `${NAME}`."""
         return [name for name in SECRETS if is_placeholder(getattr(self, name))]
+
+    @property
+    def default_zone(self) -> str:
+        """The id of the zone for clients that name none: `time_zone`, or else the zone of this machine."""
+        return normalised(self.time_zone) if self.time_zone else machine_zone().zone_id
 
     @property
     def secret(self) -> bytes:

@@ -17,9 +17,11 @@ from iotdb_cluster import machine_zones
 from iotdb_cluster.cli import main
 from iotdb_cluster.client.encoding.local_time import local_time_zone
 from iotdb_cluster.client.session import Session
+from iotdb_cluster.server.node.configuration.config import YAML_NAME, load
+from iotdb_cluster.server.node.configuration.config_text import as_yaml
 from iotdb_cluster.types.dates.time_zones import zone_of
 from iotdb_cluster.zone_rules import zones_in_use
-from tests.nodes.rig import one_node
+from tests.nodes.rig import logged_in, one_node
 
 ZONE_FILES = resources.files("tzdata") / "zoneinfo"
 RULES_OF_NO_PLACE = "AAA-1BBB,M5.1.0,M8.1.0"
@@ -95,6 +97,17 @@ def test_a_name_that_the_clock_follows_is_used(set_tz):
 def test_a_container_without_zone_files_is_in_utc(set_tz):
     set_tz("UTC0", claimed=None)
     assert "UTC" == local_time_zone()
+
+
+def test_without_a_zone_a_node_starts_with_the_offset_and_says_so(set_tz, tmp_path):
+    set_tz(RULES_OF_NO_PLACE)
+    offset = datetime.now(UTC).astimezone().isoformat()[-6:]
+    (tmp_path / YAML_NAME).write_text(as_yaml())
+    (notice,) = load(tmp_path).notices
+    assert offset in notice and "time_zone: Europe/Berlin" in notice
+    assert () == load(tmp_path, environment={"IOTDB_TIME_ZONE": "Europe/Berlin"}).notices
+    with one_node(tmp_path / "node") as node, logged_in(node) as session:
+        assert offset == session.client.getTimeZone(session.id).timeZone
 
 
 def test_without_a_zone_a_session_and_sql_warn_and_take_the_offset(set_tz, address):

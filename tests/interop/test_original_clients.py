@@ -17,7 +17,7 @@ TALK_S = 120
 def told(tmp_path_factory):
     """What the clients were told, by the names that `Clients.java` gives."""
     class_path = built(tmp_path_factory.mktemp("java"))
-    with running(new_nodes(tmp_path_factory.mktemp("nodes"), 3, replica_num=2)) as nodes:
+    with running(new_nodes(tmp_path_factory.mktemp("nodes"), 3, replica_num=2, time_zone="+08:00")) as nodes:
         ip, port = nodes[0].client_address
         done = subprocess.run(
             ["java", "-cp", class_path, "Clients", ip, str(port)],

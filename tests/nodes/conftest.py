@@ -26,15 +26,15 @@ FETCH_SIZE = 100
 
 @pytest.fixture(scope="package")
 def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RunningNode]:
-    """A cluster of one node."""
-    with one_node(tmp_path_factory.mktemp("one"), fetch_size=FETCH_SIZE) as started:
+    """A cluster of one node, in the zone of the server whose conversations were recorded."""
+    with one_node(tmp_path_factory.mktemp("one"), fetch_size=FETCH_SIZE, time_zone="+08:00") as started:
         yield started
 
 
 @pytest.fixture(scope="package")
 def trio(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Sequence[RunningNode]]:
     """A cluster of three nodes of which two keep each point."""
-    with running(new_nodes(tmp_path_factory.mktemp("three"), 3, replica_num=2, **CALM)) as nodes:
+    with running(new_nodes(tmp_path_factory.mktemp("three"), 3, replica_num=2, time_zone="+08:00", **CALM)) as nodes:
         wait_until_settled(nodes)
         yield nodes
 

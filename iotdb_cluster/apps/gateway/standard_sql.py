@@ -26,6 +26,8 @@ from iotdb_cluster.apps.standard_sql.protocol.rows import text_cells
 from iotdb_cluster.client.connections.cluster_secrets import tls_for
 from iotdb_cluster.client.connections.statuses import is_transient
 from iotdb_cluster.errors import MalformedInput, RequestError
+from iotdb_cluster.machine_zones import machine_zone
+from iotdb_cluster.types.dates.posix_zones import posix_name
 from iotdb_cluster.types.dialect import REMOTE_CLIENT
 from iotdb_cluster.types.processes.gateway_proof import forwarded_for
 
@@ -107,7 +109,7 @@ def tables(call: Call) -> Response:
 
 
 def _time_zone(call: Call) -> str:
-    return call.account.time_zone or "UTC"
+    return call.account.time_zone or posix_name(call.gateway.settings.time_zone or machine_zone().zone_id)
 
 
 @contextmanager

@@ -7,6 +7,7 @@ import signal
 import threading
 import time
 from collections.abc import Callable, Coroutine
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -109,7 +110,8 @@ class NodeProcess:
         gateway: GatewaySupervisor | None = None,
         show_end: Callable[[str], None] = lambda reason: None,
     ) -> None:
-        self._settings = settings
+        # The zone is found once, so that the ports agree. The confined SQL process could not find it by itself.
+        self._settings = settings = replace(settings, time_zone=settings.default_zone)
         self._options = options
         self._gateway = gateway
         self._gateway_key = new_secret()

@@ -3,6 +3,8 @@
 import re
 from datetime import timedelta, timezone
 
+from iotdb_cluster.types.dates.time_zones import has_rules, zone_of
+
 OFFSET_ZONE = re.compile(r"(?i)(?:GMT|UTC)?([-+])(0?[0-9]|1[0-5]):([0-5][0-9])")
 """A zone without a name, as JDBC sends it. As in POSIX, it counts to the west: GMT-05:30 is the time of India."""
 
@@ -13,6 +15,14 @@ def fixed_zone(name: str) -> timezone | None:
         return None
     distance = timedelta(hours=int(offset[2]), minutes=int(offset[3]))
     return timezone(distance if offset[1] == "-" else -distance)
+
+
+def posix_name(zone_id: str) -> str:
+    """Convert the zone id of a session to a zone of standard SQL. For example, +05:30 becomes GMT-05:30."""
+    if has_rules(zone_id):
+        return zone_id
+    minutes = (zone_of(zone_id).utcoffset(None) or timedelta()) // timedelta(minutes=1)
+    return f"GMT{'-' if minutes > 0 else '+'}{abs(minutes) // 60:02}:{abs(minutes) % 60:02}" if minutes else "UTC"
 
 
 def duckdb_zone(name: str) -> str:

@@ -10,6 +10,7 @@ from tests.nodes.sql_player import SqlPlayer, code_of
 from tests.nodes.transcripts import scenarios
 from tests.sql.reading import WORKS_HERE
 
+RECORDED_ZONE = "+08:00"
 SCENARIOS = {scenario["name"]: scenario for scenario in scenarios()}
 STEPS = {
     name: [step for step in scenario["steps"] if step["args"].get("statement") not in WORKS_HERE]
@@ -95,7 +96,7 @@ def differences_at(node):
 
 @pytest.mark.slow
 def test_one_node_answers_as_the_original_does_or_better(tmp_path):
-    with one_node(tmp_path) as node:
+    with one_node(tmp_path, time_zone=RECORDED_ZONE) as node:
         assert {} == differences_at(node)
 
 
@@ -103,5 +104,5 @@ def test_one_node_answers_as_the_original_does_or_better(tmp_path):
 @pytest.mark.slow
 def test_a_node_of_three_answers_as_the_original_does_or_better(tmp_path):
     """It has no replica of a third of what it is asked for."""
-    with running(new_nodes(tmp_path, 3, replica_num=2, **CALM)) as nodes:
+    with running(new_nodes(tmp_path, 3, replica_num=2, time_zone=RECORDED_ZONE, **CALM)) as nodes:
         assert {} == differences_at(nodes[0])

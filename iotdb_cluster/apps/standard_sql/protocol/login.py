@@ -16,6 +16,7 @@ from iotdb_cluster.client.connections.cluster_secrets import tls_for
 from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.errors import ClusterError
 from iotdb_cluster.settings import Settings
+from iotdb_cluster.types.dates.posix_zones import posix_name
 from iotdb_cluster.types.dialect import REMOTE_CLIENT
 from iotdb_cluster.types.processes.gateway_proof import forwarded_for
 from iotdb_cluster.types.processes.sql_process import ARROW_OPTION
@@ -79,12 +80,17 @@ def engine_limits(settings: Settings, spill_directory: Path) -> Limits:
 
 
 def open_engine(
-    session: InternalSession, request: LoginRequest, listings: ListingCache, workspaces: Workspaces, held: ExitStack
+    session: InternalSession,
+    request: LoginRequest,
+    listings: ListingCache,
+    workspaces: Workspaces,
+    held: ExitStack,
+    time_zone: str,
 ) -> tuple[Engine, Variables]:
     """Create the engine and the variables of a connection. The engine lasts until `held` closes. Raises `PgError`."""
     engine = Engine(session, user=request.user, listings=listings, workspaces=workspaces)
     held.callback(engine.close)
-    variables = Variables(engine, request.user, _search_path(request, engine.schemas()))
+    variables = Variables(engine, request.user, _search_path(request, engine.schemas()), posix_name(time_zone))
     return engine, variables
 
 

@@ -182,9 +182,12 @@ class SqlServer:
             if not self._landlock_version:
                 login.refuse_unconfined(request.user, settings)
             held.enter_context(self._counted_login())
+            time_zone = settings.default_zone
             with self._own_part_of_login():
                 self._confine_thread()
-                engine, variables = login.open_engine(node_session, request, self._listings, self._workspaces, held)
+                engine, variables = login.open_engine(
+                    node_session, request, self._listings, self._workspaces, held, time_zone
+                )
             channel.send(FromServer.AUTHENTICATION, int32(AUTHENTICATION_OK))
             login.apply_options(request.options, variables, warn)
 

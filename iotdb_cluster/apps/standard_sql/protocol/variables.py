@@ -93,7 +93,7 @@ class Variables:
     It also keeps the engine's time zone, search path and pushdown equal to their variables.
     """
 
-    def __init__(self, engine: Engine, user: str, search_path: Sequence[str]) -> None:
+    def __init__(self, engine: Engine, user: str, search_path: Sequence[str], time_zone: str) -> None:
         self._engine = engine
         self._fixed = {**_FIXED, "session_authorization": user}
         self._checks: dict[str, Callable[[str], str]] = {
@@ -106,7 +106,7 @@ class Variables:
             **self._fixed,
             **{name: only.value for name, only in _ONE_VALUE.items()},
             **_WITHOUT_EFFECT,
-            "timezone": "UTC",
+            "timezone": self._checked_time_zone(time_zone),
             "search_path": _LoginPath(", ".join(map(quoted_name, search_path))),
             "statement_timeout": "0",
             "pushdown": "on",

@@ -1,7 +1,7 @@
 """Distinguishes a `time_zone` that a user has chosen from one that a program has written into the configuration file.
 
-Without `http_time_zone`, the REST interface follows `time_zone` only if a user has chosen it. Until 0.6.0, REST used
-the zone of its machine whatever the file said, so following a default would shift the timestamps of running
+Before 0.8.0, the shipped file or `init` named a `time_zone`, while REST used the zone of its machine. With such a file,
+the HTTP port stays in the machine's zone, because following the setting would shift the timestamps of running
 collectors.
 """
 
@@ -16,6 +16,8 @@ _INIT_MARK = "# init found {} on its machine. REST follows this setting once you
 
 _OLD_COMMENT = "# Time zone of a session that names none."
 """The comment that stood above `time_zone` until 0.6.0, in the shipped file and in the files of `init`."""
+_OLD_DEFAULT = "+08:00"
+"""The value in the shipped file until 0.6.0."""
 _OTHER_SETTINGS = "# ==== All other settings"
 """The heading that follows the settings which `init` has chosen, in a file that `init` wrote."""
 
@@ -36,21 +38,21 @@ def is_default_in(file: Path, zone: str) -> bool:
         return init_mark(zone) in text
     if _OTHER_SETTINGS in text:
         return setting.start() < text.index(_OTHER_SETTINGS)
-    return zone == Settings().time_zone
+    return zone == _OLD_DEFAULT
 
 
 def notices_about_default(settings: Settings) -> list[str]:
-    """Return a notice if REST ignores a `time_zone` that `init` may have written, and the machine's zone differs.
+    """Return a notice if REST ignores a `time_zone` that a program may have written, and the machine's zone differs.
 
-    There is no notice without an HTTP port, if both zones have the same offset now, or if `time_zone` has its default
-    value.
+    There is no notice without an HTTP port, or if both zones have the same offset now.
     """
     now = datetime.now(UTC)
     has_same_clock = now.astimezone().utcoffset() == now.astimezone(zone_of(normalised(settings.time_zone))).utcoffset()
-    if has_same_clock or not settings.http_port or settings.time_zone == Settings().time_zone:
+    if has_same_clock or not settings.http_port:
         return []
     text = (
-        "REST reads times without an offset in the zone of this machine, because init may have written "
-        f"time_zone {settings.time_zone}. To use that zone for REST, too, set http_time_zone"
+        "REST reads times without an offset in the zone of this machine, because an old release may have written "
+        f"time_zone {settings.time_zone}, which the other ports use. To use the machine's zone on all ports, delete "
+        "time_zone. To use that setting for REST, too, set http_time_zone to the same zone"
     )
     return [text]

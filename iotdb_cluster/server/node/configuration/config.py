@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import Any
 
 from iotdb_cluster.errors import Fault, StartRefused
+from iotdb_cluster.machine_zones import machine_zone
 from iotdb_cluster.protocol.network.local_node import has_run_here, known_members
 from iotdb_cluster.server.node.configuration.chosen_zone import is_default_in, notices_about_default
 from iotdb_cluster.server.node.configuration.config_formats import settings_in
@@ -63,7 +64,7 @@ class Configuration:
     from_variables: tuple[str, ...] = ()
     """The names of the settings that come from a variable."""
     chosen_zone: str | None = None
-    """The time zone of the REST interface: `http_time_zone`, or else a `time_zone` that a user has chosen."""
+    """The time zone of the HTTP port: `http_time_zone`, or else `time_zone`. None means the zone of the machine."""
 
     @property
     def source(self) -> str:
@@ -105,7 +106,9 @@ def load(place: Path, *, to_start: bool = True, environment: Mapping[str, str] =
         raise StartRefused(f"{file or ENVIRONMENT}: {error}") from error
     notices += _placeholder_notices(settings, chosen)
     notices += _client_password_notices(settings, environment)
-    chosen_zone = settings.time_zone if "time_zone" in chosen else None
+    if to_start and not settings.time_zone and not (zone := machine_zone()).is_known:
+        notices.append(zone.warning("time_zone: Europe/Berlin"))
+    chosen_zone = settings.time_zone or None
     if settings.http_time_zone:
         chosen_zone = settings.http_time_zone
     elif chosen_zone and file is not None and "time_zone" not in variables and is_default_in(file, chosen_zone):

@@ -1,11 +1,12 @@
 """The port and IoTDB's SQL agree about the days of a zone, or the user is told."""
 
-from datetime import timedelta, timezone
+from datetime import UTC, datetime, timedelta, timezone
 
 import pytest
 
 from iotdb_cluster.apps.standard_sql.engine import zone_warnings
 from tests.apps.gateway.rig import gateway
+from tests.apps.standard_sql.port.rig import sql_port
 from tests.nodes.rig import IP
 
 DAILY = "SELECT time AT TIME ZONE 'Asia/Tokyo' FROM works.press LIMIT 1"
@@ -50,3 +51,21 @@ def test_json_has_the_warning(node, port, other_rules):
     with gateway([node.client_address], key=node.gateway_key, pg_address=(IP, port.number)) as http:
         (warning,) = http.post("/api/standard_sql", {"sql": DAILY}).json["warnings"]
     assert "disagree about Asia/Tokyo" in warning
+
+
+@pytest.mark.parametrize(
+    ("setting", "offset"), [("", "+09:00"), ("Europe/Berlin", "+01:00"), ("+08:00", "+08:00"), ("GMT-03:30", "-03:30")]
+)
+def test_a_client_that_names_no_zone_gets_that_of_the_node(node, root, monkeypatch, setting, offset):
+    monkeypatch.setenv("TZ", "Asia/Tokyo")
+    sql, midnight = "SELECT timestamptz '2024-01-02 00:00'", f"2024-01-02T00:00:00{offset}"
+    with sql_port(node, time_zone=setting) as port:
+        with port.connect() as connection:
+            assert (datetime.fromisoformat(midnight),) == connection.execute(sql).fetchone()
+            connection.execute("SET TIME ZONE 'UTC'")
+            assert (datetime(2024, 1, 2, tzinfo=UTC),) == connection.execute(sql).fetchone()
+            connection.execute("RESET ALL")
+            assert (datetime.fromisoformat(midnight),) == connection.execute(sql).fetchone()
+        settings = {"key": node.gateway_key, "pg_address": (IP, port.number), "time_zone": setting or None}
+        with gateway([node.client_address], **settings) as http:
+            assert [[midnight]] == http.post("/api/standard_sql", {"sql": sql}).json["columns"]

@@ -23,7 +23,7 @@ def loaded(tmp_path, text, **variables):
     [
         pytest.param('time_zone: "+08:00"\n', "+08:00", id="written by hand"),
         pytest.param(as_yaml(), None, id="shipped"),
-        pytest.param(as_yaml().replace("#time_zone", "time_zone"), "+08:00", id="shipped, and turned on"),
+        pytest.param(as_yaml().replace("#time_zone", "time_zone"), None, id="shipped, and turned on"),
         pytest.param(OF_INIT, None, id="of init"),
         pytest.param(OF_INIT + "http_time_zone: Asia/Tokyo\n", "Asia/Tokyo", id="of init, with a zone for REST"),
         pytest.param("time_zone: UTC\nhttp_time_zone: Asia/Tokyo\n", "Asia/Tokyo", id="both written by hand"),
@@ -50,3 +50,8 @@ def test_a_variable_is_always_a_choice(tmp_path):
 def test_a_default_that_differs_from_the_machine_gets_a_notice(tmp_path, zone, count):
     notices = loaded(tmp_path, as_yaml({"time_zone": zone}, has_default_zone=True)).notices
     assert count == sum("set http_time_zone" in notice for notice in notices)
+
+
+def test_the_zone_that_was_once_shipped_gets_a_notice(tmp_path):
+    (notice,) = loaded(tmp_path, OLD_ENTRY.format("+08:00")).notices
+    assert "delete time_zone" in notice
