@@ -39,6 +39,7 @@ from iotdb_cluster.types.schema import Compression, DataType, Encoding
 from iotdb_cluster.types.status.report import GroupReport, Report
 from tests.nodes.first_elections import early_first_elections
 from tests.ports import unused_ports
+from tests.state_home import use_temporary_state_home
 
 T = TypeVar("T")
 
@@ -108,6 +109,7 @@ class RunningNode:
 
     def start(self, *, joins: bool = False) -> "RunningNode":
         """Let it run; raises what its start is refused with. With `joins`, it joins the cluster of its seed nodes."""
+        use_temporary_state_home()
         with patch("iotdb_cluster.server.node.process.node_codec", shared_codec):
             process = NodeProcess(self.settings, StartOptions(joins=joins))
         serves = threading.Event()

@@ -15,6 +15,7 @@ from pathlib import Path
 
 from iotdb_cluster.client.admin.calls import ask_report
 from tests.process.conftest import wait_for
+from tests.state_home import use_temporary_state_home
 
 PROJECT = Path(__file__).resolve().parents[2]
 
@@ -76,6 +77,7 @@ class Release:
         return cls(tree, number)
 
     def python(self, *arguments, **more):
+        use_temporary_state_home()
         environment = {**os.environ, "PYTHONPATH": str(self.tree), "TZ": "UTC"}
         return subprocess.Popen([sys.executable, *map(str, arguments)], cwd=self.tree, env=environment, **more)
 
