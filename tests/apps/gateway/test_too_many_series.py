@@ -1,10 +1,14 @@
 """A collector puts a serial number into a tag. The node warns, refuses new series, and has a way out."""
 
+import time
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
+from unittest.mock import Mock
 
 import pytest
 
+from iotdb_cluster.apps.gateway.influx import prepared_lines
+from iotdb_cluster.apps.gateway.requests import Call
 from iotdb_cluster.apps.mqtt.decoder import Decoder
 from iotdb_cluster.apps.mqtt.mapping import Mapping
 from iotdb_cluster.apps.mqtt.session import SubscriberSession
@@ -89,6 +93,22 @@ def test_a_prepared_line_without_a_time_is_stored_once_although_a_new_field_is_r
         answers = list(threads.map(lambda number: send(collector, f"m a={number}.25,fresh=1.5"), range(20)))
     assert {400} == {answer.status for answer in answers}
     assert [number + 0.25 for number in range(20)] == sorted(row[1] for row in server.sql("SELECT a FROM root.w.m")[3:])
+
+
+def test_no_other_line_gets_the_timestamp_of_a_refused_one_before_its_second_attempt(collector, server, monkeypatch):
+    assert [204] * 3 == [send(collector, "m a=1.5").status for _ in range(3)]
+    fill(collector)
+    now_ns, take_session = time.time_ns(), Call.session_for_rows
+
+    def take_session_after_another_line(call):
+        monkeypatch.setattr(Call, "session_for_rows", take_session)
+        assert 204 == send(collector, "m a=3.5").status
+        return take_session(call)
+
+    monkeypatch.setattr(prepared_lines, "time", Mock(wraps=time, time_ns=lambda: now_ns))
+    monkeypatch.setattr(Call, "session_for_rows", take_session_after_another_line)
+    assert 400 == send(collector, "m a=2.5,fresh=1.5").status
+    assert [2.5, 3.5] == [row[1] for row in server.sql("SELECT a FROM root.w.m")[3:]]
 
 
 def test_ids_in_the_names_of_fields_meet_the_limit_too(small, collector, server):
