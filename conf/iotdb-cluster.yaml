@@ -53,9 +53,9 @@ replica_num: 1
 # Nodes of clusters with different names refuse each other.
 #cluster_name: "default"
 
-# The cluster that this node belongs to, as 'iotdb-cluster status --json' shows it. After the first start,
-# 'iotdb-cluster set-cluster-id' sets it. A node with an empty directory then joins only this cluster, and
-# never begins a new one.
+# The id of this node's cluster, as 'iotdb-cluster status --json' shows it, or its first half. 'init' and
+# 'set-cluster-id' set it. A node with an empty directory joins only this cluster, and begins a new one only
+# with the permit that those commands leave in the directory.
 #cluster_id: ""
 
 # If 'start --auto' replaces a member because its directory is empty, 'status' warns, and no other member is

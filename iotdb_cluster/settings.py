@@ -74,7 +74,8 @@ def _not_empty(value: str) -> str | None:
 
 
 def _cluster_id(value: str) -> str | None:
-    return None if re.fullmatch("([0-9a-f]{32})?", value) else "must be 32 hexadecimal digits in lower case, or empty"
+    is_valid = re.fullmatch("([0-9a-f]{16}){0,2}", value)
+    return None if is_valid else "must be 16 or 32 hexadecimal digits in lower case, or empty"
 
 
 def host_fault(host: str) -> str | None:
@@ -239,9 +240,9 @@ class Settings:
     )
     cluster_id: str = CLUSTER.setting(
         "",
-        "The cluster that this node belongs to, as 'iotdb-cluster status --json' shows it. After the first start, "
-        "'iotdb-cluster set-cluster-id' sets it. A node with an empty directory then joins only this cluster, and "
-        "never begins a new one.",
+        "The id of this node's cluster, as 'iotdb-cluster status --json' shows it, or its first half. 'init' and "
+        "'set-cluster-id' set it. A node with an empty directory joins only this cluster, and begins a new one only "
+        "with the permit that those commands leave in the directory.",
         _cluster_id,
     )
     confirm_replacements: bool = CLUSTER.setting(

@@ -182,6 +182,10 @@ def install(
 
 
 def set_cluster_id(
+    given_id: Annotated[
+        str | None, typer.Argument(metavar="ID", help="With --new: the id that the first machine has printed.")
+    ] = None,
+    new: Annotated[bool, typer.Option("--new", help="Let this empty node begin a new cluster, once.")] = False,
     conf: Annotated[
         Path | None,
         typer.Option(
@@ -192,10 +196,17 @@ def set_cluster_id(
     """Record the cluster's id in a node's configuration.
 
     If the node later starts with an empty directory, as when its disk is not mounted, it then begins no new cluster.
-    Run this on each machine once the cluster has started. It needs no restart, and never replaces another id.
-    """
-    from iotdb_cluster.cli.local.cluster_id import record_cluster_id
+    'init' does this for new nodes. On a running node that has no id yet, this command needs no restart.
 
+    Only --new replaces an id. Run it on one stopped, empty node, and then with the printed ID on the other seed nodes.
+    """
+    from iotdb_cluster.cli.local.cluster_id import permit_new_cluster, record_cluster_id
+
+    if new:
+        say("\n".join(permit_new_cluster(conf or _conf_of_this_machine(), given_id)))
+        return
+    if given_id is not None:
+        raise CommandRefused("an ID needs --new: the id of an existing cluster is read from the data directory")
     say(record_cluster_id(conf or _conf_of_this_machine()))
 
 

@@ -53,7 +53,8 @@ def _steps_for_single_node(directory: Path, dest: str, made: BackupGeneration) -
         "If this node is the whole cluster, continue like this:\n"
         "  1. Stop the programs that write to it, and any schedule that runs 'publish'.\n"
         f"  2. Put its files aside, and keep them: mkdir {aside} && mv {own} {aside}\n"
-        "  3. Start the node. It is empty, and root has the password from its configuration.\n"
+        "  3. Run 'iotdb-cluster set-cluster-id --new', and start the node. "
+        "It is empty, and root has the password from its configuration.\n"
         f"  4. Restore: iotdb-cluster restore {shlex.quote(dest)}\n"
         "If you have an earlier backup, 'iotdb-cluster restore BACKUP --merge' then adds the lost points that it has."
     )

@@ -86,6 +86,13 @@ def test_the_verdict_on_zones_counts_the_members_and_the_new_machines(tmp_path):
         assert "any one of its 3 zones" in init("127.0.0.4@gate", "127.0.0.5@south", "--join")
 
 
+def test_a_further_machine_gets_the_id_of_a_cluster_whose_configuration_has_none(tmp_path):
+    with cluster_here(tmp_path, cluster_secret=SECRET, password="not the default") as (node,):
+        init("127.0.0.2", "--join")
+        assert node.report().cluster_id == load(tmp_path / "127.0.0.2" / "conf").settings.cluster_id
+    assert not (tmp_path / "127.0.0.2" / "data").exists(), "it has no permit for a bootstrap"
+
+
 MEMBERS = tuple(replace(node, ip=f"10.0.0.{node.identifier}", meta_port=9003) for node in NODES)
 
 
@@ -100,7 +107,7 @@ def responding(monkeypatch):
 
 
 def member(me, *groups, members=MEMBERS, **changes):
-    return healthy(me, *groups, node=MEMBERS[me - 1], members=members, **changes)
+    return healthy(me, *groups, node=MEMBERS[me - 1], members=members, cluster_id="ab" * 16, **changes)
 
 
 def test_a_new_machine_takes_the_place_of_a_dead_member(responding):

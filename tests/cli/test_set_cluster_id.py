@@ -1,4 +1,4 @@
-"""`set-cluster-id` records the cluster of a node in its configuration, and changes nothing else."""
+"""`init` and `set-cluster-id` record the cluster of a node in its configuration, and permit one bootstrap."""
 
 import errno
 import os
@@ -8,10 +8,11 @@ from pathlib import Path
 import pytest
 from typer.testing import CliRunner
 
+from iotdb_cluster.cli.local.installation import ROOT_VARIABLE
 from iotdb_cluster.cli.main import app
 from iotdb_cluster.errors import ClusterError
 from iotdb_cluster.server.node.configuration.config import load
-from iotdb_cluster.storage.logstore.identity import IDENTITY_FILE, Identity, LocalAddress, encode_identity
+from iotdb_cluster.storage.logstore.identity import IDENTITY_FILE, PERMIT_FILE, Identity, LocalAddress, encode_identity
 from tests.cli.test_init_join import cluster_here
 
 ID = "01234567" * 4
@@ -122,3 +123,50 @@ def test_a_full_disk_leaves_the_file_whole(monkeypatch):
     stopped_node()
     monkeypatch.setattr("iotdb_cluster.system.new_files.sync_file", fail)
     assert_refused(f"cannot set cluster_id to {ID} there: No space left on device")
+
+
+def init(*arguments):
+    CliRunner().invoke(app, ["init", "--time-zone", "UTC", *arguments], catch_exceptions=False)
+
+
+def permit_in(directory):
+    return Path(directory, PERMIT_FILE).read_text().strip()
+
+
+def test_init_gives_all_nodes_one_id_and_a_permit_for_it():
+    hosts = ["10.0.0.1", "10.0.0.2", "10.0.0.3"]
+    init(*hosts)
+    (cluster_id,) = {load(Path(host, "conf")).settings.cluster_id for host in hosts}
+    assert 16 == len(cluster_id)
+    assert {cluster_id} == {permit_in(f"{host}/data") for host in hosts}
+
+
+def test_install_moves_the_permit_to_the_data_directory_so_a_second_installation_has_none(monkeypatch):
+    init("--systemd", "--dir", "home")
+    for machine in ("first", "second"):
+        monkeypatch.setenv(ROOT_VARIABLE, str(Path(machine).absolute()))
+        CliRunner().invoke(app, ["install", "home"], catch_exceptions=False)
+    cluster_id = load(Path("second/etc/iotdb-cluster")).settings.cluster_id
+    assert cluster_id == permit_in("first/var/lib/iotdb-cluster")
+    assert 1 == len(list(Path().rglob(PERMIT_FILE)))
+
+
+def test_new_gives_the_first_node_another_id_and_the_others_the_same():
+    init("10.0.0.1", "10.0.0.2")
+    before = permit_in("10.0.0.1/data")
+    (new,) = re.findall(r"set-cluster-id --new (\w+)'", set_cluster_id("--new", "-c", "10.0.0.1/conf"))
+    set_cluster_id("--new", new, "-c", "10.0.0.2/conf")
+    assert new != before
+    for host in ("10.0.0.1", "10.0.0.2"):
+        assert new == load(Path(host, "conf")).settings.cluster_id == permit_in(f"{host}/data")
+
+
+@pytest.mark.parametrize(
+    ("arguments", "expected"),
+    [(["--new"], "holds a node that belongs to a cluster"), (["--new", "abc"], "hexadecimal"), ([ID], "needs --new")],
+)
+def test_new_changes_nothing_beside_a_cluster_or_with_a_bad_id(arguments, expected):
+    stopped_node()
+    with pytest.raises(ClusterError, match=expected):
+        set_cluster_id(*arguments)
+    assert ("data_dir: data\n", False) == (FILE.read_text(), Path("data", PERMIT_FILE).exists())

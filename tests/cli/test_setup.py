@@ -150,7 +150,6 @@ def test_stop_never_signals_a_process_that_only_has_the_old_pid(tmp_path, monkey
     with pytest.raises(ClusterError, match="no node runs here"):
         run("stop")
     run("init")
-    (tmp_path / "data").mkdir()
     (tmp_path / "data" / "node.pid").write_text(f"{os.getppid()}\n")
     monkeypatch.setattr(os, "kill", lambda *_: pytest.fail("a signal was sent"))
     with pytest.raises(ClusterError, match=f"no node runs in {tmp_path}/data"):

@@ -89,7 +89,6 @@ def set_up_nodes(nodes):
     for node in nodes:
         node.words["PRINTED_PASSWORD"] = password
         node.follow("guide/set-up.md", "On any machine: check")
-        node.follow("guide/set-up.md", "On each machine: set the cluster's id")
 
 
 def set_up_subscriber_and_backup(first, server):

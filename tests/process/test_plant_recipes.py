@@ -52,9 +52,7 @@ def set_up(nodes):
         node.receive(first.home / node.address, to="iotdb")
         node.follow("guide/set-up.md", "On each other machine")
     first.follow("guide/set-up.md", "On any machine: check")
-    outputs = {node.follow("guide/set-up.md", "On each machine: set the cluster's id") for node in nodes}
-    ids = {re.fullmatch(r"cluster_id is now ([0-9a-f]{32}) in \S+\n", output)[1] for output in outputs}
-    assert 1 == len(ids)
+    assert all(node.shell("iotdb-cluster set-cluster-id").startswith("nothing to do") for node in nodes)
 
 
 def set_up_alarms(first, server):
@@ -147,7 +145,7 @@ def test_an_upgrade_is_undone_before_and_after_the_switch_of_the_format(machines
     wait_for_health()
     first.follow("upgrade.md", "On one machine: restore")
     assert ([1, 5, 6], old_format) == (values(), cluster_format())
-    first.follow("guide/set-up.md", "On each machine: set the cluster's id")
+    first.shell("iotdb-cluster set-cluster-id")
 
 
 @pytest.mark.long

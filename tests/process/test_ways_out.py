@@ -11,6 +11,7 @@ import pytest
 
 from iotdb_cluster.cli.local.client_environment import client_variables
 from iotdb_cluster.server.node.configuration.config import load
+from iotdb_cluster.storage.logstore.identity import PERMIT_FILE
 from iotdb_cluster.types.helpers.sizes import MIB
 from tests.process.conftest import PROJECT, wait_for
 from tests.process.machines import CLIENT_PORT, PASSWORD, Machine, collecting, play, start_all
@@ -117,8 +118,10 @@ def four_full_machines(site):
     site.init(machines, http_port=0, disk_reserve_mb=RESERVE_MB, segment_max_mb=1, log_keep_entries=10, log_keep_mb=1)
     for machine in machines:
         machine.configure(log_file=str(machine.home / "node.log"))
-        (machine.home / "data").mkdir()
-        subprocess.run(["mount", "-t", "tmpfs", "-o", "size=400m", "none", machine.home / "data"], check=True)
+        permit = machine.home / "data" / PERMIT_FILE
+        content = permit.read_bytes()
+        subprocess.run(["mount", "-t", "tmpfs", "-o", "size=400m", "none", permit.parent], check=True)
+        permit.write_bytes(content)
     start_all(machines)
     values = np.random.default_rng(1).random(POINTS)
     with machines[0].session() as session:

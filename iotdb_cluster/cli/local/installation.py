@@ -2,10 +2,12 @@
 
 import os
 import pwd
+import shutil
 import subprocess
 from collections.abc import Sequence
 from pathlib import Path
 
+from iotdb_cluster.cli.local.permit import write_permit
 from iotdb_cluster.cli.local.systemd_units import (
     SERVICE_CONF,
     SERVICE_USER,
@@ -17,7 +19,8 @@ from iotdb_cluster.errors import CommandRefused
 from iotdb_cluster.protocol.network.listening_socket import bound_socket
 from iotdb_cluster.server.node.configuration.config import files_in, load_file
 from iotdb_cluster.settings import Settings
-from iotdb_cluster.system.new_files import make_directories, sync_directory, write_file
+from iotdb_cluster.storage.logstore.identity import IDENTITY_FILE, PERMIT_FILE
+from iotdb_cluster.system.new_files import make_directories, make_private_directory, sync_directory, write_file
 
 ROOT_VARIABLE = "IOTDB_INSTALL_ROOT"
 """The environment variable that names a directory to use in place of `/`.
@@ -61,7 +64,10 @@ class Installation:
             )
 
     def add_node(self, home: Path) -> list[str]:
-        """Install the node whose `conf/` is in `home`. Returns what to tell the user."""
+        """Install the node whose `conf/` is in `home`. Returns what to tell the user.
+
+        A permit for a bootstrap moves from `home` to the data directory, so `home` cannot begin a second cluster.
+        """
         source = home / "conf"
         if not files_in(source):
             raise CommandRefused(f"{source} has no configuration: pass a directory that 'init --systemd' has written")
@@ -72,8 +78,13 @@ class Installation:
         for file in sorted(source.rglob("*")):
             if file.is_file() and file != configuration.file:
                 self._copy(file, self.conf / file.relative_to(source))
+        permit = home / PERMIT_FILE
+        if permit.exists():
+            self._leave_permit(Settings(**configuration.chosen))
         # This file comes last, so an interrupted installation can be repeated.
         self._copy(configuration.file, self.conf / configuration.file.name)
+        if os.access(home, os.W_OK):
+            permit.unlink(missing_ok=True)
         return [*lines, f"installed the node {configuration.settings.local_ip} in {self.conf}"]
 
     def add_units(self) -> list[str]:
@@ -91,6 +102,17 @@ class Installation:
         if self._is_real and has_systemd():
             run_tool(["systemctl", "daemon-reload"])
         return lines
+
+    def _leave_permit(self, settings: Settings) -> None:
+        directory = self._placed(Path(settings.data_dir))
+        if (directory / IDENTITY_FILE).exists():
+            return
+        if not directory.exists():
+            _make_public_directory(directory.parent)
+            make_private_directory(directory)
+            if self._is_real:
+                shutil.chown(directory, SERVICE_USER, pwd.getpwnam(SERVICE_USER).pw_gid)
+        write_permit(directory, settings.cluster_id)
 
     def _add_user(self) -> list[str]:
         try:

@@ -255,6 +255,8 @@ class _Growth:
         values["seed_nodes"] = seed_nodes_text(
             {(seed.ip, seed.meta_port): seed for seed in (*members, *added)}.values()
         )
+        if self.survey is not None:
+            values["cluster_id"] = self.survey.newest.cluster_id
         values["cluster_secret"] = changes.get("cluster_secret", settings.cluster_secret)
         if settings.password == "root":
             # The cluster's password counts. This one keeps the default from ever being valid on the new machine.

@@ -6,6 +6,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from iotdb_cluster.cli.local.installation import START_COMMAND, Installation
+from iotdb_cluster.cli.local.permit import new_cluster_id, write_permit
 from iotdb_cluster.cli.local.systemd_units import SERVICE_DATA_DIR, write_units
 from iotdb_cluster.cli.local.time_unit import precision_setting
 from iotdb_cluster.client.admin.health.zone_verdict import ZonePlan
@@ -40,6 +41,8 @@ def write_configurations(
 ) -> list[str]:
     """Write `conf/` into `directory`, or into a subdirectory for each of several hosts. Returns what to tell the user.
 
+    Each node also gets the permit for one bootstrap. For a service, it lies beside `conf/` until `install` moves it.
+
     Without hosts, the node listens on loopback. With an `installation`, the first node goes there instead.
     Invalid arguments raise `CommandRefused` or `StartRefused` before anything is written. The installation can still
     raise `CommandRefused` later, for example if `useradd` fails.
@@ -65,9 +68,12 @@ def write_configurations(
     authority = None if authority_directory is None else Authority(authority_directory)
     lines = [authority.advice] if authority else []
     for home, values in nodes.items():
+        # The configuration comes last, so an interrupted command can be repeated.
+        write_permit(home if systemd else home / values["data_dir"], shared["cluster_id"])
         lines += write_directory(home, values, authority, systemd=systemd)
     if installation is not None:
         with temporary_directory("iotdb-cluster-") as staging:
+            write_permit(Path(staging), shared["cluster_id"])
             write_directory(Path(staging), own, authority, systemd=False)
             lines += installation.add_node(Path(staging))
     if hosts and password is None:
@@ -151,6 +157,7 @@ def _shared_settings(hosts: Sequence[str], password: str | None, time_zone: str,
     default = Settings()
     seeds = seeds_of(hosts)
     values: dict[str, Any] = {
+        "cluster_id": new_cluster_id(),
         "seed_nodes": seed_nodes_text(seeds),
         "replica_num": min(default.replica_num, len(seeds)),
         "time_zone": time_zone,

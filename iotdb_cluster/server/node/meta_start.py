@@ -17,7 +17,7 @@ from iotdb_cluster.storage.logstore.group_log import RecoveredGroup
 from iotdb_cluster.storage.logstore.identity import IdentityStore
 from iotdb_cluster.topology.hashing import HASH_SEED, SLOT_COUNT
 from iotdb_cluster.topology.table import PartitionTable
-from iotdb_cluster.types.identity import BEFORE_FIRST, META_GROUP, Node, NodeId
+from iotdb_cluster.types.identity import BEFORE_FIRST, CLUSTER_ID_BYTES, META_GROUP, Node, NodeId
 from iotdb_cluster.types.precision import Precision
 
 log = structlog.get_logger()
@@ -138,7 +138,8 @@ class MetaStart:
         return RecoveredGroup(True, self._cluster.member.raft.hard_state, BEFORE_FIRST, None, (), None)
 
     def propose_bootstrap(self) -> None:
-        cluster_id = bytes(self._context.draw(0, 255) for _ in range(16))
+        named = bytes.fromhex(self._context.settings.cluster_id)
+        cluster_id = named + bytes(self._context.draw(0, 255) for _ in range(CLUSTER_ID_BYTES - len(named)))
         table = PartitionTable.initial(
             self.hints.values(), replica_num=self._context.settings.replica_num, slot_count=SLOT_COUNT
         )

@@ -16,6 +16,8 @@ from iotdb_cluster.types.identity import CLUSTER_ID_BYTES, NodeId, Start
 from iotdb_cluster.version import VERSION
 
 IDENTITY_FILE = "identity"
+PERMIT_FILE = "new-cluster"
+"""The file that lets a node with the setting `cluster_id` bootstrap a cluster, once. It holds that setting's value."""
 REJOIN_AFTER_REMOVAL = "'iotdb-cluster rejoin' adds this machine again as a new node, and keeps the old files"
 
 
@@ -215,7 +217,7 @@ class IdentityStore:
         return self._write(replace(self.current, joins=True))
 
     def set_cluster_id(self, cluster_id: bytes) -> Identity:
-        """Bind this directory to a cluster for good."""
+        """Bind this directory to a cluster for good. That uses up its permit for a bootstrap, if it has one."""
         current = self.current
         if len(cluster_id) != CLUSTER_ID_BYTES:
             raise Fault(f"a cluster id of {len(cluster_id)} bytes instead of {CLUSTER_ID_BYTES}")
@@ -223,6 +225,8 @@ class IdentityStore:
             return current
         if current.cluster_id is not None:
             raise Fault(f"this directory belongs to cluster {current.cluster_id.hex()}, not to {cluster_id.hex()}")
+        if self._disk.exists(PERMIT_FILE):
+            self._disk.remove(PERMIT_FILE)
         return self._write(replace(current, cluster_id=cluster_id))
 
     def require_format(self, number: int) -> None:

@@ -5,7 +5,11 @@ import structlog
 from iotdb_cluster.clock import Deadline
 from iotdb_cluster.cluster.controllers.members.other_clusters import OtherClusters
 from iotdb_cluster.cluster.controllers.own_node import OwnNode
-from iotdb_cluster.cluster.controllers.startup.named_cluster import refusal_of_bootstrap
+from iotdb_cluster.cluster.controllers.startup.named_cluster import (
+    check_named_cluster,
+    may_begin_cluster,
+    refusal_of_bootstrap,
+)
 from iotdb_cluster.cluster.metagroup.peers.introductions import Introductions
 from iotdb_cluster.cluster.metagroup.view import ClusterView
 from iotdb_cluster.cluster.replication.context import Context
@@ -56,8 +60,6 @@ class Bootstrapper:
                 f"{own[0]}:{own[1]} is not among seed_nodes ({self._context.settings.seed_nodes}): "
                 "a node that is to join a running cluster is started by 'iotdb-cluster add' or sbin/add-node.sh"
             )
-        if self._context.settings.cluster_id and self._cluster.member is None:
-            raise ClusterExists(refusal_of_bootstrap(self._context.settings))
         listening = Deadline.after(self._context.clock, self._context.settings.listen_before_bootstrap_ms)
         while not self._cluster.state.is_bootstrapped and not end.done:
             for seed in self._seeds:
@@ -68,12 +70,14 @@ class Bootstrapper:
             if await self._may_bootstrap(listening):
                 self._bootstrap_if_complete()
             await pause(Deadline.after(self._context.clock, ASK_MS), end)
+        # The node that has proposed the bootstrap may have another `cluster_id`. Say so now, not at the next start.
+        check_named_cluster(self._context.settings, self._cluster.state.cluster_id or None)
 
     async def _may_bootstrap(self, listening: Deadline) -> bool:
         """Return True once this node has listened long enough for members of an earlier cluster without hearing one.
 
         The result is True at once if the bootstrap has already begun. Otherwise, raises `StartRefused` if it hears such
-        a member, or if its secrets do not suit a new cluster.
+        a member, if it has no permit, or if its secrets do not suit a new cluster.
         """
         if self._cluster.member is not None:
             return True  # the bootstrap has begun, and the other seed nodes may have completed it
@@ -82,6 +86,8 @@ class Bootstrapper:
         if callers := self._others.callers:
             raise _address_in_use(max(callers, key=lambda caller: caller.member is not None))
         if has_listened:
+            if not may_begin_cluster(self._context.settings, self._context.disk):
+                raise ClusterExists(refusal_of_bootstrap(self._context.settings))
             self._context.settings.check_for_new_cluster()
         return has_listened
 

@@ -8,6 +8,7 @@ import pytest
 from iotdb_cluster.cluster.controllers.startup.options import StartOptions
 from iotdb_cluster.cluster.replication.peers import REJECT
 from iotdb_cluster.settings import SeedNode
+from iotdb_cluster.storage.logstore.identity import PERMIT_FILE
 from tests.sim.cluster.moving_scene import MovingScene
 from tests.sim.cluster.readiness import faults, until_faults, until_ready
 from tests.sim.scenes.membership.test_one_cluster_scenes import GrownCluster, problems, watch_apart
@@ -182,12 +183,61 @@ def test_nodes_that_know_their_cluster_begin_no_new_one_and_still_replace_a_lost
     for node in scene.nodes:
         node.start()
     scene.run_ms(LONG_MS)
-    assert all("clear cluster_id" in faults(node)["cluster_known"] for node in scene.nodes)
+    assert all("set-cluster-id --new" in faults(node)["cluster_known"] for node in scene.nodes)
 
     for node, volume in list(zip(scene.nodes, volumes, strict=True))[1:]:
         scene.mount(node, volume)
     until_ready(scene, scene.nodes[0])
     assert cluster_id == scene.nodes[0].node.report().cluster_id
+
+
+def with_permits(scene, ids):
+    """Give the nodes the setting and the permit that `init` writes, with one id for each. None stands for no permit."""
+    for node, cluster_id in zip(scene.nodes, ids, strict=True):
+        node.settings = replace(node.settings, cluster_id=cluster_id or ids[0])
+        if cluster_id:
+            node.disk.write_durably(PERMIT_FILE, f"{cluster_id}\n".encode())
+    return scene
+
+
+def test_permits_allow_one_bootstrap():
+    scene = with_permits(AutoScene(), ["ab" * 8] * 3).boot()
+    (cluster_id,) = {node.node.report().cluster_id for node in scene.nodes}
+    assert (32, "ab" * 8) == (len(cluster_id), cluster_id[:16])
+    assert not any(node.disk.exists(PERMIT_FILE) for node in scene.nodes)
+
+
+def test_a_seed_node_without_a_permit_holds_up_the_bootstrap_until_all_get_a_new_one():
+    scene = with_permits(AutoScene(), ["ab" * 8, "ab" * 8, None])
+    for node in scene.nodes:
+        node.start()
+    scene.run_ms(LONG_MS)
+    assert [None] * 3 == [node.node.identity.cluster_id for node in scene.nodes]
+    assert "set-cluster-id --new" in faults(scene.nodes[2])["cluster_known"]
+
+    for node in scene.nodes:
+        node.crash(power_loss=False)
+    with_permits(scene, ["cd" * 8] * 3).boot()
+    assert {"cd" * 8} == {node.node.report().cluster_id[:16] for node in scene.nodes}
+
+
+def test_a_permit_for_an_earlier_id_begins_no_cluster():
+    scene = with_permits(AutoScene(1, replica_num=1), ["ab" * 8])
+    (node,) = scene.nodes
+    node.settings = replace(node.settings, cluster_id="cd" * 8)
+    node.may_be_refused = True
+    node.start()
+    scene.run_ms(LONG_MS)
+    assert "set-cluster-id --new" in (node.refusal or "")
+
+
+def test_seed_nodes_with_different_ids_say_so_at_their_first_start():
+    scene = with_permits(AutoScene(), ["ab" * 8, "cd" * 8, "ef" * 8])
+    for node in scene.nodes:
+        node.may_be_refused = True
+        node.start()
+    scene.run_ms(LONG_MS)
+    assert any("correct cluster_id" in (node.refusal or "") for node in scene.nodes)
 
 
 def test_a_node_does_not_start_on_the_directory_of_another_cluster():
