@@ -26,7 +26,13 @@ from iotdb_cluster.client.tables.blocks import TableRows, read_table, read_table
 from iotdb_cluster.client.tables.frames import Table, is_table
 from iotdb_cluster.client.tables.given_rows import GivenRows, ListedRows, TabletRows, TableValues
 from iotdb_cluster.client.tables.mixed_rows import MixedRows, calls_of
-from iotdb_cluster.client.tables.single_rows import RowValues, as_mixed_rows, read_row, rows_with_illegal_devices
+from iotdb_cluster.client.tables.single_rows import (
+    RowValues,
+    as_mixed_rows,
+    read_row,
+    rows_with_illegal_devices,
+    with_doubles,
+)
 from iotdb_cluster.client.tables.typed_columns import TypedColumns, read_typed_columns
 from iotdb_cluster.client.tables.write_checks import WriteChoices, check_single_rows
 from iotdb_cluster.errors import WARNING, RowsRefused, ValueRefused
@@ -231,7 +237,10 @@ class BaseSession:
         checked = check_single_rows(
             devices, given, lambda row: zip(cells[row].names, cells[row].texts, strict=True), zone, precision
         )
-        typed = as_mixed_rows(cells, checked, zone, precision) if any(row.has_dates for row in cells) else None
+        typed = None
+        if any(row.has_dates for row in cells):
+            is_current = self._account.dialect is SqlDialect.CURRENT
+            typed = as_mixed_rows(list(map(with_doubles, cells)) if is_current else cells, checked, zone, precision)
         listed = ListedRows(checked, cells)
         refused = self._check(listed, keep_last=keep_last)
         if typed is not None:

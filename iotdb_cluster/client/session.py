@@ -39,7 +39,7 @@ class Session(BaseSession):
     - `direct`: send rows to the leaders of their data groups, so that no node has to forward them. A large table is
       divided, and its leaders are called in parallel. Leaders need not be among `nodes`; these take the rows of one
       that cannot be reached. `insert_rows` always goes to one node, as all calls do without `direct`.
-    - `dialect` of SQL: `"current"`, that of Apache IoTDB 2, or `"2020"` (docs/compatibility.md). The default is the
+    - `dialect` of SQL: `"current"`, that of Apache IoTDB 2, or `"2020"` (docs/dialect-2020.md). The default is the
       variable `IOTDB_DIALECT`, or else the current dialect.
     - `keep_last`: let a value replace another one of its call that has the same timestamp, or one of an earlier call
       whose time differs only below the cluster's unit. The write methods also take this argument for a single call.

@@ -92,6 +92,8 @@ class Feature(Enum):
 
     NAMED_SERIES_ABOVE = FORMAT_13, "refused rows that name the series below which their device would lie"
 
+    DOUBLE_ROWS = FORMAT_13, "rows of texts whose whole numbers create DOUBLE series"
+
     def __init__(self, first_format: int, description: str) -> None:
         self.first_format = first_format
         self.description = description

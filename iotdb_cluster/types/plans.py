@@ -70,6 +70,8 @@ class PlanKind(IntEnum):
     """Data group, format 9. Like DELETE_BETWEEN, then a `NamedSeries`."""
     DELETE_NAMED_TIMESERIES = 95
     """Data group, format 9. Like DELETE_TIMESERIES, then a `NamedSeries`."""
+    INSERT_PREFERRING_DOUBLE = 96
+    """Data group, format 13. Like INSERT, but a whole number creates a DOUBLE series."""
 
 
 @value
@@ -83,6 +85,8 @@ class InsertPlan:
     device: str | None
     measurements: tuple[str | None, ...]
     values: tuple[str | None, ...]
+    prefers_double: bool = False
+    """True if a whole number creates a DOUBLE series, as in the current dialect. It needs `Feature.DOUBLE_ROWS`."""
 
 
 @value

@@ -27,7 +27,7 @@ _INT64_CHARACTERS = 20
 class WriteRules:
     """The rules by which a write converts values and creates series.
 
-    There are four instances, at the end of this module. A block names its rules by one byte.
+    The instances are at the end of this module. A block names its rules by one byte.
     """
 
     refuses_values_alone: bool
@@ -111,6 +111,8 @@ EXACT_TEXT_WRITES = replace(V2020_WRITES, rounds_texts=False)
 
 A block with these rules goes to the leader, but never into the log.
 """
+CURRENT_TEXT_WRITES = replace(EXACT_TEXT_WRITES, prefers_double=True)
+"""The same rules for the current dialect, in which a whole number creates a DOUBLE series. They need format 13."""
 CURRENT_WRITES = WriteRules(
     refuses_values_alone=True,
     narrows_numbers=False,

@@ -64,7 +64,7 @@ def test_a_file_with_the_names_of_a_factory_goes_in_and_out_and_in_again(run: Ru
         done(run("export", exported, f"out.{form}"))
         done(run("sql", "-e", "DELETE FROM root.`hall-1`.`press-1`.* WHERE time > 0"))
         assert "5 points\n" == done(run("import", f"out.{form}"))
-    assert 10 == len(rows(run, "SHOW TIMESERIES root.`hall-1`"))
+    assert 10 == len(rows(run, "SHOW TIMESERIES root.`hall-1`.**"))
     (found,) = rows(run, "SELECT * FROM root.`hall-1`.`press-1`")
     assert [1, 2, 3, 4, 5] == sorted(value for name, value in found.items() if name != "Time")
 

@@ -62,7 +62,7 @@ def test_rows_create_series_of_dates_and_timestamps(session, current, device):
     session.insert_row(device, date(2025, 3, 5), names, [DAY, MOMENT, 7, 0.5, True, State.RUNNING])
     session.insert_rows([(device, T, ["day"], [np.datetime64("2024-03-01")]), (device, T, ["x"], [2])])
     assert (
-        ("DATE", "TIMESTAMP", "INT64", "DOUBLE", "BOOLEAN", "TEXT"),
+        ("DATE", "TIMESTAMP", "INT64" if session.dialect == "2020" else "DOUBLE", "DOUBLE", "BOOLEAN", "TEXT"),
         [(T - 9 * 3_600_000, 20240229, T, 7, 0.5, True, "running"), (T, 20240301, None, None, 2.0, None, None)],
     ) == content(current, device, ", ".join(names))
 

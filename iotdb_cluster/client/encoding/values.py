@@ -36,7 +36,7 @@ def type_of(data_type: DataType | str) -> DataType:
 def text_of(value: object) -> str:
     """Format a value as the string that a row write sends. The server can tell the type, because TEXT is in quotes.
 
-    Floats keep a decimal point: a series that is created for a number without one is INT64.
+    Floats keep a decimal point: in the 2020 dialect, a number without one creates an INT64 series.
     """
     formatter = _FORMATTERS.get(type(value))
     if formatter is None:

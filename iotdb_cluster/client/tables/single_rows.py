@@ -6,7 +6,7 @@ call with such a value is sent in typed blocks.
 
 from collections.abc import Sequence
 from datetime import date, datetime, tzinfo
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, TypeGuard
 
 import numpy as np
 
@@ -20,7 +20,7 @@ from iotdb_cluster.storage.columns.shapes import Shapes
 from iotdb_cluster.types.dates.datetimes import date_number
 from iotdb_cluster.types.paths import check_device, stored_nodes, stored_path
 from iotdb_cluster.types.precision import Precision
-from iotdb_cluster.types.schema import DataType, LogicalType, properties_of
+from iotdb_cluster.types.schema import EXACT_IN_DOUBLE, DataType, LogicalType, properties_of
 
 _TEXT_TYPES = PLAIN_TYPES - {bytes}
 
@@ -52,6 +52,18 @@ def read_row(measurements: Sequence[str], values: Sequence[Any]) -> RowValues:
     return RowValues(
         tuple([name for name, _ in pairs]), plain, texts, any(isinstance(value, date | bytes) for value in plain)
     )
+
+
+def with_doubles(row: RowValues) -> RowValues:
+    """Return a row whose whole numbers are floats if that is exact, so that a typed block creates DOUBLE series.
+
+    An existing series of integers still takes them.
+    """
+    return row._replace(values=tuple([float(each) if _is_exact_integer(each) else each for each in row.values]))
+
+
+def _is_exact_integer(value: PlainValue) -> TypeGuard[int]:
+    return type(value) is int and abs(value) <= EXACT_IN_DOUBLE
 
 
 def as_mixed_rows(rows: Sequence[RowValues], checked: CheckedRows, zone: tzinfo, precision: Precision) -> MixedRows:

@@ -356,7 +356,7 @@ class BlockPlanner(BasePlanner):
         The first text of a device from which a type can be inferred decides.
         """
         if texts.are_alike():
-            return {_type_shown_by(texts, 0): members}
+            return {_type_shown_by(texts, 0, self._block.rules): members}
         found: dict[DataType, Mask] = {}
         for place in np.flatnonzero(members).tolist():
             first_row = int(ends[place - 1]) if place else 0
@@ -364,7 +364,7 @@ class BlockPlanner(BasePlanner):
                 if texts.present is not None and not texts.present[row]:
                     continue
                 try:
-                    data_type = _type_shown_by(texts, row)
+                    data_type = _type_shown_by(texts, row, self._block.rules)
                 except RequestError as refusal:
                     first = self._refusal_of(self._block.devices[place], texts.name) or refusal
                     self._refusals.append((first, np.array([row])))
@@ -431,8 +431,8 @@ def _lies_below(device: str, parents: Container[str], measurements: Container[st
     return False
 
 
-def _type_shown_by(texts: Texts, row: int) -> DataType:
-    return cast(DataType, V2020_WRITES.type_of_new([V2020_WRITES.value_shown_by(texts.at(row), texts.name)]))
+def _type_shown_by(texts: Texts, row: int, rules: WriteRules) -> DataType:
+    return cast(DataType, rules.type_of_new([V2020_WRITES.value_shown_by(texts.at(row), texts.name)]))
 
 
 def is_mistyped(applied: RequestError | None) -> bool:

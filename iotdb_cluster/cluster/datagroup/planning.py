@@ -63,6 +63,7 @@ from iotdb_cluster.types.plans import (
 )
 from iotdb_cluster.types.schema import Measurement
 from iotdb_cluster.types.widening import former_types, widening_advice
+from iotdb_cluster.types.write_rules import CURRENT_TEXT_WRITES, V2020_WRITES
 
 _Blocks = TypeVar("_Blocks", BlockPlan, BlockListPlan)
 
@@ -71,6 +72,7 @@ _STALE_REFUSALS = (StorageGroupUnknown, PathNotFound, ValueRefused, TooManySerie
 
 _CHECKS: dict[PlanKind, Callable[[str], object]] = {
     PlanKind.INSERT: paths.check_device,
+    PlanKind.INSERT_PREFERRING_DOUBLE: paths.check_device,
     PlanKind.BATCHINSERT: paths.check_device,
     PlanKind.DELETE: paths.check_pattern,
     PlanKind.DELETE_BETWEEN: paths.check_pattern,
@@ -167,7 +169,9 @@ class Prepared:
                 f"{len(body)} bytes are too many for one entry of the log, which frame_max_mb limits to "
                 f"{self.entry_max_bytes}: send fewer rows at once"
             )
-        self.payloads.append(Payload(self.plan_kind, body))
+        # The sender of such a row has seen format 13, even if the meta log lags here.
+        is_of_13 = type(plan) is InsertPlan and plan.prefers_double
+        self.payloads.append(Payload(max(self.plan_kind, EntryKind.PLAN_13) if is_of_13 else self.plan_kind, body))
         self.plans.append(routed(self.slots, self.generations, plan))
         return len(self.payloads) - 1
 
@@ -501,4 +505,5 @@ def _block_of_row(plan: InsertPlan) -> Block:
         if text is None:
             raise ValueRefused(f"{name}: no value")
         columns.setdefault(name, BlockColumn(name, None, packed_texts([text.encode()])))
-    return Block((device,), (1).to_bytes(4, "little"), bytes(8), tuple(columns.values()))
+    rules = CURRENT_TEXT_WRITES if plan.prefers_double else V2020_WRITES
+    return Block((device,), (1).to_bytes(4, "little"), bytes(8), tuple(columns.values()), rules=rules)

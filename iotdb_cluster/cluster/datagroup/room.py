@@ -49,7 +49,14 @@ It is higher than on a full disk, because a disk may stay low for years.
 """
 
 _INSERTS = frozenset(
-    bytes((kind,)) for kind in (PlanKind.INSERT, PlanKind.BATCHINSERT, PlanKind.BLOCK, PlanKind.BLOCK_LIST)
+    bytes((kind,))
+    for kind in (
+        PlanKind.INSERT,
+        PlanKind.INSERT_PREFERRING_DOUBLE,
+        PlanKind.BATCHINSERT,
+        PlanKind.BLOCK,
+        PlanKind.BLOCK_LIST,
+    )
 )
 _DELETIONS = frozenset(bytes((kind,)) for kind in PlanKind if kind.name.startswith(("DELETE", "EXPIRE")))
 

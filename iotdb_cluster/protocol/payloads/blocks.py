@@ -30,13 +30,20 @@ from iotdb_cluster.types.block import (
 from iotdb_cluster.types.helpers.bounded_cache import BoundedCache
 from iotdb_cluster.types.plans import BlockListPlan, BlockPlan, PlanKind
 from iotdb_cluster.types.schema import WIDTH_BYTES, DataType, Properties
-from iotdb_cluster.types.write_rules import CURRENT_WRITES, EXACT_TEXT_WRITES, RESULT_WRITES, V2020_WRITES, WriteRules
+from iotdb_cluster.types.write_rules import (
+    CURRENT_TEXT_WRITES,
+    CURRENT_WRITES,
+    EXACT_TEXT_WRITES,
+    RESULT_WRITES,
+    V2020_WRITES,
+    WriteRules,
+)
 
 _WHAT = "block"
 _BLOCK = PlanKind.BLOCK.to_bytes()
 _BLOCK_LIST = PlanKind.BLOCK_LIST.to_bytes()
 _UNTYPED = 255
-_RULES = (V2020_WRITES, CURRENT_WRITES, EXACT_TEXT_WRITES, RESULT_WRITES)
+_RULES = (V2020_WRITES, CURRENT_WRITES, EXACT_TEXT_WRITES, RESULT_WRITES, CURRENT_TEXT_WRITES)
 _ENDS = np.dtype("<i4")
 _AFTER_NAME = struct.Struct(">B?i")
 """The fields after the name in a column's head: its type, whether it has `present` bits, and the number of properties.

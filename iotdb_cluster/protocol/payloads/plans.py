@@ -112,7 +112,7 @@ def target_of(data: bytes) -> tuple[PlanKind, str]:
     """
     reader = PayloadReader(data, _WHAT, named_generations(data)[1])
     kind = _read_kind(reader)
-    if kind in (PlanKind.INSERT, PlanKind.DELETE):
+    if kind in (PlanKind.INSERT, PlanKind.INSERT_PREFERRING_DOUBLE, PlanKind.DELETE):
         reader.i64()
     (target,) = reader.texts(1)
     if target is None:
@@ -157,7 +157,8 @@ def _kind(kind: PlanKind) -> bytes:
 
 
 def _encode_insert(plan: InsertPlan) -> bytes:
-    parts = [_kind(PlanKind.INSERT), i64(plan.time), nullable_text(plan.device)]
+    kind = PlanKind.INSERT_PREFERRING_DOUBLE if plan.prefers_double else PlanKind.INSERT
+    parts = [_kind(kind), i64(plan.time), nullable_text(plan.device)]
     for texts in (plan.measurements, plan.values):
         parts.append(i32(len(texts)))
         parts += map(nullable_text, texts)
@@ -192,11 +193,11 @@ def _props(props: Properties) -> bytes:
     return i32(len(props)) + b"".join([text(part) for pair in props for part in pair])
 
 
-def _read_insert(reader: PayloadReader) -> InsertPlan:
+def _read_insert(reader: PayloadReader, *, prefers_double: bool = False) -> InsertPlan:
     time = reader.i64()
     (device,) = reader.texts(1)
     measurements = reader.texts(reader.count(4))
-    return InsertPlan(time, device, measurements, reader.texts(reader.count(4)))
+    return InsertPlan(time, device, measurements, reader.texts(reader.count(4)), prefers_double)
 
 
 def _read_delete_between(reader: PayloadReader) -> DeletePlan:
@@ -293,6 +294,7 @@ def read_path_times(reader: PayloadReader) -> tuple[tuple[str, int], ...]:
 
 _READERS: dict[PlanKind, Callable[[PayloadReader], Plan]] = {
     PlanKind.INSERT: _read_insert,
+    PlanKind.INSERT_PREFERRING_DOUBLE: lambda reader: _read_insert(reader, prefers_double=True),
     PlanKind.DELETE: lambda reader: DeletePlan(reader.i64(), reader.text()),
     PlanKind.BATCHINSERT: _read_tablet,
     PlanKind.SET_STORAGE_GROUP: lambda reader: SetStorageGroupPlan(reader.text()),

@@ -35,7 +35,8 @@ _LAYOUT_BEGIN = struct.Struct(">I12sI").unpack_from
 _ONE_ROW = struct.pack(">ii", 1, 1) + struct.pack("<i", 1)
 _BLOCK_TIME = struct.Struct("<q").unpack_from
 _IN_SLOTS, _OF_GENERATIONS = int(PlanKind.IN_SLOTS), int(PlanKind.OF_GENERATIONS)
-_INSERT, _BLOCK = int(PlanKind.INSERT), int(PlanKind.BLOCK)
+_INSERTS = int(PlanKind.INSERT), int(PlanKind.INSERT_PREFERRING_DOUBLE)
+_BLOCK = int(PlanKind.BLOCK)
 
 
 def split_row(plan: bytes) -> tuple[bytes, str, int, int] | None:
@@ -47,7 +48,7 @@ def split_row(plan: bytes) -> tuple[bytes, str, int, int] | None:
     begin = at = 5 + 8 * _LENGTH(plan, 1)[0] if plan[0] == _IN_SLOTS else 0
     if plan[at] == _OF_GENERATIONS:
         at += 8 + 8 * _LENGTH(plan, at + 4)[0]
-    if plan[at] == _INSERT:
+    if plan[at] in _INSERTS:
         time, length = _TIME_AND_LENGTH(plan, at + 1)
         names_at = at + 13 + length
         end = names_at + 4

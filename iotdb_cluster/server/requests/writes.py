@@ -54,7 +54,7 @@ Series = Container[str]
 In a spread (sharded) database, other devices may lie below the path of a series.
 """
 
-_INSERTS = frozenset({PlanKind.INSERT, PlanKind.BATCHINSERT})
+_INSERTS = frozenset({PlanKind.INSERT, PlanKind.INSERT_PREFERRING_DOUBLE, PlanKind.BATCHINSERT})
 _SERIES_KINDS = frozenset({PlanKind.CREATE_TIMESERIES, PlanKind.CHANGE_PROPERTIES})
 _PATTERN_KINDS = frozenset({PlanKind.DELETE, PlanKind.DELETE_BETWEEN, PlanKind.DELETE_TIMESERIES})
 _NAMED_KINDS = frozenset({PlanKind.DELETE_NAMED, PlanKind.DELETE_NAMED_TIMESERIES})
@@ -179,14 +179,16 @@ class Writes:
             raise next(filter(None, outcomes), PathNotFound(f"{plans[0].path} matches no database"))
 
 
-def row_plan(device: str, time: int, measurements: Sequence[str], values: Sequence[str]) -> InsertPlan:
+def row_plan(
+    device: str, time: int, measurements: Sequence[str], values: Sequence[str], *, prefers_double: bool = False
+) -> InsertPlan:
     """Build the insert plan for one row, or raise `RequestError` if the row is invalid. `device` is in stored form."""
     paths.check_device(device)
     if len(measurements) != len(values):
         raise MalformedInput(f"{len(measurements)} measurements and {len(values)} values")
     if not measurements:
         raise MalformedInput("a row without values")
-    return InsertPlan(time, device, paths.stored_nodes(measurements), tuple(values))
+    return InsertPlan(time, device, paths.stored_nodes(measurements), tuple(values), prefers_double)
 
 
 def _checked(targets: Sequence[Target]) -> Sequence[tuple[str, NamedSeries | None]]:

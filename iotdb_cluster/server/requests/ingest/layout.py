@@ -27,7 +27,7 @@ from iotdb_cluster.types.helpers.frozen import value
 from iotdb_cluster.types.paths import check_device, stored_nodes, stored_path
 from iotdb_cluster.types.plans import InsertPlan
 from iotdb_cluster.types.schema import WIDTH_BYTES, DataType
-from iotdb_cluster.types.write_rules import EXACT_TEXT_WRITES, V2020_WRITES, WriteRules
+from iotdb_cluster.types.write_rules import CURRENT_TEXT_WRITES, EXACT_TEXT_WRITES, V2020_WRITES, WriteRules
 
 Positions = NDArray[np.int64]
 Refusals = list[tuple[RequestError, Sequence[int]]]
@@ -293,12 +293,16 @@ def blocks_of_plans(rows: Sequence[InsertPlan]) -> RowBlocks:
     )
 
 
-def with_exact_texts(rows: RowBlocks, rules: Rules) -> RowBlocks:
-    """Mark untyped blocks so that leaders refuse numbers with a `rounding_error`, if the dialect demands that."""
+def with_exact_texts(rows: RowBlocks, rules: Rules, *, prefers_double: bool = False) -> RowBlocks:
+    """Mark untyped blocks so that leaders refuse numbers with a `rounding_error`, if the dialect demands that.
+
+    With `prefers_double`, their whole numbers also create DOUBLE series.
+    """
     if rules.rounds_integers:
         return rows
+    exact = CURRENT_TEXT_WRITES if prefers_double else EXACT_TEXT_WRITES
     blocks = [
-        PlacedBlock(replace(each.block, rules=EXACT_TEXT_WRITES), each.rows)
+        PlacedBlock(replace(each.block, rules=exact), each.rows)
         if each.block.untyped and len(each.block.untyped) == len(each.block.table)
         else each
         for each in rows.blocks

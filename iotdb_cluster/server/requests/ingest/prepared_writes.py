@@ -67,7 +67,8 @@ class PreparedWrites:
         """`are_accounts_fresh` tells whether a session may write by this node's accounts without confirming them."""
         self._cluster = cluster
         self._are_accounts_fresh = are_accounts_fresh
-        self._writes: VersionedCache[tuple[str, bytes], PreparedWrite] = VersionedCache(WRITES_MAX_BYTES)
+        self._writes: VersionedCache[tuple[str, bool, bytes], PreparedWrite] = VersionedCache(WRITES_MAX_BYTES)
+        """The writes by user, dialect and head. The dialect decides the type of a series that a row creates."""
         self._latest = cluster.state, object()
         """A meta state and its version. States with the same version differ only in `UNREAD_PARTS`."""
 
@@ -76,7 +77,7 @@ class PreparedWrites:
         if session.depends_on_accounts and not self._are_accounts_fresh(session):
             return None
         state = self._cluster.state
-        write = self._writes.get(self._version_of(state), (session.login.user, head))
+        write = self._writes.get(self._version_of(state), (session.login.user, session.rules.inserts_texts, head))
         if write is None or (plan := write.plan_of(request, at, session, state)) is None:
             return None
         return PreparedRow(write.group, plan)
@@ -101,7 +102,7 @@ class PreparedWrites:
         if (database := checked.database_of(device)) and (built := build(database)):
             head, write = built
             size_bytes = _WRITE_BYTES + 2 * len(head) + len(write.before) + len(write.between)
-            self._writes.put(version, (session.login.user, head), write, size_bytes)
+            self._writes.put(version, (session.login.user, session.rules.inserts_texts, head), write, size_bytes)
 
     def _version_of(self, state: MetaState) -> object:
         latest, version = self._latest

@@ -245,7 +245,8 @@ class ClientService(ClientCalls[structs.TSStatus]):
             return self._row_written
         checked = self._node.cluster.state
         device = await self._writable(session, request)
-        plan = row_plan(device, request.timestamp, request.measurements, request.values)
+        prefers_double = self._clients.prefers_double(session)
+        plan = row_plan(device, request.timestamp, request.measurements, request.values, prefers_double=prefers_double)
         if session.rules.rounds_integers or not any(map(may_not_fit, request.values)):
             encoded = encode_plan(plan)
             await self._writes.of(session).execute(PlanKind.INSERT, device, encoded, self._deadline())
