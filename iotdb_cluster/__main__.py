@@ -106,7 +106,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
 
 def remove(conf: Path, ip: str, meta_port: str) -> int:
     """Remove the node at an address, and wait until it is gone. Returns a `RemovalResult`, which is 0 if it is gone."""
-    from iotdb_cluster.client.admin.node_changes import Removal
+    from iotdb_cluster.client.admin.changes.removal import Removal
     from iotdb_cluster.client.connections.cluster_secrets import remember_configuration
     from iotdb_cluster.client.connections.failover import parse_address
 
@@ -196,7 +196,7 @@ def _show_when_serving(settings: Settings, console: str) -> None:
     `console` is empty if the node has no HTTP gateway.
     """
     from iotdb_cluster.client.admin.calls import ask_report
-    from iotdb_cluster.client.admin.node_changes import start_progress
+    from iotdb_cluster.client.admin.changes.start_progress import start_progress
     from iotdb_cluster.client.connections.cluster_secrets import remember_configuration
 
     own = (settings.local_ip, settings.local_meta_port)

@@ -86,7 +86,7 @@ def remove(
     """
     from iotdb_cluster.cli.local.wanted_states import already_removed
     from iotdb_cluster.cli.target import address_of, meta_node, warn_without_quorum
-    from iotdb_cluster.client.admin.node_changes import Removal
+    from iotdb_cluster.client.admin.changes.removal import Removal
     from iotdb_cluster.client.admin.status import ask_cluster
     from iotdb_cluster.types.identity import NodeId
 
@@ -113,7 +113,7 @@ def replicas(
     Clients can go on writing. The command returns when every data group has the new number.
     """
     from iotdb_cluster.cli.target import meta_node, warn_without_quorum
-    from iotdb_cluster.client.admin.node_changes import ReplicaChange
+    from iotdb_cluster.client.admin.changes.replica_count import ReplicaChange
     from iotdb_cluster.client.admin.status import ask_cluster
 
     with explain_interruption():

@@ -9,16 +9,12 @@ from contextlib import closing
 from pathlib import Path
 from typing import Protocol
 
+from iotdb_cluster.client.admin.changes.joining import JoinWatch, is_arriving
+from iotdb_cluster.client.admin.changes.readmission import Readmission
+from iotdb_cluster.client.admin.changes.removal import Removal, RemovalResult
+from iotdb_cluster.client.admin.changes.reports import survey_from
 from iotdb_cluster.client.admin.health.advice import advice_for
 from iotdb_cluster.client.admin.health.survey import HealthSurvey
-from iotdb_cluster.client.admin.node_changes import (
-    JoinWatch,
-    Readmission,
-    Removal,
-    RemovalResult,
-    is_arriving,
-    survey_from,
-)
 from iotdb_cluster.client.admin.replacement_refusals import check_purpose, check_replaceable, replacement_warnings
 from iotdb_cluster.client.connections.failover import Address
 from iotdb_cluster.errors import CommandRefused, NodeEnded
