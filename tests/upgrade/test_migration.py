@@ -18,6 +18,7 @@ from iotdb_cluster.storage.timeseries.jobs.move_content import MoveContent
 from iotdb_cluster.storage.timeseries.parquet.catalog import load_manifest
 from iotdb_cluster.storage.timeseries.parquet.manifest import Manifest
 from iotdb_cluster.types.entries import Entry, EntryKind
+from iotdb_cluster.types.formats import MINIMUM_FORMAT
 from iotdb_cluster.types.identity import BEFORE_FIRST, EntryId, HardState
 from iotdb_cluster.types.plans import CreateTimeseriesPlan, DeletePlan, SetStorageGroupPlan
 from iotdb_cluster.types.schema import Compression, DataType, Encoding
@@ -126,7 +127,7 @@ def test_a_move_that_format_1_began_installs_converted_files(disk):
 def test_earlier_releases_are_shut_out_before_anything_is_converted(name):
     node = Opened(name).nodes[0]
     node.start()
-    assert 3 == IdentityStore(node.disk).load().format
+    assert MINIMUM_FORMAT == IdentityStore(node.disk).load().format
 
 
 def created(path):
