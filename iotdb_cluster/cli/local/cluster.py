@@ -13,7 +13,6 @@ import re
 import signal
 import socket
 import subprocess
-import time
 from collections.abc import Callable, Container, Iterator, Mapping, Sequence
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field
@@ -31,6 +30,7 @@ from iotdb_cluster.settings import PG_PORT, RPC_PORT, Settings, new_secret
 from iotdb_cluster.storage.logstore.disk import RealDisk
 from iotdb_cluster.storage.logstore.identity import IdentityStore
 from iotdb_cluster.system.new_files import make_directories, make_private_directory, write_file
+from iotdb_cluster.system.polling import Timeout
 from iotdb_cluster.types.messages.wording import counted
 from iotdb_cluster.types.processes.exits import explain_exit
 from iotdb_cluster.types.status.report import Report
@@ -339,9 +339,8 @@ class LocalCluster:
         Returns early if `give_up` returns True. Raises `StartRefused`, `NotAuthenticated` if a node of another cluster
         has one of the meta ports, or what `on_wait` raises between two polls.
         """
-        ends_at = time.monotonic() + timeout_s
         missing = "no node has responded"
-        while time.monotonic() < ends_at:
+        for _ in Timeout(timeout_s).polls(POLL_S):
             if give_up():
                 return
             for node in self.nodes:
@@ -357,7 +356,6 @@ class LocalCluster:
                     node.rpc_port, node.pg_port = report.rpc_port, report.pg_port
                 return
             on_wait()
-            time.sleep(POLL_S)
         raise StartRefused(f"not ready after {timeout_s:.0f} s: {missing}; see output.txt in {self.directory}/node*")
 
     def kill(self, node: LocalNode) -> None:
@@ -376,10 +374,10 @@ class LocalCluster:
         running = [node.process for node in self.nodes if node.process is not None and node.is_running]
         for process in running:
             process.send_signal(signal.SIGTERM)
-        ends_at = time.monotonic() + STOP_TIMEOUT_S
+        timeout = Timeout(STOP_TIMEOUT_S)
         for process in running:
             try:
-                process.wait(max(0.0, ends_at - time.monotonic()))
+                process.wait(timeout.left_s)
             except subprocess.TimeoutExpired:
                 process.kill()
                 process.wait()
