@@ -7,15 +7,13 @@ SQL = "sql"
 
 Clients of IoTDB 0.10 send none.
 """
+# Delete when the minimum format is 13.
 NOT_CHOSEN = "default"
 """The value for `SQL` that our clients up to release 0.12.0 send if their user has chosen no dialect. It means 2020."""
 WAIT_MAX = "wait_max_ms"
 """The key by which our client says how long an overloaded node may let a request wait."""
 NODE_FORMAT = "newest_format"
-"""The key with which our client asks for the newest format (the version of files and calls) that the node reads.
-
-Nodes before format 8 do not answer it.
-"""
+"""The key with which our client asks for the newest format (the version of files and calls) that the node reads."""
 PROGRESS_NOTES = "progress_notes"
 """The key with which our client says that empty frames may precede a response while its request advances."""
 KEEP_LAST = "keep_last"

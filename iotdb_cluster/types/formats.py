@@ -10,8 +10,6 @@ from enum import Enum
 
 from iotdb_cluster.errors import ReleaseTooOld
 
-FORMAT_1 = 1
-"""The format of the first release. Its nodes cannot call those of later formats."""
 FORMAT_2 = 2
 """The format of a cluster whose meta log names none."""
 FORMAT_3 = 3

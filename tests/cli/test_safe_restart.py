@@ -74,11 +74,16 @@ def test_a_node_that_stays_down_prevents_the_restart():
 
 def test_a_cluster_below_the_minimum_format_is_refused_at_once_unless_it_has_one_node():
     machine = Machine(1, lambda _: cluster_of(3, format=MINIMUM_FORMAT - 1))
-    with pytest.raises(CommandRefused, match="was not restarted. Make a backup, stop all nodes, install"):
+    with pytest.raises(CommandRefused, match="was not restarted. Stop all nodes, back them up"):
         machine.stops_at_s()
     assert machine.passed_s < 1
     assert Machine(1, lambda _: cluster_of(1, format=MINIMUM_FORMAT - 1)).stops_at_s() < 1
     assert Machine(1, lambda _: cluster_of(3, format=MINIMUM_FORMAT)).stops_at_s() < 60
+
+
+def test_an_old_format_does_not_count_while_the_nodes_cannot_apply_their_logs():
+    starting = cluster_of(3, problem("no_quorum", 2), format=MINIMUM_FORMAT - 1)
+    assert 70 < Machine(1, lambda seconds: starting if seconds < 70 else cluster_of(3)).stops_at_s()
 
 
 def test_its_own_fault_and_warnings_do_not_hold_a_node_back():

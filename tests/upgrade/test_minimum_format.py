@@ -78,7 +78,7 @@ def test_clients_and_background_work_wait_for_the_minimum_format(monkeypatch):
         node = scene.nodes[0]
         refusal = finish(scene, begin(node, node.node.cluster.wait_until_set_up(node.clock, soon(node))))
         assert isinstance(refusal, NotReady)
-        assert "has format 4, and serves again once most of its nodes are upgraded" in refusal.message
+        assert "has format 4, and this node serves once all running nodes are upgraded" in refusal.message
     scene.start_all()
     assert scene.expected == scene.content(scene.nodes[0])
 

@@ -112,7 +112,7 @@ def test_an_upgrade_node_by_node_loses_no_write_and_status_says_how_to_go_on(tmp
     with running_cluster(old, "three", "log", tmp_path) as (machines, before):
         first, second, third = machines
         refused = command("restart", "-c", first.directory)
-        assert (1, True) == (refused.returncode, "stop all nodes" in " ".join(refused.stderr.split())), refused
+        assert (1, True) == (refused.returncode, "Stop all nodes" in " ".join(refused.stderr.split())), refused
 
         writers = [PlainWriter(machine, f"root.s0_{place}") for place, machine in enumerate(machines)]
         try:

@@ -124,12 +124,14 @@ class RestartWatch:
         A fault of this node itself does not count, because the restart may fix it. Raises `CommandRefused` if the
         cluster's format is too old for an upgrade node by node, because waiting would not change that.
         """
-        if len(cluster.nodes) > 1 and cluster.format is not None and cluster.format < MINIMUM_FORMAT:
+        # Without a quorum, the nodes may not have applied the entry that has raised the format.
+        is_format_known = all(problem.kind != "no_quorum" for problem in cluster.problems)
+        if len(cluster.nodes) > 1 and is_format_known and (cluster.format or MINIMUM_FORMAT) < MINIMUM_FORMAT:
             raise CommandRefused(
                 f"the cluster has format {cluster.format}, and only a cluster of format {MINIMUM_FORMAT} or later can "
-                f"upgrade to release {VERSION} node by node. The node was not restarted. Make a backup, stop all "
-                "nodes, install this release on each, and start them: see 'Upgrade from an older format' in "
-                "docs/upgrade.md"
+                f"upgrade to release {VERSION} node by node. The node was not restarted. Stop all nodes, back "
+                "them up with 'iotdb-cluster backup DEST --from-dir DATA_DIR', install this release on each, and start "
+                "them: see 'Upgrade from an older format' in docs/upgrade.md"
             )
         obstacles = _messages([each for each in cluster.problems if each.subject != self._subject], "replica_copying")
         if cluster.change or cluster.moves:

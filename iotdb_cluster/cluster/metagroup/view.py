@@ -50,9 +50,11 @@ class ClusterView:
         state = self.state
         if state.is_being_set_up:
             return "this cluster is new, and needs a majority of its nodes to finish its start"
-        if state.is_bootstrapped and not state.has_minimum_format:
-            return f"this cluster has format {state.format}, and serves again once most of its nodes are upgraded"
-        return None
+        if self.member is None or not state.is_bootstrapped or state.has_minimum_format:
+            return None
+        if not self.member.is_up_to_date:
+            return "this node has not caught up with its cluster since its start"
+        return f"this cluster has format {state.format}, and this node serves once all running nodes are upgraded"
 
     async def wait_until_set_up(self, clock: Clock, deadline: Deadline) -> None:
         """Wait until the cluster has the minimum format and its first password. Raises `NotReady` on a timeout.

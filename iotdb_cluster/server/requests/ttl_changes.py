@@ -81,7 +81,7 @@ class TtlChanges:
         await self._group_client.one(META_GROUP, _ttl_plan(self._cluster.ready_state(), plan), deadline)
 
     async def _guard_databases(self, rule: str, deadline: Deadline) -> list[str]:
-        """Make expiry wait for continuous queries and pipes in the databases that they read, if the format allows it.
+        """Make expiry wait for continuous queries and pipes in the databases that they read.
 
         Only databases that a TTL on the path or pattern `rule` concerns are considered. Return those whose expiry now
         waits. Call this before the TTL changes.

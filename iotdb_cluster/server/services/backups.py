@@ -198,8 +198,7 @@ class BackupService:
     async def log_step(self, session_id: int, body: bytes, limit: int | None, session: Session) -> None:
         """Write a step of a backup or restore to the meta log. Each step may be repeated.
 
-        When a restore begins, `limit` is the most data groups over which the database is spread. The step that records
-        a finished backup is skipped if the cluster's format cannot store it yet.
+        When a restore begins, `limit` is the most data groups over which the database is spread.
         """
         step: _Step
         if body.startswith((RULES_ADDED, RANGES_CHANGED)):

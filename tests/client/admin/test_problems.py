@@ -10,6 +10,9 @@ from iotdb_cluster.client.admin.health.checks import CHECKS, find_problems
 from iotdb_cluster.client.admin.health.problem import Severity
 from iotdb_cluster.client.admin.health.progress import ProgressWatch
 from iotdb_cluster.client.admin.health.survey import HealthSurvey
+from iotdb_cluster.client.admin.status import merge_reports
+from iotdb_cluster.types.formats import MINIMUM_FORMAT, NEWEST_FORMAT
+from iotdb_cluster.types.identity import address_text
 from iotdb_cluster.types.status.report import (
     CERTIFICATE_DAYS,
     DatabaseReport,
@@ -205,7 +208,10 @@ def test_a_member_that_stopped_to_keep_lost_entries_is_not_called_silent():
 
 def test_a_node_with_another_format():
     conflict = {"127.0.0.1:9003": "install release 0.4.0"}
-    found = problems(healthy(1, format_conflicts=conflict), healthy(2, format_conflicts=conflict), healthy(3))
+    recent = [healthy(me, format_conflicts=conflict, newest_format=NEWEST_FORMAT) for me in (1, 2)]
+    # The outdated node reports the conflict, too, but must not make the others look outdated.
+    outdated = healthy(3, format_conflicts={address_text(recent[0].node.meta_address): "install release 0.4.0"})
+    found = [each for each in problems(*recent, outdated) if each.kind != "upgrade_incomplete"]
     assert_only(found, "format_conflict", THIRD, "install release 0.4.0")
 
 
@@ -381,6 +387,16 @@ def test_after_a_restart_of_all_nodes_replicas_are_judged_by_the_new_leader():
 def test_a_replica_that_copies_a_move_late_is_only_a_warning(may_lag_by_move, slots_to_move, kind):
     late = healthy(3, group(2, 1, 3, **at(40), may_lag_by_move=may_lag_by_move))
     assert_only(over_time(lambda _: [healthy(1, slots_to_move=slots_to_move), healthy(2), late], 5), kind, THIRD)
+
+
+def test_the_previous_release_must_be_upgraded_if_it_keeps_the_cluster_below_the_minimum_format():
+    def faults(cluster_format, *newest):
+        reports = [healthy(me, cluster_format=cluster_format, newest_format=each) for me, each in enumerate(newest, 1)]
+        return [problem.subject for problem in merge_reports(reports).problems if problem.kind == "format_conflict"]
+
+    assert [THIRD] == faults(MINIMUM_FORMAT - 1, NEWEST_FORMAT, NEWEST_FORMAT, MINIMUM_FORMAT)
+    assert [] == faults(MINIMUM_FORMAT, NEWEST_FORMAT, NEWEST_FORMAT, MINIMUM_FORMAT)
+    assert [] == faults(MINIMUM_FORMAT - 1, *[MINIMUM_FORMAT] * 3)
 
 
 def test_a_purge_is_stuck_only_if_the_newest_meta_log_still_records_it():

@@ -127,7 +127,7 @@ class Uploads:
 
 def require_write_privilege(call: Call) -> None:
     """Raise `HttpRefused` 403 unless the user may write somewhere. The nodes check the paths of an import later."""
-    account = call.account._replace(todays_sql=True)
+    account = call.account._replace(uses_current_dialect=True)
     name = account.user.replace("`", "``")
     with (
         call.gateway.sessions.of(account, call.gateway.settings.query_timeout_ms, call.client) as session,

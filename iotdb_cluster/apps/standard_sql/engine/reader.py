@@ -12,11 +12,6 @@ from iotdb_cluster.types.devices import DeviceScan
 from iotdb_cluster.types.paths import stored_path
 from iotdb_cluster.types.precision import Precision
 
-"""A device path outside all databases, used to probe what the nodes support.
-
-Scanning it needs no data group, so the probe also works while a group is down.
-"""
-
 
 class NodeReader:
     """Reads databases, devices and rows from the nodes through the user's session.

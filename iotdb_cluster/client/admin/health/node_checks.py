@@ -9,6 +9,7 @@ from iotdb_cluster.client.admin.health.problem import Finding, about_cluster, ab
 from iotdb_cluster.client.admin.health.steps import UPGRADE, Advice
 from iotdb_cluster.client.admin.health.survey import HealthSurvey
 from iotdb_cluster.types.dates.datetimes import utc_text
+from iotdb_cluster.types.formats import MINIMUM_FORMAT
 from iotdb_cluster.types.identity import Node, NodeId, address_text
 from iotdb_cluster.types.messages.wording import counted
 from iotdb_cluster.types.processes.exits import ILLEGAL_INSTRUCTION, explain_exit
@@ -152,6 +153,16 @@ def regressed_groups(survey: HealthSurvey, node: NodeId) -> list[str]:
 def format_conflict(survey: HealthSurvey) -> Iterator[Finding]:
     for address, reason in sorted(survey.format_conflicts.items()):
         yield Finding(f"node {address}", f"{address} is refused: {reason}. {Advice((), UPGRADE).text}.")
+    # Nodes of the previous release are not refused, but as the meta leader they would wait for a dead node.
+    previous = [report.node for report in survey.reports.values() if report.newest_format == MINIMUM_FORMAT]
+    is_mixed = any(report.newest_format > MINIMUM_FORMAT for report in survey.reports.values())
+    if is_mixed and not (survey.newest.blind or survey.lacks_quorum) and survey.format < MINIMUM_FORMAT:
+        for node in previous:
+            yield about_node(
+                node,
+                f"must be upgraded, too: the cluster has format {survey.format}, in which the upgraded nodes serve no "
+                "clients. See 'Upgrade from an older format' in docs/upgrade.md.",
+            )
 
 
 def partly_cut_off(survey: HealthSurvey) -> Iterator[Finding]:

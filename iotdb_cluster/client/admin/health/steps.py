@@ -71,7 +71,7 @@ RESCUE = Step(Action.RESCUE, (), "see 'After the loss of a majority' in docs/rec
 UPGRADE = Step(
     Action.UPGRADE,
     (),
-    "upgrade the other nodes, because their release cannot work beside the new one. No data is lost. "
+    "upgrade the other nodes, because their release cannot work beside the new one. That loses no data. "
     "See 'Upgrade from an older format' in docs/upgrade.md",
 )
 

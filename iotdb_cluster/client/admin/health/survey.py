@@ -262,14 +262,13 @@ class HealthSurvey:
     def format_conflicts(self) -> dict[str, str]:
         """Return the nodes whose release is too old for the others, by address, each with the reason.
 
-        Both sides of a conflict report it. The side that is known to run a recent release is left out. So is a node of
-        a second cluster, which may have a newer format: an upgrade would be the wrong remedy for that.
+        Both sides of a conflict report it, so only the reports of recent releases count. A node of a second cluster is
+        left out, too. It may have a newer format, and an upgrade would be the wrong remedy for that.
         """
-        recent = [each.node for each in self.answers if each.newest_format >= MINIMUM_FORMAT]
-        strangers = [member for member in self.silent if self.stranger_at(member) is not None]
-        others = {address_text(node.meta_address) for node in (*recent, *strangers)}
-        reported = {address: why for each in self._informants for address, why in each.format_conflicts.items()}
-        return {address: why for address, why in reported.items() if address not in others}
+        recent = [each for each in self._informants if each.newest_format >= MINIMUM_FORMAT]
+        reported = {address: why for each in recent for address, why in each.format_conflicts.items()}
+        strangers = {address_text(node.meta_address) for node in self.silent if self.stranger_at(node) is not None}
+        return {address: why for address, why in reported.items() if address not in strangers}
 
     @property
     def _informants(self) -> list[Report]:

@@ -15,6 +15,7 @@ from iotdb_cluster.cluster.replication.peers import AGREE, ASK_AGAIN, IDENTIFIER
 from iotdb_cluster.errors import MalformedInput, NotAuthenticated, RemoteError, RequestError, StartRefused
 from iotdb_cluster.pending import Pending, pause
 from iotdb_cluster.protocol.payloads.tables import decode_table
+from iotdb_cluster.types.formats import MINIMUM_FORMAT
 from iotdb_cluster.types.introduction import Introduction
 
 log = structlog.get_logger()
@@ -166,6 +167,13 @@ class Joiner:
 
         Raises `RequestError` if the seed node cannot tell.
         """
+        if peer.required_format < MINIMUM_FORMAT:
+            # Such a cluster may need this node's takeover before its format can rise, and the takeover waits for that.
+            self._obstacle = Obstacle(
+                f"the cluster has format {peer.required_format}, and this release can join only from format "
+                f"{MINIMUM_FORMAT} on. Upgrade its nodes first: see 'Upgrade from an older format' in docs/upgrade.md"
+            )
+            return False
         if self._guard is None:
             self._obstacle = None
             return True

@@ -134,7 +134,6 @@ class RemoteRows:
         context, me, group = sources.context, sources.node.context.me.identifier, series[0].group
         asked = [(each.path, each.data_type) for each in series]
         max_bytes = memory.share_of(len(series))
-        # Nodes up to 0.9.0 ignore `max_bytes`, so the rows are limited, too.
         count = min(batch_rows(limit), max_bytes // (CELL_BYTES * (1 + wanted)))
         # The reader has an id of its own, so that it can be closed while the query goes on.
         query_id = next(sources.node.remote_query_ids)

@@ -133,8 +133,7 @@ class RunTargets:
         """Return the properties that an output series inherits: the tags that all source series of its column share.
 
         Tags that follow from a series' path count, too. If several sources could map to the same output series, the
-        source's path is added as a property, which marks it as the owner, provided that the cluster's format supports
-        this.
+        source's path is added as a property, which marks it as the owner.
         """
         every = [self._tag_keys.with_tags(self.known[path].schema).props for path in copy.selected]
         tags = [pair for pair in every[0] if pair[0].startswith(TAG) and all(pair in props for props in every)]

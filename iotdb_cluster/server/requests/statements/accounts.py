@@ -157,7 +157,6 @@ class AccountStatements:
             case account_sql.AlterUser(user, password) if user == self._node.context.settings.username:
                 return AccountChange(Change.SET_MAIN_PASSWORD, user, secret=self._secret(password))
             case account_sql.AlterUser(user, password):
-                self._node.cluster.state.accounts.user(user)  # An unknown user is refused before the expensive hash.
                 return AccountChange(Change.SET_PASSWORD, user, secret=self._secret(password))
             case account_sql.CreateRole(role):
                 _check_length(role, "a role's name")

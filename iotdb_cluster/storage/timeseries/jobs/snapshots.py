@@ -77,7 +77,7 @@ class StoreSnapshot:
 
 
 def decode_snapshot(data: bytes) -> Manifest:
-    """Decode the result of `StoreSnapshot.encode`. Raise `MalformedInput` if it is damaged."""
+    """Decode a snapshot that is a plain manifest. Raise `MalformedInput` if it is damaged."""
     manifest = Manifest.decode(data)
     if manifest.version != MANIFEST_VERSION:
         raise MalformedInput(f"a snapshot of version {manifest.version}, which its sender should have converted")

@@ -14,9 +14,11 @@ from iotdb_cluster.cluster.controllers.startup.joining import Joiner
 from iotdb_cluster.cluster.controllers.startup.named_cluster import check_named_cluster
 from iotdb_cluster.cluster.controllers.startup.options import StartOptions
 from iotdb_cluster.cluster.metagroup.entries import decode_change
+from iotdb_cluster.cluster.replication.peers import ASK_AGAIN
 from iotdb_cluster.errors import StartRefused
 from iotdb_cluster.pending import Pending, drive
 from iotdb_cluster.settings import Settings
+from iotdb_cluster.types.formats import MINIMUM_FORMAT
 from iotdb_cluster.types.identity import Node, NodeId
 from iotdb_cluster.types.replacements import AutomaticReplacement, Replacements
 
@@ -129,8 +131,10 @@ def test_a_confirmation_spares_a_replacement_that_has_begun_since():
 
 
 def test_a_seed_node_that_knows_its_cluster_begins_no_new_one():
-    bootstrapper = Bootstrapper(context_of(cluster_id=CLUSTER_ID.hex()), Mock(member=None), Mock(), Mock(), Mock())
-    with pytest.raises(ClusterExists, match="clear cluster_id"):
+    context = context_of(cluster_id=CLUSTER_ID.hex(), seed_nodes="10.0.0.1:9003:40010", local_ip="10.0.0.1")
+    context.disk.exists.return_value = False  # It has no permit.
+    bootstrapper = Bootstrapper(context, Mock(member=None), Mock(), AsyncMock(callers=()), Mock())
+    with pytest.raises(ClusterExists, match="set-cluster-id --new"):
         run(bootstrapper.run(Pending()))
 
 
@@ -143,6 +147,21 @@ def test_a_node_that_knows_its_cluster_joins_no_other():
     with pytest.raises(StartRefused, match="another cluster than the one that cluster_id names"):
         run(joiner.run(Pending()))
     context.peers.add_node.assert_not_awaited()
+
+
+@pytest.mark.parametrize(("cluster_format", "is_asked"), [(MINIMUM_FORMAT - 1, False), (MINIMUM_FORMAT, True)])
+def test_a_node_asks_to_be_added_only_from_the_minimum_format_on(cluster_format, is_asked):
+    """A cluster of the previous release accepts this node's `hello` in any format."""
+    context = Mock(settings=Settings(), peers=AsyncMock())
+    context.peers.introduce.return_value = Mock(
+        node=OTHER, removed_at=None, blind=False, required_format=cluster_format
+    )
+    context.peers.add_node.return_value = (ASK_AGAIN, None)
+    introductions = Mock(fault_of_answer=lambda *_: None)
+    joiner = Joiner(context, Mock(), introductions, AsyncMock(), AsyncMock(waits_for={}), StartOptions())
+    assert (None, True) == run(joiner._ask(*OTHER.meta_address))
+    assert is_asked is bool(context.peers.add_node.await_count)
+    assert is_asked or "Upgrade its nodes first" in str(joiner._obstacle)
 
 
 def test_only_the_directory_of_another_cluster_is_refused():
