@@ -27,7 +27,7 @@ from iotdb_cluster.client.tables.local_times import (
 )
 from iotdb_cluster.client.tables.time_units import find_digit_dates, find_other_unit, unit_mistaken_for
 from iotdb_cluster.errors import PathIllegal, ValueRefused
-from iotdb_cluster.storage.columns.mistaken_units import UNITS_NS
+from iotdb_cluster.storage.columns.mistaken_units import UNIT_WORDS, UNITS_NS
 from iotdb_cluster.storage.columns.values import Times
 from iotdb_cluster.types.dates.datetimes import exact_time_text
 from iotdb_cluster.types.dates.digit_dates import digit_date_format
@@ -39,7 +39,6 @@ from iotdb_cluster.types.precision import Precision
 Rows = NDArray[np.intp]
 """Positions of rows in a write."""
 
-_UNIT_WORDS = {"s": "seconds", "ms": "milliseconds", "us": "microseconds", "ns": "nanoseconds"}
 
 _ENDS_OF_INTERVALS = "If each time is the end of an interval, as in hourly totals, subtract the length of the interval"
 """Advice for meters that label each interval with its end.
@@ -210,7 +209,7 @@ class _Wording:
             return None
         return (
             f"the times of {self._count(len(numbers))} look like dates that are written as digits, but this cluster "
-            f"counts {_UNIT_WORDS[self.precision]} since 1970, so they would be stored {self._place(numbers)}. "
+            f"counts {UNIT_WORDS[self.precision]} since 1970, so they would be stored {self._place(numbers)}. "
             f"Pass datetimes, as from pandas.to_datetime(numbers.astype(str), format='{form}')"
         )
 
@@ -220,8 +219,8 @@ class _Wording:
             return None
         unit, numbers = found
         return (
-            f"the times of {self._count(len(numbers))} look like {_UNIT_WORDS[unit]} since 1970, but this cluster "
-            f"counts {_UNIT_WORDS[self.precision]}, so they would be stored {self._place(numbers)}. "
+            f"the times of {self._count(len(numbers))} look like {UNIT_WORDS[unit]} since 1970, but this cluster "
+            f"counts {UNIT_WORDS[self.precision]}, so they would be stored {self._place(numbers)}. "
             f"{_conversion(unit, self.precision)}, or pass datetimes, as from pandas.to_datetime(numbers, "
             f"unit='{unit}', utc=True)"
         )

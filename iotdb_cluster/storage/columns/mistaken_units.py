@@ -10,6 +10,7 @@ from iotdb_cluster.storage.columns.values import Times
 from iotdb_cluster.types.precision import Precision
 
 UNITS_NS = {"s": 10**9, "ms": 10**6, "us": 10**3, "ns": 1}
+UNIT_WORDS = {"s": "seconds", "ms": "milliseconds", "us": "microseconds", "ns": "nanoseconds"}
 
 _FIRST_RECENT_NS = 1_009_843_200 * 10**9
 """The earliest timestamp that counts as recent: the start of 2002.

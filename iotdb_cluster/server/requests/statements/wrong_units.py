@@ -9,7 +9,7 @@ from datetime import UTC
 from iotdb_cluster.server.query.doubts import DoubtfulStatement
 from iotdb_cluster.server.requests.statements.update_context import UpdateContext
 from iotdb_cluster.sql.statements import DeleteData, SetTtl
-from iotdb_cluster.storage.columns.mistaken_units import UNITS_NS, recent_range
+from iotdb_cluster.storage.columns.mistaken_units import UNIT_WORDS, UNITS_NS, recent_range
 from iotdb_cluster.types.dates.datetimes import datetime_at, exact_time_text
 from iotdb_cluster.types.dates.digit_dates import digit_date_format
 from iotdb_cluster.types.messages.wording import duration_in_words
@@ -19,7 +19,6 @@ LEAST_BARE_TTL_MS = 3_600_000
 """The shortest TTL that may be written without a unit. A smaller one was probably meant as days, hours or seconds."""
 
 _MINUTES = re.compile(r"([0-9]+)m(?![os])", re.IGNORECASE)
-_UNIT_WORDS = {"s": "seconds", "ms": "milliseconds", "us": "microseconds", "ns": "nanoseconds"}
 
 
 def check_ttl_unit(update: UpdateContext, statement: SetTtl) -> None:
@@ -57,7 +56,7 @@ def check_bounds(update: UpdateContext, statement: DeleteData) -> None:
             date = exact_time_text(bound, UTC, precision) or "after the year 9999"
             raise DoubtfulStatement(
                 f"nothing was deleted, because the time {bound} looks like {meaning}. This cluster counts "
-                f"{_UNIT_WORDS[precision]} since 1970, so that time is {date}. "
+                f"{UNIT_WORDS[precision]} since 1970, so that time is {date}. "
                 "Give the time as a date, as in DELETE FROM ... WHERE time < 2024-03-13T08:00:00"
             )
 
@@ -66,7 +65,7 @@ def _other_meaning(number: int, precision: Precision, now_ns: int) -> str | None
     """Describe the recent date that a number stands for if it is not read in the cluster's unit, or return None."""
     for unit, unit_ns in UNITS_NS.items():
         if unit != precision and number in recent_range(unit_ns, now_ns):
-            return f"{_UNIT_WORDS[unit]} since 1970"
+            return f"{UNIT_WORDS[unit]} since 1970"
     if digit_date_format(number):
         seconds = recent_range(UNITS_NS["s"], now_ns)
         first, last = (f"{datetime_at(end, UTC):%Y%m%d}" for end in (seconds.start, seconds.stop))
