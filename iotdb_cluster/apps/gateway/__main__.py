@@ -47,7 +47,7 @@ def gateway(
     ] = None,
     time_zone: Annotated[
         str | None,
-        typer.Option(metavar="ZONE", show_default="this machine's", help="For REST requests without a Time-Zone."),
+        typer.Option(metavar="ZONE", show_default="this machine's", help="For requests without a Time-Zone."),
     ] = None,
     tls_cert: Annotated[Path | None, typer.Option(metavar="FILE", help="PEM certificate chain, for HTTPS.")] = None,
     tls_key: Annotated[Path | None, typer.Option(metavar="FILE", help="Its private key.")] = None,
