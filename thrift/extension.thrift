@@ -667,12 +667,6 @@ service ClientExtension extends rpc.TSIService {
    */
   void reportRefusal(1: i64 sessionId, 2: list<string> causes, 3: map<string, string> forwarded, 4: i32 code)
 
-  /**
-   * Tells the node that lines of one request have overwritten so many of each other's points, so that `status` warns.
-   * `finerUnit` is the unit of time, "us" or "ns", that would have kept the lines apart, or is empty if none would.
-   */
-  void reportOverwrites(1: i64 sessionId, 2: i64 points, 3: string finerUnit)
-
   /** Whether the session's user has the privilege MAINTAIN, and so may see and stop the queries of all users. */
   bool mayMaintain(1: i64 sessionId)
 

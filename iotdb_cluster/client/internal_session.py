@@ -19,7 +19,6 @@ from iotdb_cluster.tls import Tls
 from iotdb_cluster.types.devices import STRONG_READS, DeviceScan
 from iotdb_cluster.types.dialect import ENDS_WITH_PASSWORD, REMOTE_CLIENT
 from iotdb_cluster.types.paths import ROOT
-from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.status.jobs import JobStatus
 from iotdb_cluster.types.status.refused_writes import CAUSE_MAX_CHARACTERS, ONLY_WRITES, REPORTS_REFUSALS
 
@@ -197,23 +196,14 @@ class InternalSession(BaseSession):
     def report_refusal(self, causes: Sequence[str], code: StatusCode = RequestError.code) -> None:
         """Add an entry to SHOW REFUSED WRITES. A failure is only logged, so that it cannot hide the refusal itself."""
         shown = [cause[:CAUSE_MAX_CHARACTERS].encode(errors="replace").decode() for cause in causes]
-        self._report("reportRefusal", shown, dict(self._forwarded), int(code))
-
-    def report_overwrites(self, points: int, finer_unit: Precision | None) -> None:
-        """Tell the node that lines of a request have overwritten each other, so that `status` warns of it.
-
-        A failure is only logged, because the request itself has succeeded.
-        """
-        self._report("reportOverwrites", points, finer_unit.value if finer_unit else "")
-
-    def _report(self, method: str, *arguments: object) -> None:
+        arguments = shown, dict(self._forwarded), int(code)
         try:
-            self._call(method, lambda at: (at, *arguments), check_answer=lambda answer: None)
+            self._call("reportRefusal", lambda at: (at, *arguments), check_answer=lambda answer: None)
         except RequestError as error:
             # Most commands never log, and start faster without structlog.
             import structlog
 
-            structlog.get_logger().debug("refusal_not_reported", method=method, reason=error.message)
+            structlog.get_logger().debug("refusal_not_reported", method="reportRefusal", reason=error.message)
 
 
 class TransferSession(InternalSession):

@@ -58,7 +58,6 @@ from iotdb_cluster.server.node.reports.reporting import node_report
 from iotdb_cluster.server.node.summary_keeper import SummaryKeeper
 from iotdb_cluster.server.node.wiring import Controllers
 from iotdb_cluster.server.query.node_parts import NodeParts
-from iotdb_cluster.server.query.overwrite_log import OverwriteLog
 from iotdb_cluster.server.query.refusal_log import RefusalLog
 from iotdb_cluster.server.requests.continuous.guarded_expiry import GuardedExpiries
 from iotdb_cluster.server.requests.continuous.run import ContinuousQueryRun
@@ -117,7 +116,6 @@ class ClusterNode:
         )
         self.cluster = ClusterView()
         self._refusals = RefusalLog()
-        self._overwrites = OverwriteLog()
         self.groups = DataGroups(runtime, store_settings.memtable_limit_bytes)
         self.group_client = GroupClient(
             self.context, self.cluster.members_of, self._local_member, self.cluster.is_leaving
@@ -195,7 +193,6 @@ class ClusterNode:
             remote,
             time_ns,
             self._refusals,
-            self._overwrites,
             self._confirmations,
         )
         writes = Writes(self.context, self.cluster, self.group_client)
@@ -272,7 +269,6 @@ class ClusterNode:
             failing_processes=self.failing_processes(),
             has_gateway=self.has_gateway(),
             refused_write_age_s=self._refusals.latest_age_s(self.context.clock.wall_ns() // 1_000_000),
-            overwrites=self._overwrites.report(self.context.clock.now_ms()),
         )
 
     def _leaderless_ms(self, header: NodeId | None) -> int | None:

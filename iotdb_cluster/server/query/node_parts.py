@@ -14,7 +14,6 @@ from iotdb_cluster.cluster.replication.group_client import GroupClient
 from iotdb_cluster.errors import Overloaded, SlotMoving
 from iotdb_cluster.server.query.caches import QueryCaches
 from iotdb_cluster.server.query.context import BATCH_DIVISOR, QueryContext
-from iotdb_cluster.server.query.overwrite_log import OverwriteLog
 from iotdb_cluster.server.query.refusal_log import RefusalLog
 from iotdb_cluster.server.query.remote.calls import FragmentCalls, ReadRequest
 from iotdb_cluster.types.helpers.sizes import MIB
@@ -40,7 +39,6 @@ class NodeParts:
     agreed_time_ns: Callable[[], int]
     """A function that estimates the time on which most nodes agree, while there are jobs or continuous queries."""
     refusals: RefusalLog
-    overwrites: OverwriteLog
     confirmations: Confirmations
     caches: QueryCaches = field(default_factory=QueryCaches)
     remote_query_ids: Iterator[int] = field(default_factory=lambda: count(1))

@@ -1,4 +1,4 @@
-"""The remedies for points that overwrite each other, which the client, `import`, the gateway and `status` share."""
+"""The remedies for points that overwrite each other, which the client, `import`, the gateway and INSERT share."""
 
 from iotdb_cluster.errors import ValueRefused
 from iotdb_cluster.types.precision import Precision
@@ -18,16 +18,6 @@ def advice_on_unit(present: Precision, finer: Precision, action: str) -> str:
         f"Their times differ only below the {_UNIT_NAMES[present]}, which is the unit of this cluster. "
         f"To keep them all, {action} into a new cluster with the setting timestamp_precision: {finer.value}"
     )
-
-
-def advice_on_lines(present: Precision, finer: Precision | None) -> str:
-    """Say how to keep lines of line protocol apart. `finer` is a unit in which their timestamps differ, if one does."""
-    if finer is None:
-        return (
-            "The lines have equal timestamps, or none. Give each line its own timestamp, with a finer precision if "
-            "necessary, or add a tag that tells their sources apart"
-        )
-    return f"{advice_on_unit(present, finer, 'write them')}, or send timestamps at least 1 {present.value} apart"
 
 
 def advice_on_close_times(present: Precision, rest_ns: int, other_rest_ns: int) -> str:

@@ -5,7 +5,6 @@ from collections.abc import Callable
 
 import pytest
 
-from iotdb_cluster.server.query import overwrite_log
 from iotdb_cluster.server.requests import logins
 from tests.apps.gateway.fixtures import http, node, session
 
@@ -16,12 +15,6 @@ __all__ = ["http", "node", "session"]
 def no_login_delays(monkeypatch: pytest.MonkeyPatch) -> None:
     """All tests have the same address, so each would wait for the wrong passwords of those before it."""
     monkeypatch.setattr(logins, "DELAYS_MS", (0,))
-
-
-@pytest.fixture(autouse=True)
-def no_lasting_warnings(monkeypatch: pytest.MonkeyPatch) -> None:
-    """All tests have the same node, which would still warn of the lines that earlier tests have overwritten."""
-    monkeypatch.setattr(overwrite_log, "WARNING_LASTS_MS", 0)
 
 
 @pytest.fixture(scope="session")

@@ -147,7 +147,6 @@ def test_the_extension_adds_to_the_client_port_what_a_client_may_do_without() ->
         "query",
         "insertBlocks",
         "reportRefusal",
-        "reportOverwrites",
         "mayMaintain",
         "reportJob",
         "tagKeys",

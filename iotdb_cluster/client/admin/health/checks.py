@@ -33,7 +33,6 @@ from iotdb_cluster.client.admin.health import (
     series_checks,
     space_checks,
     time_zone_checks,
-    write_checks,
     zone_checks,
 )
 from iotdb_cluster.client.admin.health.problem import Finding, Problem, Severity
@@ -80,7 +79,6 @@ CHECKS = (
     # A fault would hold up the restarts that raise the limit.
     Check("series_do_not_fit", Severity.WARNING, series_checks.change_waits),
     Check("series_at_limit", Severity.WARNING, series_checks.at_limit),
-    Check("points_overwritten", Severity.WARNING, write_checks.points_overwritten),
     Check("clock_jumped", Severity.WARNING, clock_checks.jumped),
     Check("clock_behind", Severity.WARNING, clock_checks.behind),
     Check("time_zone_rules_differ", Severity.WARNING, time_zone_checks.rules_outdated),

@@ -335,14 +335,6 @@ class ClientService(ClientCalls[structs.TSStatus]):
         known = next((each for each in StatusCode if each == code), StatusCode.EXECUTE_STATEMENT_ERROR)
         self._node.context.metrics.refused("ClientExtension", "insertBlocks", known)
 
-    def report_overwrites(self, session_id: int, points: int, finer_unit: str, session: Session) -> None:
-        """Note that lines of a request to a gateway have overwritten each other's points (an extension call)."""
-        node = self._node
-        finer_units = {unit.value: unit for unit in Precision if unit.per_second > node.precision.per_second}
-        if points <= 0 or (finer_unit and finer_unit not in finer_units):
-            raise MalformedInput(f"a report needs points and a finer unit, not {points} and {finer_unit[:20]!r}")
-        node.overwrites.add(points, finer_units.get(finer_unit), node.context.clock.now_ms())
-
     def may_maintain(self, session_id: int, session: Session) -> bool:
         """Return True if the user may see and stop the queries of others (an extension call for the
         PostgreSQL port).
