@@ -332,8 +332,7 @@ class _Planner:
         if not likely or plan.key_count > 1:
             return plan
         note = f"if '{likely[0]}' names the device, pass --device-column {quoted(likely[0])}"
-        if note not in self._files[0].layout.notes:
-            self._files[0].layout.notes.append(note)
+        self._files[0].layout.notes.append(note)
         return self._plan(self._readers(()))
 
     def _readers(self, devices: Sequence[str]) -> list[Reader]:

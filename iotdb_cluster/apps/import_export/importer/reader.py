@@ -23,6 +23,7 @@ from iotdb_cluster.apps.import_export.importer.cells.values import (
     Reading,
     are_given_marks,
     cast_each,
+    cell_text,
     kinds_of,
     mask_of,
     values_of,
@@ -38,7 +39,7 @@ from iotdb_cluster.apps.import_export.importer.sources.table import BadRow, Batc
 from iotdb_cluster.apps.import_export.importer.sources.unread_lines import UnreadLine, UnreadLines
 from iotdb_cluster.apps.import_export.importer.time_formats import time_cells, time_reader
 from iotdb_cluster.apps.import_export.tool_form import unquoted
-from iotdb_cluster.client.encoding.time_texts import cast_in_zone, format_timestamp
+from iotdb_cluster.client.encoding.time_texts import format_timestamp
 from iotdb_cluster.errors import PathIllegal, ValueRefused
 from iotdb_cluster.storage.columns.arrow_arrays import ARROW
 from iotdb_cluster.storage.columns.frames import Mask
@@ -289,7 +290,7 @@ class Reader:
             for cell in bad.nonzero()[0].tolist():
                 row = cell if isinstance(at, slice) else int(at[cell])
                 if row not in faults:
-                    problem = f"'{shown(_cell_text(cells, cell))}' is not of type {reading.type_name}"
+                    problem = f"'{shown(cell_text(cells, cell))}' is not of type {reading.type_name}"
                     faults[row] = f"column '{shown(column.heading)}': {problem}{readings.remedies.get(keys[row], '')}"
             if array.null_count < len(array):
                 yield Values(column, reading, array, at)
@@ -347,12 +348,6 @@ def are_no_dates(numbers: pa.Array) -> Mask:
     length = ((month + np.timedelta64(1, "M")).astype("datetime64[D]") - month.astype("datetime64[D]")).astype(np.int64)
     wrong: Mask = (years < 1) | (years > 9999) | (months < 1) | (months > 12) | (days < 1) | (days > length)
     return wrong
-
-
-def _cell_text(cells: pa.Array, row: int) -> str:
-    """Format a cell for a message. Arrow formats dates itself, because those of Python end with the year 9999."""
-    cell = cells[row : row + 1]
-    return str((cast_in_zone(cell, pa.string()) if pa.types.is_temporal(cell.type) else cell)[0])
 
 
 def all_rows(readers: Sequence[Reader], on_bad: BadRow | None) -> Iterator[tuple[Reader, Rows, int, int]]:

@@ -8,7 +8,7 @@ import re
 from collections.abc import Iterator, Sequence
 from datetime import UTC, datetime, timedelta
 
-from iotdb_cluster.apps.import_export.importer.cells.zones import UNCLEAR_ZONES, ZONE_HOURS
+from iotdb_cluster.apps.import_export.importer.cells.zones import UNCLEAR_ZONES, ZONE_HOURS, offset_of
 from iotdb_cluster.apps.import_export.importer.layout import Layout, printable, shown
 from iotdb_cluster.apps.import_export.importer.stated_units import words_in
 from iotdb_cluster.apps.import_export.importer.zone_names import (
@@ -96,13 +96,13 @@ def zone_in(heading: str) -> str:
     if named := _places_in(heading) or [spelt.zone for spelt in spelt_zones(heading)]:
         return named[0]
     if found := _LABELLED_OFFSET.search(heading) or _OFFSET_IN_BRACKETS.search(heading):
-        return _zone_with(_offset_of(found)) if found["hours"] else "UTC"
+        return _zone_with(offset_of(found)) if found["hours"] else "UTC"
     if found := _UTC_IN_HEADING.search(heading):
         # Windows names a zone by its offset in winter, as in `(UTC+01:00) Amsterdam, Berlin`.
         city = zone_of_city(heading[found.start() :].partition(") ")[2])
-        if city and _standard_offsets([datetime.now(zone_of(city))]) == {_offset_of(found)}:
+        if city and _standard_offsets([datetime.now(zone_of(city))]) == {offset_of(found)}:
             return city
-        return _zone_with(_offset_of(found)) if found["hours"] else "UTC"
+        return _zone_with(offset_of(found)) if found["hours"] else "UTC"
     return ""
 
 
@@ -204,14 +204,14 @@ def _verdicts(text: str, moments: Sequence[datetime]) -> Iterator[bool]:
     """
     offsets = {each.utcoffset() for each in moments}
     for found in _LABELLED_OFFSET.finditer(text):
-        yield offsets == {_offset_of(found)}
+        yield offsets == {offset_of(found)}
     text = _LABELLED_OFFSET.sub("", text)
     for spelt in spelt_zones(text):
         yield has_offsets_of(spelt.zone, moments) or offsets == _literal_offsets(spelt, moments)
         text = text.replace(spelt.text, "zone")
     for found in _UTC.finditer(text):
         # Windows names a zone by its offset in winter, as in `(UTC+01:00) Amsterdam, Berlin`.
-        yield (_standard_offsets(moments) if found["places"] else offsets) == {_offset_of(found)}
+        yield (_standard_offsets(moments) if found["places"] else offsets) == {offset_of(found)}
     for name in _ABBREVIATION.findall(_UTC.sub("", text)) if ABOUT_TIME.search(text) else ():
         if name in ZONE_HOURS:
             yield name in abbreviations_of(moments) or offsets == {timedelta(hours=ZONE_HOURS[name])}
@@ -228,7 +228,7 @@ def _label_agrees(value: str, moments: Sequence[datetime], zone: str) -> bool:
     (`_NO_STATEMENT`) always agrees.
     """
     if amount := re.fullmatch(_AMOUNT, value):
-        return {each.utcoffset() for each in moments} == {_offset_of(amount)}
+        return {each.utcoffset() for each in moments} == {offset_of(amount)}
     if _NO_STATEMENT.fullmatch(value) or city_of(zone).lower() in value.lower():
         return True
     initials = "".join(re.findall(r"\b[A-Z]", value.partition("(")[0]))
@@ -254,12 +254,6 @@ def _zone_with(offset: timedelta) -> str:
 def _places_in(text: str) -> list[str]:
     names = (words[: end.start()] for words in _PLACE.findall(text) for end in _END_OF_PLACE.finditer(words))
     return [name for name in names if name in zone_names()]
-
-
-def _offset_of(found: re.Match[str]) -> timedelta:
-    hours = float(f"{found['hours'] or 0}.{found['fraction'] or 0}")
-    amount = timedelta(hours=hours, minutes=int(found["minutes"] or 0))
-    return -amount if found["sign"] in ("-", "−", "–") else amount
 
 
 def _seasons(moments: Sequence[datetime]) -> list[datetime]:

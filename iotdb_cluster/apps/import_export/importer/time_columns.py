@@ -214,26 +214,18 @@ def _with_clock(
     # `Start Time` belongs to `Start Date`.
     stem = TIME_WORD.sub("", headings[date]).lower()
     yield from ([date, at] for at in clocks if stem and TIME_WORD.sub("", headings[at]).lower() == stem)
-    if date + 1 in free:
-        texts = first_texts(sample[date + 1])
-        is_compact = all(re.fullmatch(r"[0-2]\d[0-5]\d(?:[0-5]\d)?", text) for text in texts)
-        # A time of day in an unknown form must be refused, and not be replaced by midnight.
-        has_clocks = any(re.search(r"\d:\d\d", text) for text in texts) and content(date + 1) is Content.OTHER
-        if parts := _clock_columns(date + 1, headings, sample, free):
-            yield [date, *parts]
-        elif (
-            has_clocks
-            and _CLOCK_NAME.fullmatch(headings[date + 1])
-            or (
-                texts
-                and is_compact
-                and re.search("time|hhmm|zeit", headings[date + 1], re.IGNORECASE)
-                or COMPACT_CLOCK_NAME.search(headings[date + 1])
-                and texts
-                and all(map(str.isdecimal, texts))
-            )
-        ):
-            yield [date, date + 1]
+    if date + 1 not in free:
+        return
+    heading, texts = headings[date + 1], first_texts(sample[date + 1])
+    has_full_digits = all(re.fullmatch(r"[0-2]\d[0-5]\d(?:[0-5]\d)?", text) for text in texts)
+    is_compact = has_full_digits and re.search("time|hhmm|zeit", heading, re.IGNORECASE)
+    is_named_compact = COMPACT_CLOCK_NAME.search(heading) and all(map(str.isdecimal, texts))
+    # A time of day in an unknown form must be refused, and not be replaced by midnight.
+    has_clocks = any(re.search(r"\d:\d\d", text) for text in texts) and content(date + 1) is Content.OTHER
+    if parts := _clock_columns(date + 1, headings, sample, free):
+        yield [date, *parts]
+    elif texts and (is_compact or is_named_compact or (has_clocks and _CLOCK_NAME.fullmatch(heading))):
+        yield [date, date + 1]
 
 
 def _calendar_columns(headings: Sequence[str], sample: Sequence[pa.Array], free: list[int]) -> list[int]:

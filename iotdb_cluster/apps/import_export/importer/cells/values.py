@@ -264,6 +264,13 @@ def mask_of(booleans: pa.Array) -> Mask:
     return found
 
 
+def cell_text(cells: pa.Array, row: int) -> str:
+    """Format a cell for a message. Arrow formats dates itself, because those of Python end with the year 9999."""
+    cell = cells[row : row + 1]
+    value = (cast_in_zone(cell, pa.string()) if pa.types.is_temporal(cell.type) else cell)[0].as_py()
+    return "" if value is None else str(value)
+
+
 def cast_or_none(column: pa.Array, kind: pa.DataType) -> pa.Array | None:
     """Convert values to another type; None if one of them can't be converted, or is too large for a FLOAT."""
     if len(column) > _FIRST and cast_or_none(column.slice(0, _FIRST), kind) is None:

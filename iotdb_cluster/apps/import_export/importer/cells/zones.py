@@ -30,11 +30,15 @@ _OFFSET = re.compile(
 def offset_in(text: str) -> timedelta | None:
     """Return the offset that a text such as `+01:00`, `UTC-5` or `5.5` stands for, or None for any other text."""
     found = _OFFSET.fullmatch(text)
-    if found is None:
-        return None
-    hours = float(f"{found['hours']}.{found['fraction'] or 0}")
-    amount = timedelta(hours=hours, minutes=int(found["minutes"] or 0), seconds=int(found["seconds"] or 0))
-    return -amount if found["sign"] in ("-", "−") else amount
+    return offset_of(found) if found else None
+
+
+def offset_of(found: re.Match[str]) -> timedelta:
+    """Return the offset in a match with the groups `sign`, `hours`, `fraction`, `minutes`, and perhaps `seconds`."""
+    hours = float(f"{found['hours'] or 0}.{found['fraction'] or 0}")
+    seconds = int(found.groupdict().get("seconds") or 0)
+    amount = timedelta(hours=hours, minutes=int(found["minutes"] or 0), seconds=seconds)
+    return -amount if found["sign"] in ("-", "−", "–") else amount
 
 
 def is_zone_name(text: str) -> bool:

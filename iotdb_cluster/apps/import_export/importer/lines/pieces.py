@@ -1,6 +1,5 @@
 """Recognises line protocol, and cuts it into pieces of whole lines for one database."""
 
-import codecs
 import re
 from collections import Counter
 from collections.abc import Iterator, Sequence
@@ -88,8 +87,7 @@ class Pieces:
         Each chunk comes as its position, its bytes, and its bytes with blanks for the line breaks in strings.
         """
         with self._path.open("rb") as file:
-            if file.read(len(codecs.BOM_UTF8)) != codecs.BOM_UTF8:
-                file.seek(0)
+            file.seek(csv_table.start_of_line(self._path, 1))
             rest = b""
             # A collector may append to the file, so only its first size is read.
             while data := rest + (more := file.read(max(0, min(csv_table.PIECE_BYTES, self._size - file.tell())))):

@@ -29,7 +29,7 @@ from iotdb_cluster.apps.import_export.importer.sources.line_cells import (
 )
 from iotdb_cluster.apps.import_export.importer.sources.stray_quotes import StrayQuotes
 from iotdb_cluster.apps.import_export.importer.sources.table import BadRow, Batch, ignore_row
-from iotdb_cluster.apps.import_export.importer.sources.text_file import line_count
+from iotdb_cluster.apps.import_export.importer.sources.text_file import is_utf_8, line_count
 from iotdb_cluster.types.messages.wording import counted
 
 if TYPE_CHECKING:
@@ -78,11 +78,9 @@ class CsvTable:
         self.unit = unit
         self.declared = declared
         self._path = path
-        self._header = header
         self.header = header
         self._headings = layout.headings
         self._layout = layout
-        self._has_quotes = layout.has_quotes
         self._joins_cells = False
         self._quoted_places: list[int] = []
         self.stray_quotes = StrayQuotes(header.separator, has_quotes=layout.has_quotes, is_padded=header.is_padded)
@@ -90,7 +88,7 @@ class CsvTable:
     def find_single_quotes(self) -> None:
         """Find the columns whose cells all stand in single quotes, and read them without these from now on."""
         with self._path.open("rb") as file:
-            if not any(has_single_quote(each.decode("latin-1"), self._header.separator) for each in chunks_of(file)):
+            if not any(has_single_quote(each.decode("latin-1"), self.header.separator) for each in chunks_of(file)):
                 return
         self._joins_cells = True
         quoted, bare = Counter[int](), Counter[int]()
@@ -104,7 +102,7 @@ class CsvTable:
 
     def _is_above(self, cell: str) -> bool:
         """True for a cell of a comment or a repeated header."""
-        return COMMENT.match(cell) is not None or any(cell.strip() in line for line in self._header.above)
+        return COMMENT.match(cell) is not None or any(cell.strip() in line for line in self.header.above)
 
     def divided(self, lines: Sequence[int]) -> list["CsvTable"]:
         """Split the table into several tables, one beginning at each of these line numbers.
@@ -123,7 +121,7 @@ class CsvTable:
             table = copy(self)
             table._sections, table.size = [section], section.end - section.start
             # Only the first table counts the lines above the first row.
-            table.header = replace(self._header, fates=Counter()) if tables else self.header
+            table.header = replace(self.header, fates=Counter()) if tables else self.header
             tables.append(table)
         return tables
 
@@ -171,12 +169,12 @@ class CsvTable:
         fates = _lines_without_record(piece, columns, bad)
         if self.unit != "line":
             del fates[Fate.CONTINUED]
-        if self._header.is_padded:
+        if self.header.is_padded:
             columns = [pc.if_else(pc.equal(each, ""), None, each) for each in map(pc.utf8_trim_whitespace, columns)]
         for place in self._quoted_places:
             cells = pc.replace_substring_regex(columns[place], rf"{_IN_SINGLE_QUOTES}|^\s*(?:NULL|null)\s*$", r"\1")
             columns[place] = pc.if_else(pc.equal(cells, ""), None, pc.replace_substring(cells, "''", "'"))
-        for place, default in self._header.defaults.items():
+        for place, default in self.header.defaults.items():
             columns[place] = columns[place].fill_null(default)
         return Batch(columns, done, lambda row: records()[row], fates)
 
@@ -186,7 +184,7 @@ class CsvTable:
         Returns None if a record needs the slower reader, for example because of a stray quote or a wrong number of
         cells.
         """
-        if (self._header.is_padded and b' "' in piece) or self.stray_quotes.are_in(piece):
+        if (self.header.is_padded and b' "' in piece) or self.stray_quotes.are_in(piece):
             return None
         names = [str(number) for number in range(len(self._headings))]
         try:
@@ -194,9 +192,9 @@ class CsvTable:
                 pa.py_buffer(piece),
                 pa.csv.ReadOptions(use_threads=False, block_size=len(piece) + 1, column_names=names),
                 pa.csv.ParseOptions(
-                    delimiter=self._header.separator,
-                    quote_char='"' if self._has_quotes else False,
-                    newlines_in_values=self._has_quotes,
+                    delimiter=self.header.separator,
+                    quote_char='"' if self._layout.has_quotes else False,
+                    newlines_in_values=self._layout.has_quotes,
                 ),
                 pa.csv.ConvertOptions(
                     column_types=dict.fromkeys(names, pa.string()), null_values=[""], strings_can_be_null=True
@@ -217,16 +215,16 @@ class CsvTable:
         width, line = len(self._headings), first_line
         for found in reader:
             cells = (
-                joined_in_quotes(found, self._header.separator) if self._joins_cells and len(found) > width else found
+                joined_in_quotes(found, self.header.separator) if self._joins_cells and len(found) > width else found
             )
             text = "".join(lines[line - first_line : reader.line_num]).rstrip("\r\n") if has_stray_quotes else ""
             if text and (fault := self._fault_of_quotes(text)):
                 # The reader has dropped some of the quotes, so the row is given as the file has it.
-                on_bad(line, text.split(self._header.separator), fault)
+                on_bad(line, text.split(self.header.separator), fault)
             elif any(cell.strip() for cell in cells[width:]) or (cells and any(self._headings[len(cells) :])):
                 on_bad(line, cells, f"{counted(len(cells), 'cell')}, but {counted(width, 'column')}")
-            elif not _is_text("".join(cells)):
-                heading, cell = next(each for each in zip(self._headings, cells, strict=False) if not _is_text(each[1]))
+            elif not is_utf_8("".join(cells)):
+                heading, cell = next(each for each in zip(self._headings, cells, strict=False) if not is_utf_8(each[1]))
                 on_bad(line, cells, f"column '{heading}': '{shown(cell)}' is not UTF-8; --encoding names another one")
             elif cells:
                 yield line, cells if len(cells) == width else [*cells, *[""] * width][:width]
@@ -235,9 +233,9 @@ class CsvTable:
     def _reader_of(self, lines: Sequence[str]) -> "Reader":
         return csv.reader(
             lines,
-            delimiter=self._header.separator,
-            quotechar='"' if self._has_quotes else None,
-            skipinitialspace=self._header.is_padded,
+            delimiter=self.header.separator,
+            quotechar='"' if self._layout.has_quotes else None,
+            skipinitialspace=self.header.is_padded,
         )
 
     def _fault_of_quotes(self, record: str) -> str:
@@ -252,7 +250,7 @@ class CsvTable:
                 continue
             heading = self._headings[place] if place < len(self._headings) else ""
             fault = f"column '{shown(heading) or place + 1}': {shown(cell[0])} does not end with its closing quote"
-            if not self._has_quotes:
+            if not self._layout.has_quotes:
                 return fault
             return f"{fault}. Double each quote inside a string, or pass --form {IOTDB} for an export of IoTDB"
         return ""
@@ -260,7 +258,7 @@ class CsvTable:
     def _end_of_records(self, data: bytes, *, is_last: bool) -> int:
         """Find the position at which the last whole record ends, or 0 if there is none."""
         end = len(data) if is_last else data.rfind(b"\n") + 1
-        if not self._has_quotes or data.count(b'"', 0, end) % 2 == 0:
+        if not self._layout.has_quotes or data.count(b'"', 0, end) % 2 == 0:
             return end
         # Either the last line ends inside a quoted text, or a text contains a single quote as a plain character.
         lines = io.TextIOWrapper(io.BytesIO(data[:end]), encoding="latin-1", newline="")
@@ -274,7 +272,7 @@ class CsvTable:
                 yield line
             is_exhausted = True
 
-        for _ in csv.reader(counted_lines(), delimiter=self._header.separator):
+        for _ in csv.reader(counted_lines(), delimiter=self.header.separator):
             # The reader asks for a line beyond the last one only if a record is still open.
             if not is_exhausted:
                 whole = taken
@@ -300,10 +298,3 @@ def _lines_without_record(piece: bytes, columns: Sequence[pa.Array], bad: Sequen
         continued += sum(pc.sum(pc.count_substring(column, "\n"), min_count=0).as_py() for column in columns)
         continued += sum(cell.count("\n") for cells in bad for cell in cells)
     return Counter({Fate.CONTINUED: continued, Fate.BLANK: others - continued})
-
-
-def _is_text(cell: str) -> bool:
-    try:
-        return cell.isascii() or bool(cell.encode())
-    except UnicodeEncodeError:
-        return False

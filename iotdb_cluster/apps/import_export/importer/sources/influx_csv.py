@@ -15,6 +15,7 @@ from iotdb_cluster.apps.import_export.importer.sources.containers import chunks_
 from iotdb_cluster.apps.import_export.importer.sources.csv_table import RECORD_MAX_BYTES, Section, start_of_line
 from iotdb_cluster.apps.import_export.importer.sources.header import Header
 from iotdb_cluster.apps.import_export.importer.sources.line_cells import COLUMNS_MAX
+from iotdb_cluster.apps.import_export.importer.sources.text_file import is_utf_8
 from iotdb_cluster.errors import ValueRefused
 
 TABLES_MAX = 10_000
@@ -47,7 +48,7 @@ class Annotations(NamedTuple):
             {place: _TYPES[name] for place, name in names.items() if name in _TYPES},
             [place for place in grouped if names.get(place, "string") == "string"],
             # The first column holds the name of the annotation, and has no default.
-            {place: cell for place, cell in cells_of("#default").items() if place and _is_utf_8(cell)},
+            {place: cell for place, cell in cells_of("#default").items() if place and is_utf_8(cell)},
         )
 
 
@@ -100,10 +101,6 @@ def influx_tables(path: Path, head: Sequence[str], layout: Layout) -> list[Influ
     # Any program may write the headings `name,time`.
     is_unmarked = len(tables) == 1 and next(iter(tables))[0].startswith("name,time,")
     return [] if is_unmarked and layout.form != INFLUX else list(tables.values())
-
-
-def _is_utf_8(text: str) -> bool:
-    return text.encode(errors="replace").decode() == text
 
 
 def _begins_with_header(head: Sequence[str]) -> bool:

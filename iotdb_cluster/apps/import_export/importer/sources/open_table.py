@@ -24,7 +24,7 @@ from iotdb_cluster.apps.import_export.importer.sources.json_rows import JSON_BEG
 from iotdb_cluster.apps.import_export.importer.sources.parquet_table import ParquetTable
 from iotdb_cluster.apps.import_export.importer.sources.published_table import PublishedTable, is_published
 from iotdb_cluster.apps.import_export.importer.sources.table import Table, sample_of
-from iotdb_cluster.apps.import_export.importer.sources.text_file import HEAD_BYTES, as_utf_8, rewritten
+from iotdb_cluster.apps.import_export.importer.sources.text_file import HEAD_BYTES, as_utf_8, is_utf_8, rewritten
 from iotdb_cluster.apps.import_export.importer.sources.workbook import sheet_as_csv
 from iotdb_cluster.apps.import_export.importer.stated_orders import date_form_in
 from iotdb_cluster.apps.import_export.importer.time_columns import is_time_name
@@ -71,7 +71,7 @@ def open_tables(source: Input, layout: Layout, spool: Spool) -> list[tuple[Table
         found(JSON)
         objects = JsonTable(path, "" if "zip" in source.archives else layout.member, layout, spool)
         layout.separator, layout.guard = ",", False
-        _name_columns(layout, _checked_headings(Header(",", 1, objects.headings), layout).to_pylist())
+        _name_columns(layout, _checked_headings(Header(",", 1, objects.headings), layout))
         return [(objects, layout)]
     found(WORKBOOK if source.kind == WORKBOOK else CSV)
     has_iotdb_headings = iotdb_export.begins_like_export(head)
@@ -103,7 +103,7 @@ def open_tables(source: Input, layout: Layout, spool: Spool) -> list[tuple[Table
         )
         header = replace(header, separator="\t", is_padded=False)
     headings = _checked_headings(header, layout)
-    _name_columns(layout, (unguarded(headings) if layout.guard else headings).to_pylist())
+    _name_columns(layout, unguarded(pa.array(headings, pa.string())).to_pylist() if layout.guard else headings)
     if reads_annotations:
         _apply_annotations(layout, annotations)
     rows = CsvTable(path, header, layout, annotations.types, "row" if source.kind == WORKBOOK else "line")
@@ -145,7 +145,7 @@ def _influx_table(path: Path, table: InfluxTable, layout: Layout) -> Table:
     layout.form = layout.form or PLAIN
     layout.is_of_influxdb = True
     layout.guard = False
-    _name_columns(layout, _checked_headings(header, layout).to_pylist())
+    _name_columns(layout, _checked_headings(header, layout))
     layout.time_columns = layout.time_columns or [name for name in ("_time", "time") if name in layout.headings][:1]
     _apply_annotations(layout, table.annotations)
     return CsvTable(path, header, layout, table.annotations.types, "line", table.sections)
@@ -172,15 +172,14 @@ def _iotdb_table(path: Path, layout: Layout, spool: Spool, *, has_iotdb_headings
         header = find_header(head, layout)
     layout.separator, layout.header_line, layout.data_line = header.separator, header.line, header.data_line
     layout.guard = False
-    _name_columns(layout, list(map(iotdb_export.content_of, _checked_headings(header, layout).to_pylist())))
+    _name_columns(layout, list(map(iotdb_export.content_of, _checked_headings(header, layout))))
     return iotdb_export.IotdbTable(CsvTable(path, header, layout, {}, "line"), layout.headings)
 
 
-def _checked_headings(header: Header, layout: Layout) -> pa.Array:
-    headings = pa.array([each.encode(errors="replace") for each in header.headings], pa.string())
-    if headings.to_pylist() != list(header.headings):
+def _checked_headings(header: Header, layout: Layout) -> list[str]:
+    if not all(map(is_utf_8, header.headings)):
         raise ValueRefused(f"{layout.file}, line {header.line}: is not UTF-8; pass its --encoding, such as cp1252")
-    return headings
+    return list(header.headings)
 
 
 def _name_columns(layout: Layout, headings: list[str]) -> None:

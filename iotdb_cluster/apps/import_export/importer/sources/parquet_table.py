@@ -12,6 +12,7 @@ from urllib.parse import unquote
 import pyarrow as pa
 import pyarrow.parquet
 
+from iotdb_cluster.apps.import_export.importer.cells.values import cell_text
 from iotdb_cluster.apps.import_export.importer.layout import STORED_AS, printable, shown
 from iotdb_cluster.apps.import_export.importer.sources.containers import Input, is_hidden
 from iotdb_cluster.apps.import_export.importer.sources.parquet_batches import (
@@ -20,8 +21,7 @@ from iotdb_cluster.apps.import_export.importer.sources.parquet_batches import (
     batches_of,
 )
 from iotdb_cluster.apps.import_export.importer.sources.table import BadRow, Batch
-from iotdb_cluster.client.encoding.time_texts import cast_in_zone
-from iotdb_cluster.client.tables.arrow import data_type_of, is_bytes, type_name_of
+from iotdb_cluster.client.tables.arrow import data_type_of, is_bytes, is_text, type_name_of
 from iotdb_cluster.errors import MalformedInput, ValueRefused
 from iotdb_cluster.types.series_footer import DamagedFooter, SeriesFooter
 
@@ -164,9 +164,8 @@ def _plain(column: pa.Array, kind: pa.DataType) -> pa.Array:
     column = column.cast(kind)
     if is_bytes(kind):
         return column.cast(pa.binary())
-    is_text = pa.types.is_large_string(kind) or pa.types.is_string_view(kind) or pa.types.is_null(kind)
     is_span = pa.types.is_time(kind) or pa.types.is_duration(kind)
-    if is_text or is_span or _is_number_as_text(kind):
+    if is_text(kind) or pa.types.is_null(kind) or is_span or _is_number_as_text(kind):
         column = column.cast(pa.string())
     if column.type == pa.string():
         # Arrow takes the file's word that its strings are UTF-8.
@@ -175,8 +174,4 @@ def _plain(column: pa.Array, kind: pa.DataType) -> pa.Array:
 
 
 def _record(columns: Sequence[pa.Array], before: int, row: int) -> tuple[int, list[str]]:
-    cells = [column[row : row + 1] for column in columns]
-    values = [
-        (cast_in_zone(each, pa.string()) if pa.types.is_temporal(each.type) else each)[0].as_py() for each in cells
-    ]
-    return before + row + 1, ["" if value is None else str(value) for value in values]
+    return before + row + 1, [cell_text(column, row) for column in columns]

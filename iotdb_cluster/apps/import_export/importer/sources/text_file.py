@@ -26,6 +26,7 @@ _MARKS = {
 }
 _COMMON_ENCODINGS = ("cp1252", "cp1250", "cp1251", "cp1254", "gb18030", "shift_jis")
 """The encodings in which Windows saves text in Western and Central Europe, Russia, Turkey, China and Japan."""
+_BAD_BYTE = re.compile("[\ud800-\udfff]")
 _WORD = re.compile(r"[^\s,;|\"]{0,12}[\udc80-\udcff][^\s,;|\"]{0,12}")
 """Matches a word with a byte that is not UTF-8."""
 _CONTROL = re.compile(rb"[\0-\x08\x0e-\x19]")
@@ -60,6 +61,11 @@ def line_count(text: bytes) -> int:
     """Count the lines. The last one need not end with a line feed."""
     ends = int(np.count_nonzero(np.frombuffer(text, np.uint8) == ord("\n")))
     return ends + (text[-1:] not in b"\n")
+
+
+def is_utf_8(text: str) -> bool:
+    """True unless a text that was decoded with `surrogateescape` had bytes that are not UTF-8."""
+    return text.isascii() or _BAD_BYTE.search(text) is None
 
 
 def rewritten(path: Path, spool: Spool, change: Callable[[bytes], bytes]) -> Path:
@@ -114,7 +120,7 @@ def _check_utf_8(path: Path, head: bytes, name: str) -> None:
     line = 1
     with path.open(encoding=UTF_8, errors="surrogateescape") as file:
         while text := file.read(CHUNK_BYTES):
-            if not text.isascii() and re.search("[\udc80-\udcff]", text) and (found := _WORD.search(text)):
+            if not is_utf_8(text) and (found := _WORD.search(text)):
                 word = found[0].encode(errors="surrogateescape")
                 choices = [f"--encoding '{each}' ({shown(word.decode(each, 'replace'))})" for each in _COMMON_ENCODINGS]
                 line += text.count("\n", 0, found.start())
