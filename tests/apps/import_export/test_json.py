@@ -94,3 +94,25 @@ def test_the_cells_that_are_handled_follow_the_number_of_values(read, monkeypatc
     monkeypatch.setattr(Store, "insert_table", counting)
     assert 2_000 == read("\n".join(map(json.dumps, sparse_lines(2_000, 1_000)))).result.points
     assert sum(sizes) < 110 * 2_000
+
+
+@pytest.mark.parametrize("above", ["// exported 2024-03-15\n", "```json\n", "# plant\n# hall\n"])
+@pytest.mark.parametrize("text", ["\n".join(map(json.dumps, ROWS)), json.dumps(ROWS), json.dumps(ROWS, indent=2)])
+def test_lines_above_json_are_named_with_the_option_that_skips_them(read, above, text):
+    count = above.count("\n")
+    with pytest.raises(RequestError, match=f"JSON begins in line {count + 1}.* pass --skip-lines {count}$"):
+        read(above + text)
+    assert {"x": [1, 2]} == read(above + text, skip_lines=str(count)).values
+
+
+def test_json_above_a_table_is_a_preamble(read):
+    assert {"x": [1]} == read(f'# settings\n{{"rate": 5}}\ntime,x\n{A},1\n').values
+
+
+def test_a_syntax_error_is_named_with_its_own_line(read):
+    with pytest.raises(RequestError, match=r"line 2: is not a JSON object: .*\(line 4: Expecting ',' delimiter\)"):
+        read(f'[\n{{\n"time": "{A}"\n"x": 1\n}}]')
+
+
+def test_a_column_of_json_below_commented_headings_is_csv(read):
+    assert {"state": ['{"a": 1}']} == read(f'# state;time\n{{"a": 1}};{A}\n').values

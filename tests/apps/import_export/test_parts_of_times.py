@@ -246,3 +246,8 @@ def test_the_parts_count_in_workbooks_and_json(read):
     rows = [["time", "AM/PM", "zone", "v"], [datetime(2024, 3, 14, 10), "PM", "EET", 1]]  # noqa: DTZ001
     assert utc("20:00") == read(workbook(log=rows)).times
     assert utc("08:00") == read('{"time": "2024-03-14 10:00", "tz": "+02:00", "v": 1}').times
+
+
+def test_a_cell_that_is_neither_am_nor_pm_is_shown(read):
+    with pytest.raises(ValueRefused, match=r"line 3.*'2024-03-14 11:00' is not a time .* 'AM/PM', which has 'noon'"):
+        read("time,AM/PM,x\n2024-03-14 10:00,AM,1\n2024-03-14 11:00,noon,2\n")

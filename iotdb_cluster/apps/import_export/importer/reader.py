@@ -17,7 +17,7 @@ from numpy.typing import NDArray
 
 from iotdb_cluster.apps.import_export.binary_columns import from_digits
 from iotdb_cluster.apps.import_export.guard import unguarded
-from iotdb_cluster.apps.import_export.importer.cells.times import TimeReader, as_texts, not_a_time
+from iotdb_cluster.apps.import_export.importer.cells.times import Parts, TimeReader, as_texts, not_a_time
 from iotdb_cluster.apps.import_export.importer.cells.values import (
     MARK,
     Reading,
@@ -249,15 +249,15 @@ class Reader:
 
     def _times(self, batch: Batch, keys: NDArray[np.intp], faults: dict[int, str]) -> Times:
         columns = time_cells(self.layout, batch.columns)
-        times, bad = self.times.read_columns(columns, pa.array(keys), part_cells(self.layout, batch.columns))
+        parts = part_cells(self.layout, batch.columns)
+        times, bad = self.times.read_columns(columns, pa.array(keys), parts)
         if len(columns) > 1:
             # A date alone would be midnight.
             bad |= mask_of(columns[1].is_null())
         rows = np.flatnonzero(bad)
         heading = shown(" ".join(self.layout.time_columns))
-        problem = self._problem_of_time()
         for row, text in zip(rows.tolist(), as_texts([each.take(rows) for each in columns]).to_pylist(), strict=True):
-            fault = f"column '{heading}': '{shown(text.strip())}' {problem}"
+            fault = f"column '{heading}': '{shown(text.strip())}' {self._problem_of_time(parts, row)}"
             if zone := self.times.unknown_zones.get(row):
                 fault = (
                     f"the zone '{shown(zone)}' of '{shown(text.strip())}' is unknown, or has several meanings; pass "
@@ -266,9 +266,10 @@ class Reader:
             faults[row] = fault if text.strip() and all(each[row].is_valid for each in columns) else "it has no time"
         return times
 
-    def _problem_of_time(self) -> str:
+    def _problem_of_time(self, parts: Parts, row: int) -> str:
         if self.times.needs_half:
-            return f"is not a time with AM or PM in '{shown(self.layout.half_column)}'"
+            half = shown(cell_text(parts.halves, row))
+            return f"is not a time with AM or PM in '{shown(self.layout.half_column)}', which has '{half}'"
         if self.layout.has_only_clock:
             return "is not a time of day"
         if self.layout.start_time:

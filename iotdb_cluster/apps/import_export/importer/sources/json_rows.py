@@ -2,7 +2,7 @@
 
 import json
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 from itertools import chain, islice
@@ -22,6 +22,9 @@ from iotdb_cluster.apps.import_export.importer.time_columns import TIME_WORD, is
 from iotdb_cluster.errors import MalformedInput, ValueRefused
 
 JSON_BEGIN = re.compile(r'\s*(\[\s*)?\{\s*"|\s*\[\s*\]\s*\Z')
+_REMARK = re.compile(r"\s*(?:#|//|```|$)")
+_JSON_LINE = re.compile(r'\s*(?:```|"[^"]*"\s*:.*|[\[\]{}](?:.*[\[\]{},])?)?\s*')
+"""Matches a line of JSON, and the end of a code block of Markdown."""
 _VALUE = re.compile(r"[^\s,\[\]]")
 _NOT_ONLY_TEXT = re.compile(r"nan|-?inf", re.IGNORECASE)
 """Strings that do not make a column TEXT: NaN and infinities, for which JSON has no number."""
@@ -51,6 +54,15 @@ class _Literal(str):
     """The text of a value that is no string: a number with the digits that the file has, a boolean or a list."""
 
     __slots__ = ()
+
+
+def check_lines_above_json(head: Sequence[str], name: str) -> None:
+    """Raise `ValueRefused` if the first lines of a file are comments and then only JSON, which would pass for CSV."""
+    count = next((at for at, line in enumerate(head) if not _REMARK.match(line)), 0)
+    if count and JSON_BEGIN.match("".join(head[count:])) and all(map(_JSON_LINE.fullmatch, head[count:])):
+        raise ValueRefused(
+            f"{name}: its JSON begins in line {count + 1}. To leave out the lines above it, pass --skip-lines {count}"
+        )
 
 
 class JsonTable:
@@ -283,11 +295,14 @@ def _outermost_objects(name: str, path: Path) -> Iterator[object]:
             except json.JSONDecodeError as error:
                 # The value may only be incomplete, so try again with more of the file.
                 line += text.count("\n", 0, at)
+                error_line = line + text.count("\n", at, error.pos)
                 text, at, more = text[at:], 0, file.read(CHUNK_BYTES)
                 if not text and not more:
                     return
                 if not more:
-                    raise MalformedInput(f"{name}, line {line}: is not a JSON object: '{shown(text)}'") from error
+                    raise MalformedInput(
+                        f"{name}, line {line}: is not a JSON object: '{shown(text)}' (line {error_line}: {error.msg})"
+                    ) from error
                 if len(text) > RECORD_MAX_BYTES or sum(map(text.count, ",[{")) > VALUES_MAX:
                     raise MalformedInput(
                         f"{name}, line {line}: is not a JSON object of at most {RECORD_MAX_BYTES // 2**20} MB and "

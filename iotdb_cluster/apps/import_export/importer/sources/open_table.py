@@ -20,7 +20,7 @@ from iotdb_cluster.apps.import_export.importer.sources.containers import PARQUET
 from iotdb_cluster.apps.import_export.importer.sources.csv_table import RECORD_MAX_BYTES, CsvTable
 from iotdb_cluster.apps.import_export.importer.sources.header import Header, find_header, time_above, zone_above
 from iotdb_cluster.apps.import_export.importer.sources.influx_csv import Annotations, InfluxTable, influx_tables
-from iotdb_cluster.apps.import_export.importer.sources.json_rows import JSON_BEGIN, JsonTable
+from iotdb_cluster.apps.import_export.importer.sources.json_rows import JSON_BEGIN, JsonTable, check_lines_above_json
 from iotdb_cluster.apps.import_export.importer.sources.parquet_table import ParquetTable
 from iotdb_cluster.apps.import_export.importer.sources.published_table import PublishedTable, is_published
 from iotdb_cluster.apps.import_export.importer.sources.table import Table, sample_of
@@ -73,6 +73,7 @@ def open_tables(source: Input, layout: Layout, spool: Spool) -> list[tuple[Table
         layout.separator, layout.guard = ",", False
         _name_columns(layout, _checked_headings(Header(",", 1, objects.headings), layout))
         return [(objects, layout)]
+    check_lines_above_json(head, layout.file)
     found(WORKBOOK if source.kind == WORKBOOK else CSV)
     has_iotdb_headings = iotdb_export.begins_like_export(head)
     reads_annotations = not layout.form
