@@ -54,7 +54,7 @@ class Feature(Enum):
 
     DEVICE_TTLS = FORMAT_4, "times to live of devices and patterns"
 
-    DATABASE_GENERATIONS = FORMAT_5, "databases with a generation"
+    DATABASE_INCARNATIONS = FORMAT_5, "databases with an incarnation"
     AUTO_GROUPS = FORMAT_5, "databases whose number of data groups follows the nodes"
     WAITING_EXPIRY = FORMAT_5, "expiries that wait for continuous queries"
     QUERY_UPKEEP = FORMAT_5, "recorded losses and new owners of continuous queries"

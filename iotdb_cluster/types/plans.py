@@ -54,8 +54,8 @@ class PlanKind(IntEnum):
     """Data group, format 4. `slots | plan`: a plan that applies only if the group serves these slots."""
     COPY_SERIES = 83
     """Data group, format 4. Like CREATE_SERIES, for the restore of a spread database."""
-    OF_GENERATIONS = 84
-    """Format 5. `3 bytes | i32 n | i64[n] generations | plan`: a plan for these generations of its databases."""
+    OF_INCARNATIONS = 84
+    """Format 5. `3 bytes | i32 n | i64[n] incarnations | plan`: a plan for these incarnations of its databases."""
     BLOCK_LIST = 85
     """Data group, format 5. Several blocks, which are written whole or not at all."""
     EXPIRE_IN_PART = 90

@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 from iotdb_cluster.apps.backup.archive import BackupGeneration, number_of
 from iotdb_cluster.apps.backup.parts import losses_in, uncovered
-from iotdb_cluster.types.generations import Generation
+from iotdb_cluster.types.incarnations import Incarnation
 from iotdb_cluster.types.lost_files import FileLoss
 
 
@@ -28,10 +28,10 @@ class LastCopy(NamedTuple):
 
 
 def last_copies(newest_first: Iterable[BackupGeneration]) -> Iterator[LastCopy]:
-    later_losses: dict[tuple[str, Generation | None], set[FileLoss]] = {}
+    later_losses: dict[tuple[str, Incarnation | None], set[FileLoss]] = {}
     for generation in newest_first:
         for path, parts in generation.databases.items():
-            later = later_losses.setdefault((path, generation.state.generation_of(path)), set())
+            later = later_losses.setdefault((path, generation.state.incarnation_of(path)), set())
             own = losses_in(parts)
             # A backup of stopped nodes may lack the very region that has lost the file.
             if later - own and not uncovered(parts):

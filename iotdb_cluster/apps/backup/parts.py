@@ -97,7 +97,7 @@ class OfferedPart(BackupPart):
 def content_in(manifest: Manifest, state: MetaState, database: str, buckets: Buckets) -> MoveContent:
     """Return a store's files, series and deletions for some buckets (hash partitions) of a database.
 
-    The result is empty if the store has another generation (incarnation) of the database than `state`.
+    The result is empty if the store has another incarnation of the database than `state`.
     """
     if not has_database(manifest, state, database):
         return MoveContent(manifest.covered)
@@ -105,8 +105,8 @@ def content_in(manifest: Manifest, state: MetaState, database: str, buckets: Buc
 
 
 def has_database(manifest: Manifest, state: MetaState, database: str) -> bool:
-    generation = state.generation_of(database)
-    return any((each.path, each.generation) == (database, generation) for each in manifest.databases)
+    incarnation = state.incarnation_of(database)
+    return any((each.path, each.incarnation) == (database, incarnation) for each in manifest.databases)
 
 
 def content_of_buckets(manifest: Manifest, database: str, buckets: Buckets) -> MoveContent:

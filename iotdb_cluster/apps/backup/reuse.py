@@ -81,8 +81,8 @@ def _is_comparable(part: BackupPart, offered: BackupPart) -> bool:
     Otherwise their files cannot be mixed, because the deletions of each share apply only to its own buckets (hash
     partitions).
     """
-    generations = [each.generation for each in part.content.databases]
-    return part.buckets == offered.buckets and generations == [each.generation for each in offered.content.databases]
+    incarnations = [each.incarnation for each in part.content.databases]
+    return part.buckets == offered.buckets and incarnations == [each.incarnation for each in offered.content.databases]
 
 
 class _CandidatePeriods:

@@ -198,7 +198,7 @@ class RunningCluster:
     def _dropped(self) -> set[str]:
         """Return the databases of `state` that have been dropped since, even if a write has created them again."""
         now = state_of(self._calls)
-        living = {path for path in now.databases if now.generation_of(path) == self.state.generation_of(path)}
+        living = {path for path in now.databases if now.incarnation_of(path) == self.state.incarnation_of(path)}
         return set(self.state.databases) - living
 
     def _retried(self, action: Callable[[], T]) -> T:

@@ -33,8 +33,8 @@ from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile, Manifest
 from iotdb_cluster.topology.moves import Rank
 from iotdb_cluster.types.buckets import BUCKETS, bucket_of
 from iotdb_cluster.types.damage import read_stored
-from iotdb_cluster.types.generations import OLD_GENERATION
 from iotdb_cluster.types.identity import BEFORE_FIRST, META_GROUP, GroupId, NodeId
+from iotdb_cluster.types.incarnations import OLD_INCARNATION
 
 _UNCERTAIN = -2
 """The first element of the rank of a damaged replica whose hash slots are uncertain.
@@ -217,13 +217,13 @@ class StoppedNodes:
     def _manifest_of(self, replica: ReplayedGroup) -> Manifest:
         """Return the manifest of a replica.
 
-        A damaged replica may have lost the generations (incarnation numbers) of its databases. They count as at least
+        A damaged replica may have lost the incarnations of its databases. They count as at least
         those of the meta state.
         """
         if replica.slots is not None:
             return replica.manifest
         databases = [
-            replace(each, generation=max(each.generation, self.state.generation_of(each.path) or OLD_GENERATION))
+            replace(each, incarnation=max(each.incarnation, self.state.incarnation_of(each.path) or OLD_INCARNATION))
             for each in replica.manifest.databases
         ]
         return replace(replica.manifest, databases=tuple(databases))

@@ -1,7 +1,7 @@
 """Deletes the data of dropped databases from the data groups (docs/internals/generations.md, "Purges").
 
 The leader of a group proposes such a deletion, a *purge*, when its applied meta log asks for one, and reports it when
-the entry is applied. The entry names its generation, so a repeated or late one does no harm. A new leader simply
+the entry is applied. The entry names its incarnation, so a repeated or late one does no harm. A new leader simply
 proposes it again.
 """
 
@@ -15,7 +15,7 @@ from iotdb_cluster.cluster.controllers.drop_leftovers import Leftover, leftovers
 from iotdb_cluster.cluster.controllers.reports import MetaReports, RepeatLimit
 from iotdb_cluster.cluster.datagroup.groups import DataGroups
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
-from iotdb_cluster.cluster.metagroup.databases.generations import Dropped, Purged
+from iotdb_cluster.cluster.metagroup.databases.incarnations import Dropped, Purged
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.cluster.metagroup.view import ClusterView
 from iotdb_cluster.cluster.replication.context import Context
@@ -24,8 +24,8 @@ from iotdb_cluster.errors import MetadataRefused
 from iotdb_cluster.pending import Pending
 from iotdb_cluster.protocol.payloads.moves import in_slots
 from iotdb_cluster.types.entries import EntryKind, Payload
-from iotdb_cluster.types.generations import OLD_GENERATION
 from iotdb_cluster.types.identity import GroupId, NodeId, Slot, Term
+from iotdb_cluster.types.incarnations import OLD_INCARNATION
 
 log = structlog.get_logger()
 
@@ -84,7 +84,7 @@ class PurgeController:
         A DROP waits for these steps, so each is taken in the turn that makes it due.
         """
         state = self._cluster.state
-        has_work = bool(state.generations.purges or self._seen_at_ms or self._applied)
+        has_work = bool(state.incarnations.purges or self._seen_at_ms or self._applied)
         if has_work and (state is not self._checked_state or now_ms >= self._check_at_ms):
             self._checked_state, self._check_at_ms = state, now_ms + CHECK_MS
             self._check_purges(state, now_ms)
@@ -103,9 +103,9 @@ class PurgeController:
         if state.table is None:
             return {}
         waits: dict[NodeId, int] = {}
-        for dropped in state.generations.purges:
+        for dropped in state.incarnations.purges:
             waited_ms = max(0, now_ms - seen_at_ms.get(dropped, now_ms))
-            for header in map(NodeId, state.generations.awaited_groups(dropped, state.table)):
+            for header in map(NodeId, state.incarnations.awaited_groups(dropped, state.table)):
                 waits[header] = max(waits.get(header, 0), waited_ms)
         return waits
 
@@ -115,7 +115,7 @@ class PurgeController:
             if leftover.is_kept:
                 self._log_kept(member.group, leftover)
             elif served := member.slots.states.served(leftover.path):
-                deletable.append(Purge(Dropped(leftover.path, OLD_GENERATION), served))
+                deletable.append(Purge(Dropped(leftover.path, OLD_INCARNATION), served))
         return deletable
 
     def _log_kept(self, group: GroupId, leftover: Leftover) -> None:
@@ -140,13 +140,13 @@ class PurgeController:
         return [member for member in self._groups if member.raft.is_leader]
 
     def _check_purges(self, state: MetaState, now_ms: int) -> None:
-        generations, table = state.generations, self._cluster.ready_table()
-        self._applied = {(group, dropped) for group, dropped in self._applied if dropped in generations.purges}
-        self._seen_at_ms = {dropped: self._seen_at_ms.get(dropped, now_ms) for dropped in generations.purges}
-        due = generations.due_purges(table.slot_map, state.moves)
+        incarnations, table = state.incarnations, self._cluster.ready_table()
+        self._applied = {(group, dropped) for group, dropped in self._applied if dropped in incarnations.purges}
+        self._seen_at_ms = {dropped: self._seen_at_ms.get(dropped, now_ms) for dropped in incarnations.purges}
+        due = incarnations.due_purges(table.slot_map, state.moves)
         for member in self._led_groups():
             group = member.group
-            awaited = [dropped for dropped in due if group in generations.awaited_groups(dropped, table)]
+            awaited = [dropped for dropped in due if group in incarnations.awaited_groups(dropped, table)]
             if applied := tuple(dropped for dropped in awaited if (group, dropped) in self._applied):
                 self._reports.report((group, applied), Purged(group, applied).payload(), now_ms)
             missing = [dropped for dropped in awaited if (group, dropped) not in self._applied]
@@ -176,7 +176,7 @@ class PurgeController:
             return
         for one, outcome in zip(dropped, proposal.result(), strict=True):
             if outcome is None:
-                log.info("database_purged", group=group, database=one.database, generation=one.generation)
+                log.info("database_purged", group=group, database=one.database, incarnation=one.incarnation)
             # A group hears of a database with its first series only, so it may have nothing to delete.
             if outcome is None or isinstance(outcome, MetadataRefused):
                 self._applied.add((group, one))

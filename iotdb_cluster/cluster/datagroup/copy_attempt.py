@@ -263,7 +263,7 @@ class CopyAttempt:
     def _range_sources(self, own: Manifest) -> RangeSources:
         history = self._store.history
         # Without its catalog, a store does not know the index of its files. A later one would need its schema.
-        is_earlier = history.knows_generations and own.covered.index <= self._offer.manifest.covered.index
+        is_earlier = history.knows_incarnations and own.covered.index <= self._offer.manifest.covered.index
         disputed = history.disputes.by_database()
         if self._offer.is_own or not (self._offer.unknown or disputed) or not is_earlier:
             return RangeSources(self._offer, self._helpers)
@@ -284,7 +284,7 @@ class CopyAttempt:
         for database in own.databases:
             if database.path not in offered:
                 continue
-            if database.generation == offered[database.path].generation or not history.knows_generations:
+            if database.incarnation == offered[database.path].incarnation or not history.knows_incarnations:
                 holdings[database.path].append(self._holding(database, own, self._checksums[database.path]))
         for record in self._staging.from_other_sources(None if source is None else source.identifier):
             for database in record.databases:

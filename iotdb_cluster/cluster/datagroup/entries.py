@@ -4,11 +4,11 @@ from collections.abc import Collection
 from dataclasses import replace
 from typing import NamedTuple
 
-from iotdb_cluster.cluster.datagroup.generations import check_generations
 from iotdb_cluster.cluster.datagroup.held_slots import HeldSlots
+from iotdb_cluster.cluster.datagroup.incarnations import check_incarnations
 from iotdb_cluster.errors import Corruption, MalformedInput, UnreadableEntry
 from iotdb_cluster.protocol.payloads.entries import decode_close_file
-from iotdb_cluster.protocol.payloads.generations import named_generations
+from iotdb_cluster.protocol.payloads.incarnations import named_incarnations
 from iotdb_cluster.protocol.payloads.moves import GroupStep, named_slots, read_adoption, read_step
 from iotdb_cluster.protocol.payloads.plans import decode_plan, with_stored_names
 from iotdb_cluster.storage.timeseries.jobs.move_content import MoveContent
@@ -16,27 +16,27 @@ from iotdb_cluster.storage.timeseries.store import GroupStore
 from iotdb_cluster.topology.moves import DROPPED_AFTER, Adoption, GroupSlots, MoveStep
 from iotdb_cluster.types.entries import PLAN_FORMATS, CloseFile, Entry, EntryKind
 from iotdb_cluster.types.format_1 import respelled
-from iotdb_cluster.types.generations import OLD_GENERATION, Named
 from iotdb_cluster.types.identity import EntryId, Slot
+from iotdb_cluster.types.incarnations import OLD_INCARNATION, Named
 from iotdb_cluster.types.plans import Plan
 
 
 class RoutedPlan(NamedTuple):
-    """A plan (a change of data or schema), with the slots and the database generations for which its sender meant it.
+    """A plan (a change of data or schema), with the slots and the database incarnations for which its sender meant it.
 
     The slots are sorted, and are only those of spread (sharded) databases.
     """
 
     slots: tuple[Slot, ...]
-    generations: Named
+    incarnations: Named
     plan: Plan
 
 
 Change = Plan | RoutedPlan | GroupStep | Adoption | CloseFile | None
 
 
-def routed(slots: tuple[Slot, ...], generations: Named, plan: Plan) -> Plan | RoutedPlan:
-    return RoutedPlan(slots, generations, plan) if slots or generations else plan
+def routed(slots: tuple[Slot, ...], incarnations: Named, plan: Plan) -> Plan | RoutedPlan:
+    return RoutedPlan(slots, incarnations, plan) if slots or incarnations else plan
 
 
 def decode_entry(entry: Entry) -> Change:
@@ -48,8 +48,8 @@ def decode_entry(entry: Entry) -> Change:
         match entry.kind:
             case kind if kind in PLAN_FORMATS and kind != EntryKind.PHYSICAL_PLAN:
                 slots, body = named_slots(entry.body)
-                generations, offset = named_generations(body)
-                return routed(slots, generations, decode_plan(body, offset))
+                incarnations, offset = named_incarnations(body)
+                return routed(slots, incarnations, decode_plan(body, offset))
             case EntryKind.PHYSICAL_PLAN:
                 return with_stored_names(decode_plan(entry.body), respelled)
             case EntryKind.MOVE_STEP:
@@ -81,13 +81,13 @@ def apply_change(store: GroupStore, slots: HeldSlots, entry_id: EntryId, change:
     elif isinstance(change, CloseFile):
         store.close_file(entry_id, change.database)
     elif isinstance(change, RoutedPlan):
-        named, generations, plan = change
+        named, incarnations, plan = change
         slots.check(plan, named)
-        check_generations(store, slots, plan, generations)
-        store.apply(entry_id, plan, slots.deleted_buckets(plan, named), max(generations, default=OLD_GENERATION))
+        check_incarnations(store, slots, plan, incarnations)
+        store.apply(entry_id, plan, slots.deleted_buckets(plan, named), max(incarnations, default=OLD_INCARNATION))
     elif change is not None:
         slots.check(change)
-        check_generations(store, slots, change, ())
+        check_incarnations(store, slots, change, ())
         store.apply(entry_id, change)
 
 

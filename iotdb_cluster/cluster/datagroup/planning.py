@@ -11,7 +11,7 @@ from typing import TypeVar, cast
 from iotdb_cluster.cluster.datagroup.aliases import AliasLookup, block_without_aliases, plan_without_aliases
 from iotdb_cluster.cluster.datagroup.block_planning import BlockPlanner, PreparedBlock, SeriesLookup
 from iotdb_cluster.cluster.datagroup.entries import routed
-from iotdb_cluster.cluster.datagroup.generations import other_generation
+from iotdb_cluster.cluster.datagroup.incarnations import other_incarnation
 from iotdb_cluster.cluster.datagroup.series_limit import NO_LIMIT, Allowance, SeriesBudget
 from iotdb_cluster.cluster.datagroup.sparse_planning import SparsePlanner
 from iotdb_cluster.cluster.datagroup.widened_fields import Kinds, wide_creations, with_created
@@ -25,7 +25,7 @@ from iotdb_cluster.errors import (
     ValueRefused,
 )
 from iotdb_cluster.protocol.payloads.entries import decode_close_file
-from iotdb_cluster.protocol.payloads.generations import named_generations, of_generations
+from iotdb_cluster.protocol.payloads.incarnations import named_incarnations, of_incarnations
 from iotdb_cluster.protocol.payloads.moves import in_slots, named_slots
 from iotdb_cluster.protocol.payloads.plans import decode_plan, encode_plan
 from iotdb_cluster.storage.columns.blocks import packed_texts
@@ -36,9 +36,9 @@ from iotdb_cluster.types import paths
 from iotdb_cluster.types.block import Block, BlockColumn, must_be_divided
 from iotdb_cluster.types.entries import PLAN_KINDS, EntryKind, Payload
 from iotdb_cluster.types.formats import MINIMUM_FORMAT
-from iotdb_cluster.types.generations import OLD_GENERATION, Generation, Named, named
 from iotdb_cluster.types.helpers.frozen import value
 from iotdb_cluster.types.identity import Slot
+from iotdb_cluster.types.incarnations import OLD_INCARNATION, Incarnation, Named, named
 from iotdb_cluster.types.patterns import Pattern
 from iotdb_cluster.types.plans import (
     BlockListPlan,
@@ -120,7 +120,7 @@ class Prepared:
     """The payloads of the log entries for a batch of plans. No payload is larger than `entry_max_bytes`.
 
     `results[i]` is the position of the payload for plan i, the error that refused it, or a `PlannedBlock` if the plan
-    is a single block. `databases` are those that this batch creates, with their generations. Later plans of the batch
+    is a single block. `databases` are those that this batch creates, with their incarnations. Later plans of the batch
     may use them.
     """
 
@@ -129,17 +129,17 @@ class Prepared:
     payloads: list[Payload] = field(default_factory=list)
     plans: list[object | None] = field(default_factory=list)
     results: list[int | RequestError | PlannedBlock] = field(default_factory=list)
-    databases: dict[str, Generation] = field(default_factory=dict)
+    databases: dict[str, Incarnation] = field(default_factory=dict)
     deletes_database: bool = False
     slots: tuple[Slot, ...] = ()
     """The slots that the current plan names. The entries that it needs name them, too."""
-    generations: Named = ()
-    """The database generations that the current plan names. The entries that it needs name them, too."""
+    incarnations: Named = ()
+    """The database incarnations that the current plan names. The entries that it needs name them, too."""
     budget: SeriesBudget | None = None
     """The memory left for the new series of this batch. It is None until a plan may create a series."""
 
     def encode(self, plan: Plan) -> bytes:
-        return of_generations(self.generations, encode_plan(plan))
+        return of_incarnations(self.incarnations, encode_plan(plan))
 
     def in_own_bytes(self, plan: _Blocks) -> tuple[_Blocks, bytes]:
         """Encode a plan with blocks of rows. Return an equal plan whose values refer to the encoded bytes, and these
@@ -148,7 +148,7 @@ class Prepared:
         So memory holds the values only once.
         """
         data = self.encode(plan)
-        return cast(_Blocks, decode_plan(data, named_generations(data)[1])), data
+        return cast(_Blocks, decode_plan(data, named_incarnations(data)[1])), data
 
     def check_undivided(self, data: bytes) -> None:
         """Raise `BlockMustBeSplit` if the plan `data` is too large for one entry. The sender then divides the plan."""
@@ -172,7 +172,7 @@ class Prepared:
         # The sender of such a row has seen format 13, even if the meta log lags here.
         is_of_13 = type(plan) is InsertPlan and plan.prefers_double
         self.payloads.append(Payload(max(self.plan_kind, EntryKind.PLAN_13) if is_of_13 else self.plan_kind, body))
-        self.plans.append(routed(self.slots, self.generations, plan))
+        self.plans.append(routed(self.slots, self.incarnations, plan))
         return len(self.payloads) - 1
 
     def outcomes(self, of_payloads: Sequence[Outcome]) -> list[Outcome]:
@@ -216,8 +216,8 @@ class Planner:
     preparation.
     """
     entry_max_bytes: int = 1 << 31
-    generation_of: Callable[[str], Generation | None] = lambda _: OLD_GENERATION
-    """Returns the generation of a database that `database_of` has returned. Both functions follow the meta log."""
+    incarnation_of: Callable[[str], Incarnation | None] = lambda _: OLD_INCARNATION
+    """Returns the incarnation of a database that `database_of` has returned. Both functions follow the meta log."""
     series_allowance: Callable[[], Allowance] = lambda: NO_LIMIT
     table_of: Callable[[str], str | None] = lambda _: None
     kinds_below: Callable[[str], Kinds] = lambda _: ()
@@ -239,7 +239,7 @@ class Planner:
                 if data[:1] == CLOSE_FILE:
                     prepared.results.append(self._close_file(data[1:], prepared))
                     continue
-                prepared.generations, offset = named_generations(data)
+                prepared.incarnations, offset = named_incarnations(data)
                 plan = decode_plan(data, offset)
                 if full is not None and _needs_room(plan):
                     raise full
@@ -400,7 +400,7 @@ class Planner:
                 if not self.matches(plan.path):
                     database = self.database_of(plan.path)
                     if database is not None and not self._is_named(database, prepared):
-                        raise other_generation()  # The matches may be in another group now.
+                        raise other_incarnation()  # The matches may be in another group now.
                     raise PathNotFound(f"{plan.path} matches no series here")
             case DeleteStorageGroupPlan():
                 # Checked when it is applied, because an entry that creates the database may not be applied yet.
@@ -447,13 +447,13 @@ class Planner:
         if database not in prepared.databases and not self.holds_database(database):
             if not self._is_named(database, prepared):
                 raise StorageGroupUnknown(f"the database of {path} was dropped and created again: repeat the request")
-            prepared.databases[database] = max(prepared.generations, default=OLD_GENERATION)
+            prepared.databases[database] = max(prepared.incarnations, default=OLD_INCARNATION)
             prepared.add(SetStorageGroupPlan(database))
         return database
 
     def _is_named(self, database: str, prepared: Prepared) -> bool:
-        """True if the current plan names the generation that a database has in the meta log."""
-        return named([self.generation_of(database)]) == prepared.generations
+        """True if the current plan names the incarnation that a database has in the meta log."""
+        return named([self.incarnation_of(database)]) == prepared.incarnations
 
 
 def _with_named_series(plan: DeletePlan | DeleteTimeseriesPlan) -> Plan:

@@ -1,7 +1,7 @@
 """Lets a replica skip the checks that an earlier row has passed (docs/internals/writes.md, "Prepared writes").
 
 A plan with one row consists of a device, a timestamp, values, and a *form*, which is everything else. Whether the form
-fits depends only on the group's slots, the generation of the device's database, and the device's series. A form is
+fits depends only on the group's slots, the incarnation of the device's database, and the device's series. A form is
 prepared for one version of these three, so devices with the same series share it, and a new series affects no other
 device.
 

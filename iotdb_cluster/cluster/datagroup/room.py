@@ -16,7 +16,7 @@ from iotdb_cluster.cluster.raft.core import Raft
 from iotdb_cluster.cluster.raft.messages import AppendRequest
 from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.errors import DiskNearlyFull, MalformedInput, MemoryNotFlushed
-from iotdb_cluster.protocol.payloads.generations import named_generations
+from iotdb_cluster.protocol.payloads.incarnations import named_incarnations
 from iotdb_cluster.protocol.payloads.moves import named_slots
 from iotdb_cluster.storage.timeseries.jobs.reclaim import Reclaim
 from iotdb_cluster.types.disk_floors import DiskFloors
@@ -83,7 +83,7 @@ def _plan_kind(entry: Entry) -> bytes:
         return b""
     try:
         _, data = named_slots(entry.body)
-        _, offset = named_generations(data)
+        _, offset = named_incarnations(data)
     except MalformedInput:
         return b""  # It may never be committed. Applying it reports the error.
     return bytes(data[offset : offset + 1])

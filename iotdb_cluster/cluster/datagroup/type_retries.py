@@ -12,7 +12,7 @@ from iotdb_cluster.cluster.datagroup.block_planning import PreparedBlock, is_mis
 from iotdb_cluster.cluster.datagroup.planning import PlannedBlock, Prepared
 from iotdb_cluster.cluster.replication.waiting import Outcome
 from iotdb_cluster.errors import RequestError, RowsNotWritten
-from iotdb_cluster.protocol.payloads.generations import named_generations, of_generations
+from iotdb_cluster.protocol.payloads.incarnations import named_incarnations, of_incarnations
 from iotdb_cluster.protocol.payloads.moves import in_slots, named_slots
 from iotdb_cluster.protocol.payloads.plans import decode_plan, encode_plan
 from iotdb_cluster.storage.columns.block_rows import chosen_rows
@@ -50,10 +50,10 @@ class TypeRetries:
             return outcome
         assert isinstance(outcome, RowsNotWritten)
         slots, data = named_slots(data)
-        generations, offset = named_generations(data)
+        incarnations, offset = named_incarnations(data)
         plan = cast(BlockPlan, decode_plan(data, offset))
         again = encode_plan(BlockPlan(plan.database, chosen_rows(plan.block, np.array(rows))))
-        found = await self._outcome_of(in_slots(slots, of_generations(generations, again)))
+        found = await self._outcome_of(in_slots(slots, of_incarnations(incarnations, again)))
         retried = set(rows)
         others = [(error, [row for row in refused if row not in retried]) for error, refused in outcome.refusals]
         refusals = [(error, refused) for error, refused in others if refused]

@@ -6,7 +6,7 @@ from typing import Annotated, NamedTuple
 
 from iotdb_cluster.cluster.metagroup.accounts import AccountChange
 from iotdb_cluster.cluster.metagroup.backups import BackupStep, decode_step
-from iotdb_cluster.cluster.metagroup.databases.generations import Purged
+from iotdb_cluster.cluster.metagroup.databases.incarnations import Purged
 from iotdb_cluster.cluster.metagroup.databases.placement import PlacementStep, read_placement_step
 from iotdb_cluster.cluster.metagroup.databases.tag_keys import PathKeys, TagKeyChanges, read_path_keys
 from iotdb_cluster.cluster.metagroup.databases.time_base import TimeBase
@@ -23,7 +23,7 @@ from iotdb_cluster.cluster.metagroup.membership.replacements import ReplacementS
 from iotdb_cluster.cluster.metagroup.membership.takeovers import Takeover
 from iotdb_cluster.cluster.metagroup.membership.zones import NodeZone
 from iotdb_cluster.errors import MalformedInput
-from iotdb_cluster.protocol.payloads.generations import named_generations
+from iotdb_cluster.protocol.payloads.incarnations import named_incarnations
 from iotdb_cluster.protocol.payloads.moves import Intent, Progress, read_meta_step
 from iotdb_cluster.protocol.payloads.plans import decode_plan
 from iotdb_cluster.protocol.payloads.reader import PayloadReader, i32, read_all, text
@@ -38,8 +38,8 @@ from iotdb_cluster.protocol.payloads.roster import (
 )
 from iotdb_cluster.types.entries import Entry, EntryKind, Payload, format_of
 from iotdb_cluster.types.formats import NEWEST_FORMAT
-from iotdb_cluster.types.generations import Named
 from iotdb_cluster.types.identity import LogIndex, Node, NodeId, Start
+from iotdb_cluster.types.incarnations import Named
 from iotdb_cluster.types.membership import Membership
 from iotdb_cluster.types.plans import Plan
 
@@ -78,16 +78,16 @@ class NewTagKeys(NamedTuple):
 class DatabasePlan(NamedTuple):
     """A log entry that creates or drops a database, or sets a TTL.
 
-    `generations` has the generation of the database that the entry is meant for, if the entry names one.
+    `incarnations` has the incarnation of the database that the entry is meant for, if the entry names one.
     """
 
     plan: Plan
-    generations: Named
+    incarnations: Named
 
     @classmethod
     def decode(cls, data: bytes) -> "DatabasePlan":
-        generations, offset = named_generations(data)
-        return cls(decode_plan(data, offset), generations)
+        incarnations, offset = named_incarnations(data)
+        return cls(decode_plan(data, offset), incarnations)
 
 
 @dataclass(frozen=True, slots=True)

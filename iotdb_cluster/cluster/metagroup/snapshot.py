@@ -11,7 +11,7 @@ from typing import TypeVar
 
 from iotdb_cluster.cluster.metagroup.accounts import Accounts
 from iotdb_cluster.cluster.metagroup.backups import Backups
-from iotdb_cluster.cluster.metagroup.databases.generations import Generations
+from iotdb_cluster.cluster.metagroup.databases.incarnations import Incarnations
 from iotdb_cluster.cluster.metagroup.databases.placement import encode_placement, read_placement
 from iotdb_cluster.cluster.metagroup.databases.tag_keys import TagKeys
 from iotdb_cluster.cluster.metagroup.databases.time_base import TimeBase
@@ -56,7 +56,7 @@ DEFERRED_WINDOWS_SECTION = "deferred windows"
 WAITING_RESULTS_SECTION = "waiting results"
 INCOMPLETE_RANGES_SECTION = "incomplete ranges"
 PLACEMENT_SECTION = "placement"
-GENERATIONS_SECTION = "generations"
+INCARNATIONS_SECTION = "generations"
 UNKNOWN_DATABASES_SECTION = "unknown databases"
 MOVED_BUCKETS_SECTION = "moved buckets"
 JOBS_SECTION = "jobs"
@@ -115,7 +115,7 @@ def encode_state(state: MetaState) -> bytes:
         WAITING_RESULTS_SECTION: state.continuous_queries.encode_waiting(),
         INCOMPLETE_RANGES_SECTION: state.continuous_queries.encode_incomplete(),
         PLACEMENT_SECTION: state.placement != Placement() and encode_placement(state.slot_map, state.placement),
-        GENERATIONS_SECTION: state.generations != Generations() and state.generations.encode(),
+        INCARNATIONS_SECTION: state.incarnations != Incarnations() and state.incarnations.encode(),
         JOBS_SECTION: bool(state.jobs.jobs) and state.jobs.encode(),
         PIPES_SECTION: bool(state.pipes) and state.pipes.encode(),
         PIPE_NOTES_SECTION: state.pipes.encode_notes(),
@@ -215,8 +215,8 @@ def _with_section(state: MetaState, name: str, data: bytes) -> MetaState:
         return replace(state, bootstrap=replace(state.bootstrap, precision=read_all(read_precision, name, data)))
     if name == BACKUPS_SECTION:
         return replace(state, backups=read_all(Backups.read, name, data))
-    if name == GENERATIONS_SECTION:
-        return replace(state, generations=read_all(Generations.read, name, data))
+    if name == INCARNATIONS_SECTION:
+        return replace(state, incarnations=read_all(Incarnations.read, name, data))
     if name == TIME_BASE_SECTION:
         return replace(state, time_base=read_all(TimeBase.read, name, data))
     if name == JOBS_SECTION:

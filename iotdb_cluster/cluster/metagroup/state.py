@@ -20,7 +20,7 @@ from iotdb_cluster.cluster.metagroup.backups import (
     RestoreDone,
     RestoreUnfinished,
 )
-from iotdb_cluster.cluster.metagroup.databases.generations import Dropped, Generations, Purged
+from iotdb_cluster.cluster.metagroup.databases.incarnations import Dropped, Incarnations, Purged
 from iotdb_cluster.cluster.metagroup.databases.placement import PlacementPlan, SizeReport, Spread, after_spread
 from iotdb_cluster.cluster.metagroup.databases.tag_keys import TagKeyChanges, TagKeys
 from iotdb_cluster.cluster.metagroup.databases.time_base import TimeBase
@@ -104,8 +104,15 @@ from iotdb_cluster.types.formats import (
     release_too_old,
     supports,
 )
-from iotdb_cluster.types.generations import OLD_GENERATION, DatabaseChanged, Generation, Named, PurgeUnfinished, named
 from iotdb_cluster.types.identity import GroupId, LogIndex, Node, NodeId, Slot, Start
+from iotdb_cluster.types.incarnations import (
+    OLD_INCARNATION,
+    DatabaseChanged,
+    Incarnation,
+    Named,
+    PurgeUnfinished,
+    named,
+)
 from iotdb_cluster.types.lost_files import FileLoss
 from iotdb_cluster.types.membership import Membership
 from iotdb_cluster.types.paths import is_prefix
@@ -138,7 +145,7 @@ class MetaState:
     continuous_queries: ContinuousQueries = field(default_factory=ContinuousQueries)
     tag_keys: TagKeys = field(default_factory=TagKeys)
     backups: Backups = field(default_factory=Backups)
-    generations: Generations = field(default_factory=Generations)
+    incarnations: Incarnations = field(default_factory=Incarnations)
     unknown_databases: UnknownDatabases = field(default_factory=UnknownDatabases)
     moved_buckets: frozenset[Slot] = frozenset()
     """The slots of spread (sharded) databases that have moved to another data group since the database was spread.
@@ -260,31 +267,31 @@ class MetaState:
         restore = self.backups.unfinished_near(path) if self.backups.restores else None
         return restore.path if restore is not None and is_prefix(restore.path, path) else self.database_of(path)
 
-    def generation_of(self, database: str) -> Generation | None:
-        """Return the generation (the number that tells a database from earlier ones at its path) of a database.
+    def incarnation_of(self, database: str) -> Incarnation | None:
+        """Return the incarnation (the number that tells a database from earlier ones at its path) of a database.
 
         A database that is being restored has one, too. The result is None if no database is at exactly this path.
         """
-        generation = self.generations.living.get(database)
-        if generation is None and self.claimed_database_of(database) == database:
-            return OLD_GENERATION
-        return generation
+        incarnation = self.incarnations.living.get(database)
+        if incarnation is None and self.claimed_database_of(database) == database:
+            return OLD_INCARNATION
+        return incarnation
 
     def is_unknown(self, held: Dropped) -> bool:
-        """Tell whether the meta log has no record of a database (path and generation) that a data group holds.
+        """Tell whether the meta log has no record of a database (path and incarnation) that a data group holds.
 
         That is so if the database does not exist in this state, is not being deleted after a DROP, and has not been
         reported as unknown yet.
         """
-        is_recorded = held in self.generations.purges or held in self.unknown_databases.found
-        return not is_recorded and self.generation_of(held.database) != held.generation
+        is_recorded = held in self.incarnations.purges or held in self.unknown_databases.found
+        return not is_recorded and self.incarnation_of(held.database) != held.incarnation
 
-    def named_generation(self, path: str) -> Named:
-        """Return the generation number that a command must carry to take effect in the database that contains `path`.
+    def named_incarnation(self, path: str) -> Named:
+        """Return the incarnation number that a command must carry to take effect in the database that contains `path`.
 
         The number keeps a late command from changing a newer database at the same path.
         """
-        return named([self.generations.living.get(self.claimed_database_of(path) or "")])
+        return named([self.incarnations.living.get(self.claimed_database_of(path) or "")])
 
     def databases_below(self, path: str) -> tuple[str, ...]:
         prefix = path + "."
@@ -374,7 +381,7 @@ class MetaState:
             case FormatChange():
                 return self._after_format(change)
             case Purged():
-                return replace(self, generations=self.generations.after_report(change, roster.table))
+                return replace(self, incarnations=self.incarnations.after_report(change, roster.table))
             case UnknownFound(number, databases):
                 self.require(Feature.UNKNOWN_DATABASES)
                 report = UnknownFound(number, tuple(filter(self.is_unknown, databases)))
@@ -386,8 +393,8 @@ class MetaState:
             case HistoryOrder(is_wanted):
                 self.require(Feature.TILES)
                 return replace(self, orders_earlier_history=is_wanted)
-            case DatabasePlan(plan, generations):
-                return self._after_plan(plan, generations, index)
+            case DatabasePlan(plan, incarnations):
+                return self._after_plan(plan, incarnations, index)
 
     def _after_node_change(self, change: NodeChange, roster: Roster, index: LogIndex) -> "MetaState":
         match change:
@@ -561,7 +568,7 @@ class MetaState:
         The target group of the move repeats the report later.
         """
         record = self.moves.record(progress.move)
-        if progress.step is MetaStep.COPIED and record and self.generations.holds_up(record.move, self.slot_map):
+        if progress.step is MetaStep.COPIED and record and self.incarnations.holds_up(record.move, self.slot_map):
             raise ChangeRunning(f"move {progress.move} waits until a dropped database is deleted")
 
     def _after_spread(self, step: Spread, roster: Roster, index: LogIndex) -> "MetaState":
@@ -586,7 +593,7 @@ class MetaState:
         refusal = None if known and known.origin == restore.origin else self.database_error(step.path)
         if refusal is not None:
             raise refusal
-        return replace(self._with_generation(step.path, index), backups=self.backups.with_restore(step.path, restore))
+        return replace(self._with_incarnation(step.path, index), backups=self.backups.with_restore(step.path, restore))
 
     def _after_restore_done(self, step: RestoreDone) -> "MetaState":
         """Return the state after a restore has finished: the database becomes visible, with its TTL and
@@ -637,18 +644,18 @@ class MetaState:
         bootstrap = replace(bootstrap, table=table)
         return replace(self, bootstrap=bootstrap, roster=Roster.bootstrapped(table))
 
-    def _after_plan(self, plan: Plan, generations: Named, index: LogIndex) -> "MetaState":
+    def _after_plan(self, plan: Plan, incarnations: Named, index: LogIndex) -> "MetaState":
         match plan:
             case SetStorageGroupPlan(path):
                 refusal = self.database_error(path)
                 if refusal is not None:
                     raise refusal
                 paths = tuple(sorted({*self.databases, path}))
-                return replace(self._with_generation(path, index), databases=paths)
+                return replace(self._with_incarnation(path, index), databases=paths)
             case DeleteStorageGroupPlan(path):
-                return self._after_drop(Dropped(path, max(generations, default=OLD_GENERATION)))
+                return self._after_drop(Dropped(path, max(incarnations, default=OLD_INCARNATION)))
             case SetTtlPlan(path, ttl_ms):
-                if generations != self.named_generation(path):
+                if incarnations != self.named_incarnation(path):
                     raise DatabaseChanged(f"the database of {path} was dropped or created meanwhile: set the TTL again")
                 after = self.with_ttl(path, ttl_ms)
                 if after.ttls == self.ttls:
@@ -657,17 +664,17 @@ class MetaState:
             case _:
                 raise Unsupported(f"the meta group has no use for a plan of type {type(plan).__name__}")
 
-    def _with_generation(self, database: str, index: LogIndex) -> "MetaState":
-        """Return the state with a generation number for the database that the entry at `index` creates.
+    def _with_incarnation(self, database: str, index: LogIndex) -> "MetaState":
+        """Return the state with an incarnation number for the database that the entry at `index` creates.
 
-        A database that already exists keeps its generation. Nothing changes in a format without generations.
+        A database that already exists keeps its incarnation. Nothing changes in a format without incarnations.
         """
-        if not supports(self.format, Feature.DATABASE_GENERATIONS) or self.generation_of(database) is not None:
+        if not supports(self.format, Feature.DATABASE_INCARNATIONS) or self.incarnation_of(database) is not None:
             return self
-        generation, unknown = self.unknown_databases.next_generation(index)
+        incarnation, unknown = self.unknown_databases.next_incarnation(index)
         return replace(
             self,
-            generations=self.generations.after_creation(database, generation),
+            incarnations=self.incarnations.after_creation(database, incarnation),
             unknown_databases=unknown,
             continuous_queries=self.continuous_queries.with_new_database(database),
         )
@@ -676,19 +683,19 @@ class MetaState:
         """Return the state after DROP DATABASE.
 
         From format 5 on, the state records that the data groups have yet to delete the data. A DROP of format 4 names
-        no generation, so it cannot drop a database that was created in format 5, however late it is applied.
+        no incarnation, so it cannot drop a database that was created in format 5, however late it is applied.
         """
-        if dropped in self.generations.purges:
+        if dropped in self.incarnations.purges:
             return self
         if dropped in self.unknown_databases.found:
             unknown = self.unknown_databases.without(dropped)
-            return replace(self, unknown_databases=unknown, generations=self.generations.with_purge(dropped))
-        if self.generation_of(dropped.database) != dropped.generation:
+            return replace(self, unknown_databases=unknown, incarnations=self.incarnations.with_purge(dropped))
+        if self.incarnation_of(dropped.database) != dropped.incarnation:
             raise MetadataRefused(f"{dropped.database} is not a database")
         state = self.without_database(dropped.database)
-        if not supports(self.format, Feature.DATABASE_GENERATIONS):
+        if not supports(self.format, Feature.DATABASE_INCARNATIONS):
             return state
-        return replace(state, generations=state.generations.with_purge(dropped))
+        return replace(state, incarnations=state.incarnations.with_purge(dropped))
 
     def without_database(self, path: str) -> "MetaState":
         """Remove a database or an unfinished restore, with what belongs to it, such as its TTLs and tag keys.
@@ -698,7 +705,7 @@ class MetaState:
         return replace(
             self._with_pipes(self.pipes.without(path, keeps_notes=supports(self.format, Feature.PIPE_NOTES))),
             databases=tuple(each for each in self.databases if each != path),
-            generations=self.generations.without(path),
+            incarnations=self.incarnations.without(path),
             ttls=self.ttls.without(path),
             backups=self.backups.with_restore(path, None),
             continuous_queries=self.continuous_queries.without(path),
@@ -733,14 +740,14 @@ class MetaState:
         return 0 if self.time_base is None else max(0, self.time_base.ahead_ms) * 1_000_000
 
     def expiry_basis(self, database: str) -> bytes:
-        """Return a digest of all that a database's expiry is planned from: queries, TTLs, its generation and its pipes.
+        """Return a digest of all that a database's expiry is planned from: its queries, TTLs, incarnation and pipes.
 
         A planned expiry is refused if this digest has changed meanwhile.
         """
         parts = (
             self.continuous_queries.digest,
             self.ttls.encode(),
-            str(self.generation_of(database)).encode(),
+            str(self.incarnation_of(database)).encode(),
             *(pipe.name.encode() for pipe in self.pipes.readers_of(database)),
         )
         return blake2b(b"".join(map(blob, parts)), digest_size=16).digest()
@@ -780,13 +787,13 @@ class MetaState:
 
         That deletion ends without any action by the user.
         """
-        dropped = self.generations.purge_near(path)
+        dropped = self.incarnations.purge_near(path)
         return None if dropped is None else PurgeUnfinished(self.unfinished_purge(dropped))
 
     def unfinished_purge(self, dropped: Dropped) -> str:
         """Return a message that names the data groups which have yet to delete a dropped database."""
         assert self.table is not None, "only a bootstrapped cluster has databases"
-        groups = ", ".join(f"data group {group}" for group in self.generations.awaited_groups(dropped, self.table))
+        groups = ", ".join(f"data group {group}" for group in self.incarnations.awaited_groups(dropped, self.table))
         return (
             f"{dropped.database} is dropped, but not yet deleted in {groups}. That continues by itself, and the name "
             "is free afterwards. If it takes long, run 'iotdb-cluster status'"

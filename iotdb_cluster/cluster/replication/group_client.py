@@ -28,8 +28,8 @@ from iotdb_cluster.errors import (
     Unreachable,
 )
 from iotdb_cluster.pending import backoff_ms, pause
-from iotdb_cluster.types.generations import PurgeUnfinished
 from iotdb_cluster.types.identity import META_GROUP, GroupId, Node, NodeId
+from iotdb_cluster.types.incarnations import PurgeUnfinished
 
 T = TypeVar("T")
 

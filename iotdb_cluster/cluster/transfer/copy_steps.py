@@ -47,7 +47,7 @@ class CopySteps:
     def __init__(self, own: Manifest, target: Manifest, kept_aside: Container[DataFile] = ()) -> None:
         self._own = own
         self._target = target
-        self._own_databases = {(database.path, database.generation): database for database in own.databases}
+        self._own_databases = {(database.path, database.incarnation): database for database in own.databases}
         self._own_paths = {file.directory_path for file in own.files}
         kept = {file.directory_path for file in target.files}
         self._freed = {file for file in own.files if file.directory_path not in kept and file not in kept_aside}
@@ -83,7 +83,7 @@ class CopySteps:
 
     def _ranges_of(self, database: DatabaseContent) -> Iterator[_ReplacedRange]:
         new = list(periods_of(database.files, deletions_of(database.path, self._target.deletions)))
-        own = self._own_databases.get((database.path, database.generation))
+        own = self._own_databases.get((database.path, database.incarnation))
         files = [file for file in (own.files if own else ()) if _has_times_of(new, file)]
         old = list(periods_of(files, deletions_of(database.path, self._own.deletions)))
         for pair in pair_up(old, new):

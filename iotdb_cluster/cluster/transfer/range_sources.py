@@ -214,10 +214,10 @@ class RangeSources:
     def _comparable_database(self, helper: RemoteHistory, path: str) -> DatabaseContent | None:
         """Return the helper's version of a database, or None if it cannot serve it.
 
-        It must be of the same generation, in files that the schema of the offer can read.
+        It must be of the same incarnation, in files that the schema of the offer can read.
         """
         ours, theirs = self._offer.database(path), helper.database(path)
-        if ours is None or theirs is None or ours.generation != theirs.generation:
+        if ours is None or theirs is None or ours.incarnation != theirs.incarnation:
             return None
         if self._is_move:
             return theirs if helper.widened.of_device == self._offer.widened.of_device else None

@@ -9,7 +9,7 @@ from dataclasses import replace
 
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.protocol.payloads.blocks import encode_block, encode_block_list, read_block, read_block_list
-from iotdb_cluster.protocol.payloads.generations import named_generations
+from iotdb_cluster.protocol.payloads.incarnations import named_incarnations
 from iotdb_cluster.protocol.payloads.reader import PayloadReader, each, i32, i64, nullable_text, text
 from iotdb_cluster.storage.columns.tablets import split_columns
 from iotdb_cluster.types.paths import stored_node, stored_path
@@ -110,7 +110,7 @@ def target_of(data: bytes) -> tuple[PlanKind, str]:
 
     Raises `MalformedInput`, also for an insert without a device.
     """
-    reader = PayloadReader(data, _WHAT, named_generations(data)[1])
+    reader = PayloadReader(data, _WHAT, named_incarnations(data)[1])
     kind = _read_kind(reader)
     if kind in (PlanKind.INSERT, PlanKind.INSERT_PREFERRING_DOUBLE, PlanKind.DELETE):
         reader.i64()

@@ -1,7 +1,7 @@
 """Finds the parts of an encoded plan that inserts one row, without decoding it (docs/internals/wire/payloads.md).
 
 Such a plan is an INSERT, whose values are strings, or a BLOCK with one row. Its *form* is all of it but the device, the
-timestamp and the values: the slots and generations that it names, and its measurements.
+timestamp and the values: the slots and incarnations that it names, and its measurements.
 """
 
 import struct
@@ -34,7 +34,7 @@ _LAYOUT_BEGIN = struct.Struct(">I12sI").unpack_from
 """Reads the length of a block's layout, its counts of rows and devices with the first row end, and the next length."""
 _ONE_ROW = struct.pack(">ii", 1, 1) + struct.pack("<i", 1)
 _BLOCK_TIME = struct.Struct("<q").unpack_from
-_IN_SLOTS, _OF_GENERATIONS = int(PlanKind.IN_SLOTS), int(PlanKind.OF_GENERATIONS)
+_IN_SLOTS, _OF_INCARNATIONS = int(PlanKind.IN_SLOTS), int(PlanKind.OF_INCARNATIONS)
 _INSERTS = int(PlanKind.INSERT), int(PlanKind.INSERT_PREFERRING_DOUBLE)
 _BLOCK = int(PlanKind.BLOCK)
 
@@ -46,7 +46,7 @@ def split_row(plan: bytes) -> tuple[bytes, str, int, int] | None:
     valid plan, then this plan is valid up to its values.
     """
     begin = at = 5 + 8 * _LENGTH(plan, 1)[0] if plan[0] == _IN_SLOTS else 0
-    if plan[at] == _OF_GENERATIONS:
+    if plan[at] == _OF_INCARNATIONS:
         at += 8 + 8 * _LENGTH(plan, at + 4)[0]
     if plan[at] in _INSERTS:
         time, length = _TIME_AND_LENGTH(plan, at + 1)

@@ -67,7 +67,7 @@ class Controllers:
         self.copies = CopyController(*shared, offered_files, moves or MoveSettings())
         hooks = NodeHooks(
             database_of=lambda path: cluster.state.claimed_database_of(path),
-            generation_of=lambda database: cluster.state.generation_of(database),
+            incarnation_of=lambda database: cluster.state.incarnation_of(database),
             table_of=lambda device: cluster.state.tag_keys.table_of(device),
             slot_map=lambda: cluster.state.slot_map,
             splits=lambda group: cluster.state.splits.get(group, {}),

@@ -8,7 +8,7 @@ from iotdb_cluster.cluster.controllers.clocks.guarded_time import guarded_time_n
 from iotdb_cluster.cluster.controllers.retention.expiry import expiry_in, expiry_of
 from iotdb_cluster.cluster.datagroup.series_limit import too_many_series
 from iotdb_cluster.cluster.metagroup.backups import RestoreBegun, encode_step
-from iotdb_cluster.cluster.metagroup.databases.generations import Dropped
+from iotdb_cluster.cluster.metagroup.databases.incarnations import Dropped
 from iotdb_cluster.cluster.metagroup.databases.placement import SPREAD_MAX_COUNT, Spread, placement_payload
 from iotdb_cluster.cluster.metagroup.databases.tag_keys import PathKeys, TagKeyChanges, encode_path_keys, entry_bytes
 from iotdb_cluster.cluster.metagroup.derived.continuous_query_steps import RulesAdded
@@ -23,8 +23,8 @@ from iotdb_cluster.protocol.payloads.plans import encode_plan
 from iotdb_cluster.types import paths
 from iotdb_cluster.types.buckets import AUTO_GROUPS
 from iotdb_cluster.types.entries import EntryKind, Payload
-from iotdb_cluster.types.generations import OLD_GENERATION
 from iotdb_cluster.types.identity import META_GROUP
+from iotdb_cluster.types.incarnations import OLD_INCARNATION
 from iotdb_cluster.types.plans import SetStorageGroupPlan
 from iotdb_cluster.types.precision import LEAST_TIME
 
@@ -126,7 +126,7 @@ class Databases:
         state = self._cluster.ready_state()
         if any(query.watches(path) for query in state.continuous_queries.queries for path in databases):
             await self.record_expiry(deadline)
-        dropped = _generations_to_drop(state, databases)
+        dropped = _incarnations_to_drop(state, databases)
         await self._to_meta_group([each.plan() for each in dropped], deadline)
         await self._wait_for_purges(dropped, deadline)
 
@@ -141,7 +141,7 @@ class Databases:
             raise OutcomeUnknown(f"the DROP is logged, but its end is not known: {late.message}") from late
         while True:
             news, state = self._cluster.news.upcoming(), self._cluster.ready_state()
-            unfinished = next((each for each in dropped if each in state.generations.purges), None)
+            unfinished = next((each for each in dropped if each in state.incarnations.purges), None)
             if unfinished is None:
                 return
             if deadline.has_passed(self._context.clock.now_ms()):
@@ -240,18 +240,18 @@ def _of_unguarded_databases(state: MetaState, expired: Mapping[str, int]) -> dic
     return found
 
 
-def _generations_to_drop(state: MetaState, databases: Sequence[str]) -> list[Dropped]:
-    """Return each database that a DROP of these paths must delete, as its path and generation.
+def _incarnations_to_drop(state: MetaState, databases: Sequence[str]) -> list[Dropped]:
+    """Return each database that a DROP of these paths must delete, as its path and incarnation.
 
-    A generation tells a database from earlier ones with the same path. Besides the current one, the result has those
+    An incarnation tells a database from earlier ones with the same path. Besides the current one, the result has those
     that are dropped but not yet deleted, and those that a data group holds although the meta log does not know them.
     """
-    ended = sorted(state.unknown_databases.found.union(state.generations.purges))
+    ended = sorted(state.unknown_databases.found.union(state.incarnations.purges))
     found: list[Dropped] = []
     for path in databases:
-        living, others = state.generation_of(path), [one for one in ended if one.database == path]
+        living, others = state.incarnation_of(path), [one for one in ended if one.database == path]
         if living is not None or not others:
-            found.append(Dropped(path, living or OLD_GENERATION))
+            found.append(Dropped(path, living or OLD_INCARNATION))
         found += others
     return found
 

@@ -89,7 +89,7 @@ async def report_changes(
                 await node.group_client.one(META_GROUP, report, deadline)
             take = encode_plan(TakeChangesPlan(database, backlog.round))
             own_slots = slots if state.slot_map.is_spread(database) else ()
-            plan = RegionPlan(database, state.generation_of(database), take, slots=own_slots)
+            plan = RegionPlan(database, state.incarnation_of(database), take, slots=own_slots)
             await node.group_client.one(group, plan.encode(), deadline)
 
     await gather([report_in(group, slots) for group, slots in node.cluster.ready_table().regions_of(database)])

@@ -9,12 +9,12 @@ from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.cluster.metagroup.view import ClusterView
 from iotdb_cluster.cluster.replication.group_client import GroupClient
 from iotdb_cluster.errors import NoLeader, OutcomeUnknown, RequestError, SlotMoving, StorageGroupUnknown
-from iotdb_cluster.protocol.payloads.generations import of_generations
+from iotdb_cluster.protocol.payloads.incarnations import of_incarnations
 from iotdb_cluster.protocol.payloads.moves import in_slots
 from iotdb_cluster.protocol.payloads.plans import encode_plan
 from iotdb_cluster.topology.table import PartitionTable
-from iotdb_cluster.types.generations import Generation, named
 from iotdb_cluster.types.identity import GroupId, Slot
+from iotdb_cluster.types.incarnations import Incarnation, named
 from iotdb_cluster.types.plans import ExpirePlan, Plan, open_database_plan
 
 _PLANS_AT_ONCE = 1_000
@@ -26,21 +26,21 @@ class RegionPlan(NamedTuple):
     If the database is spread (sharded) over several groups, `device` can limit the change to the group of that device,
     and `slots` to these hash slots.
 
-    `generation` tells the database from earlier ones with the same path. It is None for a path that the meta log does
+    `incarnation` tells the database from earlier ones with the same path. It is None for a path that the meta log does
     not know as a database.
     """
 
     database: str
-    generation: Generation | None
+    incarnation: Incarnation | None
     plan: bytes
     device: str | None = None
     slots: tuple[Slot, ...] = ()
 
     def encode(self) -> bytes:
-        return in_slots(self.slots, of_generations(named([self.generation]), self.plan))
+        return in_slots(self.slots, of_incarnations(named([self.incarnation]), self.plan))
 
     def is_for_dropped(self, state: MetaState) -> bool:
-        return self.generation not in (None, state.generation_of(self.database))
+        return self.incarnation not in (None, state.incarnation_of(self.database))
 
     def by_group(self, table: PartitionTable) -> list[tuple[GroupId, "RegionPlan"]]:
         regions = table.regions_of(self.database)
@@ -107,7 +107,7 @@ async def to_database(
 
     The plan applies only to the database as `state` knows it, and not to a later one with the same path.
     """
-    region_plan = RegionPlan(database, state.generation_of(database), encode_plan(plan))
+    region_plan = RegionPlan(database, state.incarnation_of(database), encode_plan(plan))
     return not any(await to_regions(cluster, group_client, [region_plan], deadline, StorageGroupUnknown))
 
 
@@ -120,7 +120,7 @@ async def send_expiry(
         return
     # Some group has no rows of the database yet. Its first ones must not be older than the time to live, either.
     for each in (open_database_plan(database), plan):
-        region_plan = RegionPlan(database, state.generation_of(database), encode_plan(each))
+        region_plan = RegionPlan(database, state.incarnation_of(database), encode_plan(each))
         await to_regions(cluster, group_client, [region_plan], deadline)
 
 

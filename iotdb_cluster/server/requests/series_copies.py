@@ -15,7 +15,7 @@ from iotdb_cluster.errors import (
     RowsNotWritten,
 )
 from iotdb_cluster.pending import gather
-from iotdb_cluster.protocol.payloads.generations import of_generations
+from iotdb_cluster.protocol.payloads.incarnations import of_incarnations
 from iotdb_cluster.protocol.payloads.moves import in_slots
 from iotdb_cluster.protocol.payloads.plans import decode_plan, encode_plan
 from iotdb_cluster.server.query.context import CONSISTENCY_STRONG, QueryContext
@@ -24,8 +24,8 @@ from iotdb_cluster.server.query.scan.catalog import CatalogReader
 from iotdb_cluster.server.requests.ingest.layout import PlacedBlock
 from iotdb_cluster.topology.table import PartitionTable
 from iotdb_cluster.types import paths
-from iotdb_cluster.types.generations import Named
 from iotdb_cluster.types.identity import GroupId
+from iotdb_cluster.types.incarnations import Named
 from iotdb_cluster.types.plans import BlockPlan, CreateSeriesPlan
 from iotdb_cluster.types.schema import ALIAS, Measurement
 
@@ -54,7 +54,7 @@ async def send_by_region(
     """
     state, table = node.cluster.ready_state(), node.cluster.ready_table()
     is_copy = allows_twins and table.slot_map.is_spread(database)
-    parts = _by_region(table, database, state.named_generation(database), plans, is_copy=is_copy)
+    parts = _by_region(table, database, state.named_incarnation(database), plans, is_copy=is_copy)
     outcomes = await gather([node.group_client.leader(group, own, deadline) for group, own in parts.items()])
     for outcome in chain.from_iterable(outcomes):
         if isinstance(outcome, RowsNotWritten):
@@ -93,7 +93,7 @@ async def _without_taken_aliases(
 
 
 def _by_region(
-    table: PartitionTable, database: str, generation: Named, plans: Sequence[bytes], *, is_copy: bool
+    table: PartitionTable, database: str, incarnation: Named, plans: Sequence[bytes], *, is_copy: bool
 ) -> dict[GroupId, list[bytes]]:
     """Divide encoded plans that create series or write rows by the data group of each device, and encode them again."""
     found: dict[GroupId, list[bytes]] = {}
@@ -106,5 +106,5 @@ def _by_region(
                 part = replace(plan, block=PlacedBlock(plan.block, np.arange(plan.block.rows)).of_devices(own).block)
             else:
                 part = replace(plan, devices=tuple(devices[place] for place in own), is_copy=is_copy)
-            found.setdefault(group, []).append(in_slots(slots, of_generations(generation, encode_plan(part))))
+            found.setdefault(group, []).append(in_slots(slots, of_incarnations(incarnation, encode_plan(part))))
     return found

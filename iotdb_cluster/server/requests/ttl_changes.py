@@ -8,7 +8,7 @@ from iotdb_cluster.cluster.metagroup.view import ClusterView
 from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.cluster.replication.group_client import GroupClient
 from iotdb_cluster.errors import MetadataRefused
-from iotdb_cluster.protocol.payloads.generations import of_generations
+from iotdb_cluster.protocol.payloads.incarnations import of_incarnations
 from iotdb_cluster.protocol.payloads.plans import encode_plan
 from iotdb_cluster.server.requests.continuous.guarded_expiry import GuardedExpiries
 from iotdb_cluster.server.requests.databases import Databases
@@ -100,8 +100,8 @@ def databases_of_rule(state: MetaState, rule: str) -> list[str]:
 
 
 def _ttl_plan(state: MetaState, plan: SetTtlPlan) -> bytes:
-    """Encode a TTL change with its database's generation, the number that tells it from others with the same path.
+    """Encode a TTL change with its database's incarnation, the number that tells it from others with the same path.
 
-    Without the generation, a late plan would delete the points of the next database of that name.
+    Without the incarnation, a late plan would delete the points of the next database of that name.
     """
-    return of_generations(state.named_generation(plan.path), encode_plan(plan))
+    return of_incarnations(state.named_incarnation(plan.path), encode_plan(plan))

@@ -62,7 +62,7 @@ class Widening:
         self._state = node.cluster.ready_state()
         """The meta state at the start.
 
-        The plans name each database's generation from this state. So they cannot affect a database that is dropped and
+        The plans name each database's incarnation from this state. So they cannot affect a database that is dropped and
         created again meanwhile.
         """
 
@@ -112,7 +112,7 @@ class Widening:
         if database is None:
             raise ChangeRunning(f"the database of {change.path} was dropped meanwhile")
         plan = encode_plan(WidenPlan(change.path, change.new, step, self._token))
-        return RegionPlan(database, self._state.generation_of(database), plan, split_series(change.path)[0])
+        return RegionPlan(database, self._state.incarnation_of(database), plan, split_series(change.path)[0])
 
     async def _rounded_points(self) -> dict[str, RoundedPoint]:
         """Return a stored point that DOUBLE would round, for each series to be widened that has one, by path.

@@ -162,7 +162,7 @@ class Writes:
         met = sorted({each.database for each in region_plans})
         watched = [path for path in met if state.is_watched(path)]
         starts = [
-            RegionPlan(path, state.generation_of(path), encode_plan(start_recording_plan(path))) for path in watched
+            RegionPlan(path, state.incarnation_of(path), encode_plan(start_recording_plan(path))) for path in watched
         ]
         await self._to_regions(starts, deadline, StorageGroupUnknown)
 
@@ -223,4 +223,4 @@ def _narrowed(plan: _Delete, state: MetaState, series: Series) -> Iterator[Regio
     for each in state.databases:
         if pattern.may_match_below(own := paths.nodes_of(each)):
             narrow = replace(plan, path=".".join((each, *nodes[len(own) :])))
-            yield RegionPlan(each, state.generation_of(each), encode_plan(narrow), device)
+            yield RegionPlan(each, state.incarnation_of(each), encode_plan(narrow), device)

@@ -125,10 +125,10 @@ class StoreHistory:
         self.tested = TestedFiles(self.cache)
         self.disputes = Disputes(place.disk, place.directory)
         self.undecided = UndecidedNotes(place.disk, place.directory)
-        self.knows_generations = True
-        """True if the generation of each database is known: the number that tells it from earlier ones with its path.
+        self.knows_incarnations = True
+        """True if the incarnation of each database is known: the number that tells it from earlier ones with its path.
 
-        The generations are lost with the catalog, because no data file records them.
+        The incarnations are lost with the catalog, because no data file records them.
         """
         self.usable_earlier_files: dict[str, bool] = {}
         """The test result of each data file from before this node rejoined, by path.

@@ -114,16 +114,16 @@ def widened_in(widened: WidenedSeries, parts: Mapping[str, Buckets | None]) -> W
 def _without_leftovers(moved: Iterable[DatabaseContent], here: StoreState) -> list[DatabaseContent]:
     """Return the moved databases that should be installed, and drop the store's older ones that they replace.
 
-    A database's *generation* tells it from earlier ones with the same path. Of two generations with overlapping paths,
+    A database's *incarnation* tells it from earlier ones with its path. Of two incarnations with overlapping paths,
     the older one was left behind by an interrupted DROP of format 4. If the two were mixed, the later removal of the
     older one would delete points of the newer one.
     """
     living = []
     for database in moved:
-        near = here.generations_near(database.path)
-        if all(generation <= database.generation for generation in near.values()):
+        near = here.incarnations_near(database.path)
+        if all(incarnation <= database.incarnation for incarnation in near.values()):
             living.append(database)
-            for path in (path for path, generation in near.items() if generation < database.generation):
+            for path in (path for path, incarnation in near.items() if incarnation < database.incarnation):
                 here.drop(path)
     return living
 

@@ -11,8 +11,8 @@ from iotdb_cluster.storage.timeseries.schema.listing import Listed, Listing, lis
 from iotdb_cluster.storage.timeseries.schema.shapes import row_shape
 from iotdb_cluster.storage.timeseries.schema.tree import DeviceKinds
 from iotdb_cluster.storage.timeseries.state import StoreState
-from iotdb_cluster.types.generations import Generation
 from iotdb_cluster.types.helpers.bounded_cache import BoundedCache
+from iotdb_cluster.types.incarnations import Incarnation
 from iotdb_cluster.types.patterns import Pattern
 from iotdb_cluster.types.plans import BlockListPlan, BlockPlan, InsertPlan
 from iotdb_cluster.types.precision import LEAST_TIME
@@ -42,15 +42,15 @@ class StoreSchema:
     def has_database(self, path: str) -> bool:
         return path in self._state.databases
 
-    def generation_of(self, database: str) -> Generation | None:
+    def incarnation_of(self, database: str) -> Incarnation | None:
         """Return the number that tells a database from earlier ones with its path. None if the database is not here."""
         found = self._state.databases.get(database)
-        return None if found is None else found.generation
+        return None if found is None else found.incarnation
 
     @property
-    def has_generations(self) -> bool:
-        """True if a database with a generation number (from format 5 on) is here, or was here since the start."""
-        return self._state.has_generations
+    def has_incarnations(self) -> bool:
+        """True if a database with an incarnation number (from format 5 on) is here, or was here since the start."""
+        return self._state.has_incarnations
 
     def target_of_row(self, path: str, time: int) -> tuple[str, Hashable] | None:
         """Return the store's own string for a device's path, and the version of the device's database and series.
@@ -64,7 +64,7 @@ class StoreSchema:
             return None
         if time == LEAST_TIME or time <= database.device_expiry.until(path, database.expired):
             return None
-        return device.path, (database.path, database.generation, device.template.version)
+        return device.path, (database.path, database.incarnation, device.template.version)
 
     def row_shape(self, device: str, measurements: tuple[str | None, ...]) -> RowShape:
         """Return the columns of a row whose series exist. Call it only in the thread that applies plans."""

@@ -79,7 +79,7 @@ class MoveTarget:
             me=ME, disk=self.disk, peers=source, settings=SETTINGS, clock=MonotonicClock(), may_expiry_wait=False
         )
         state = SimpleNamespace(format=NEWEST_FORMAT, members_of=lambda header: [source.node])
-        state.generation_of = source.store.schema.generation_of
+        state.incarnation_of = source.store.schema.incarnation_of
         chooser = SourceChooser(context, SimpleNamespace(state=state), {SOURCE: source}, source.offered, 1_000)
         offer = await (chooser.for_rest if fenced else chooser.for_bulk)(RECORD, CopyProgress())
         member = SimpleNamespace(

@@ -10,7 +10,7 @@ from iotdb_cluster.cluster.datagroup.entries import apply_change, decode_entry
 from iotdb_cluster.cluster.datagroup.held_slots import HeldSlots
 from iotdb_cluster.cluster.datagroup.prepared_rows import PreparedRows
 from iotdb_cluster.errors import RequestError, UnreadableEntry
-from iotdb_cluster.protocol.payloads.generations import of_generations
+from iotdb_cluster.protocol.payloads.incarnations import of_incarnations
 from iotdb_cluster.protocol.payloads.moves import GroupStep, in_slots
 from iotdb_cluster.protocol.payloads.plans import encode_plan
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
@@ -83,7 +83,7 @@ class RandomLog:
 
     def __init__(self, seed):
         self._random = Random(seed)
-        self._generations = dict.fromkeys(DATABASES, 1)
+        self._incarnations = dict.fromkeys(DATABASES, 1)
         self._moves = 0
 
     def changes(self):
@@ -100,7 +100,7 @@ class RandomLog:
 
     def _encoded(self, database, device, plan, age=0):
         slots = [SLOT_COUNT + bucket_of(device)] if database == SPREAD and device else []
-        return in_slots(slots, of_generations((max(1, self._generations[database] - age),), encode_plan(plan)))
+        return in_slots(slots, of_incarnations((max(1, self._incarnations[database] - age),), encode_plan(plan)))
 
     def _row(self, database, device):
         random = self._random
@@ -135,7 +135,7 @@ class RandomLog:
 
     def _create_again(self, database, device):
         yield self._encoded(database, "", DeleteStorageGroupPlan(database))
-        self._generations[database] += 1
+        self._incarnations[database] += 1
         yield from self._create(database)
 
     def _retype(self, database, device):
@@ -205,7 +205,7 @@ def without_part_of_version(position):
 
 
 MISSED_EXPIRIES = {
-    "generation": without_part_of_version(1),
+    "incarnation": without_part_of_version(1),
     "series": without_part_of_version(2),
     "slots": (VersionedCache, "get", lambda self, version, key: self._content.values.get(key)),
     "entries in between": (PreparedRows, "_still_holds", lambda self, checked: True),

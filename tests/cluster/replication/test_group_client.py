@@ -12,8 +12,8 @@ from iotdb_cluster.cluster.replication.group_client import GroupClient
 from iotdb_cluster.errors import NoLeader, NoReplica, PathNotFound, RequestError, SlotMoving, Unreachable
 from iotdb_cluster.pending import drive
 from iotdb_cluster.server.query.context import QueryTooLong
-from iotdb_cluster.types.generations import DatabaseChanged, PurgeUnfinished
 from iotdb_cluster.types.identity import GroupId, Node, NodeId
+from iotdb_cluster.types.incarnations import DatabaseChanged, PurgeUnfinished
 
 ME, *OTHERS = (Node(f"10.0.0.{number}", 9003, NodeId(number), 40010) for number in range(1, 5))
 

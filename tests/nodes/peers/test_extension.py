@@ -4,7 +4,7 @@ import pytest
 from thriftpy2.thrift import TApplicationException
 
 from iotdb_cluster.errors import ErrorKind
-from iotdb_cluster.protocol.payloads.generations import of_generations
+from iotdb_cluster.protocol.payloads.incarnations import of_incarnations
 from iotdb_cluster.protocol.payloads.plans import encode_plan
 from iotdb_cluster.protocol.payloads.snapshots import encode_data_snapshot
 from iotdb_cluster.server.requests.ingest.layout import blocks_of_plans
@@ -50,9 +50,9 @@ def propose(client, header, *plans, deadline_ms=SOON_MS):
 
 
 def meant_for(node, database, *plans):
-    """The plans as a node sends them: with the generation of their database."""
-    generation = node._process._node.cluster.state.named_generation(database)
-    return [of_generations(generation, plan if isinstance(plan, bytes) else encode_plan(plan)) for plan in plans]
+    """The plans as a node sends them: with the incarnation of their database."""
+    incarnation = node._process._node.cluster.state.named_incarnation(database)
+    return [of_incarnations(incarnation, plan if isinstance(plan, bytes) else encode_plan(plan)) for plan in plans]
 
 
 def test_plans_of_a_data_group_are_carried_out_by_its_leader(node, session, database):

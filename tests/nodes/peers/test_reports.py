@@ -16,5 +16,5 @@ def test_a_report_does_not_state_the_index_of_a_database_that_it_lacks(node, ses
     monkeypatch.setattr(reporting, "_process_report", create_database_first)
     report = node.report()
 
-    created_at = node._process._node.cluster.state.generation_of(path)
+    created_at = node._process._node.cluster.state.incarnation_of(path)
     assert path in report.databases or report.meta.last_applied < created_at

@@ -34,7 +34,7 @@ class RollbackScene(MovingScene):
         self.certain = defaultdict(set)
         """By database: the times that each device must have."""
         self._dropped = {}
-        """By database and generation: the times that a DROP has deleted. They are back if the meta log loses it."""
+        """By database and incarnation: the times that a DROP has deleted. They are back if the meta log loses it."""
 
     # -- before --
 
@@ -55,7 +55,7 @@ class RollbackScene(MovingScene):
         self.sql(f"ALTER DATABASE {database} WITH DATA_REGION_GROUP_NUM={len(self.nodes)}")
 
     def drop(self, database):
-        self._dropped[database, self.newest_state().generation_of(database)] = set(self.possible[database])
+        self._dropped[database, self.newest_state().incarnation_of(database)] = set(self.possible[database])
         self.sql(f"DROP DATABASE {database}")
         self.certain[database].clear()
         self.possible[database].clear()
@@ -121,7 +121,7 @@ class RollbackScene(MovingScene):
         running = [node for node in self.nodes if node.is_alive]
         is_explained = bool(EXPLANATIONS & self.problems().keys())
         for database, newest in self.possible.items():
-            possible = self._dropped.get((database, self.newest_state().generation_of(database)), newest)
+            possible = self._dropped.get((database, self.newest_state().incarnation_of(database)), newest)
             for device in range(DEVICES):
                 found = self.times(database, device, running[device % len(running)])
                 if isinstance(found, Exception):

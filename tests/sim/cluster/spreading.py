@@ -268,8 +268,8 @@ class SpreadWorld(BucketWorld):
         for node in (node for node in self.nodes if node.is_alive):
             state = node.node.cluster.state
             stores = [member.store for member in node.node.groups]
-            held = {(path, store.schema.generation_of(path)) for store in stores for path in store.schema.databases()}
-            if dead := [*state.generations.purges, *(one for one in held if state.generation_of(one[0]) != one[1])]:
+            held = {(path, store.schema.incarnation_of(path)) for store in stores for path in store.schema.databases()}
+            if dead := [*state.incarnations.purges, *(one for one in held if state.incarnation_of(one[0]) != one[1])]:
                 self.violated(f"23: {node.place} still has the dropped databases {sorted(dead)}")
         for group in (group for group, found in contents.items() if len(found) > 1):
             self.violated(f"4: the replicas of group {group} differ")

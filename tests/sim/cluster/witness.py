@@ -4,7 +4,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from iotdb_cluster.errors import RequestError
-from iotdb_cluster.protocol.payloads.generations import named_generations
+from iotdb_cluster.protocol.payloads.incarnations import named_incarnations
 from iotdb_cluster.protocol.payloads.moves import GroupStep, named_slots, read_adoption, read_step
 from iotdb_cluster.protocol.payloads.plans import decode_plan
 from iotdb_cluster.topology.moves import SERVING_AFTER, GroupSlots, MoveStep
@@ -51,7 +51,7 @@ class Witness:
     oracle: Oracle
     bootstrap: PartitionTable
     """Which group held which slots at first; where they went from there, the logs say."""
-    generations: Mapping[str, int]
+    incarnations: Mapping[str, int]
     """The databases of format 5, according to the meta log. Those of `space` are never dropped."""
     slots: dict[GroupId, GroupSlots] = field(default_factory=dict)
     content: dict[Key, object] = field(default_factory=dict)
@@ -122,10 +122,10 @@ class Witness:
         is_limited = any(slot in slot_map.slots_of(database) for slot in named)
         return not is_limited or slot_map.slot_of(database, series.rpartition(".")[0]) in named
 
-    def _names_generations(self, generations: Sequence[int], series: Sequence[str]) -> bool:
-        """True if a plan names just the generations of the databases of these series."""
+    def _names_incarnations(self, incarnations: Sequence[int], series: Sequence[str]) -> bool:
+        """True if a plan names just the incarnations of the databases of these series."""
         databases = set(map(self.space.database_of, series))
-        return set(generations) == {self.generations[path] for path in databases if path in self.generations}
+        return set(incarnations) == {self.incarnations[path] for path in databases if path in self.incarnations}
 
     def _take(self, group: GroupId, entry: Entry) -> None:
         if entry.kind == EntryKind.SPREAD:
@@ -134,7 +134,7 @@ class Witness:
             return
         try:
             named, body = named_slots(entry.body)
-            generations, offset = named_generations(body)
+            incarnations, offset = named_incarnations(body)
             plan = decode_plan(body, offset)
         except RequestError as error:
             self.faults.append(f"entry {entry.id} of group {group} is not a plan: {error}")
@@ -145,13 +145,13 @@ class Witness:
                 pattern = Pattern.of_statement(plan.named.pattern, matches_below=plan.named.matches_below)
             gone = [key for key in self.content if plan.first <= key[1] <= plan.time and pattern.matches(key[0])]
             for series, time in gone:
-                is_named = self._names_generations(generations, [series])
+                is_named = self._names_incarnations(incarnations, [series])
                 if is_named and self._serves(group, series, named) and self._is_meant(group, series, named):
                     del self.content[series, time]
             return
         attempts: set[int] = set()
         cells = list(written_cells(plan, self.space))
-        if not self._names_generations(generations, [series for (series, _), _ in cells]):
+        if not self._names_incarnations(incarnations, [series for (series, _), _ in cells]):
             return  # Its sender had not heard of the creation yet.
         is_whole = isinstance(plan, BlockListPlan) or (isinstance(plan, BlockPlan) and plan.database == "root")
         if is_whole and not all(self._serves(group, key[0], named) for key, _ in cells):

@@ -71,12 +71,12 @@ def test_only_the_missed_days_are_fetched(loss):
     assert digests < {file.digest for file in files_of(replicas.follower)}
 
 
-def test_the_files_of_a_database_with_a_generation_are_kept():
+def test_the_files_of_a_database_with_an_incarnation_are_kept():
     replicas = LostCatalog()
     for bench in (replicas.leader, replicas.follower):
         bench.disk = MemoryDisk()
         bench.reopen()
-        bench.store.apply(EntryId(1, bench.index), SCHEMA[0], generation=5)
+        bench.store.apply(EntryId(1, bench.index), SCHEMA[0], incarnation=5)
     replicas.write(*SCHEMA[1:], day(0))
     replicas.lose_catalog()
     assert [] == replicas.repair()

@@ -460,7 +460,7 @@ def test_files_of_other_databases_do_not_stand_in_for_those_of_an_install(source
     one, both = offered(source, "root.a"), offered(source, "root.a", "root.b")
     assert both.without_files().with_files_of(one) is None
     assert one == one.without_files().with_files_of(both)
-    later = replace(one, databases=tuple(replace(each, generation=each.generation + 1) for each in one.databases))
+    later = replace(one, databases=tuple(replace(each, incarnation=each.incarnation + 1) for each in one.databases))
     assert one.without_files().with_files_of(later) is None
 
 

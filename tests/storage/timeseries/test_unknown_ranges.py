@@ -106,18 +106,18 @@ def test_a_later_helper_does_not_serve_after_a_widening():
         group.copy()
 
 
-def test_a_helper_with_another_generation_of_the_database_does_not_serve():
+def test_a_helper_with_another_incarnation_of_the_database_does_not_serve():
     """The database was dropped and created again. Its epochs say nothing about the one before it."""
 
-    def with_next_generation(offer):
-        databases = tuple(replace(each, generation=each.generation + 1) for each in offer.manifest.databases)
+    def with_next_incarnation(offer):
+        databases = tuple(replace(each, incarnation=each.incarnation + 1) for each in offer.manifest.databases)
         return replace(offer, manifest=replace(offer.manifest, databases=databases))
 
     group = Group()
     expected = content_hash(group.leader.store)
     lose_day(group.leader, 2)
     with pytest.raises(PathNotFound):
-        group.copy(change_helper=with_next_generation)
+        group.copy(change_helper=with_next_incarnation)
     assert expected == group.copy()
 
 

@@ -218,7 +218,7 @@ def _last_covered(files: Iterable[FoundFile]) -> EntryId:
 def _with_newer(manifest: Manifest, newer: Sequence[FoundFile]) -> Manifest:
     """Add files that were written after the manifest and all its deletions.
 
-    The manifest's slots, database generations and expiry times are discarded, because they are out of date.
+    The manifest's slots, database incarnations and expiry times are discarded, because they are out of date.
 
     As in `manifest_of`, the files get ascending `clean` numbers (the last deletion that does not affect a file). So a
     deletion that is added later can affect just the files up to a chosen one.

@@ -30,8 +30,8 @@ from iotdb_cluster.topology.moves import Adoption, MoveStep
 from iotdb_cluster.types.block import Block, database_runs
 from iotdb_cluster.types.buckets import Buckets, bucket_of
 from iotdb_cluster.types.entries import CloseFile, Entry
-from iotdb_cluster.types.generations import OLD_GENERATION, Generation
 from iotdb_cluster.types.identity import LogIndex
+from iotdb_cluster.types.incarnations import OLD_INCARNATION, Incarnation
 from iotdb_cluster.types.paths import ROOT, is_prefix, nodes_of, series_path
 from iotdb_cluster.types.plans import (
     BlockListPlan,
@@ -59,8 +59,8 @@ _POINTS_AT_ONCE = 65_536
 class LenientReplay:
     """Applies log entries to a store that has missed earlier ones, creating the databases and series they need.
 
-    `entries` has all entries that will be applied. If the generation (incarnation number) of a database is unknown, it
-    counts as `OLD_GENERATION`.
+    `entries` has all entries that will be applied. If the incarnation of a database is unknown, it
+    counts as `OLD_INCARNATION`.
     """
 
     def __init__(self, copy: ScratchStore, entries: Sequence[Entry], state: MetaState) -> None:
@@ -79,16 +79,16 @@ class LenientReplay:
         self._store.mark_applied(entry.id)
         change = decode_entry(entry)
         if isinstance(change, RoutedPlan):
-            self._apply_plan(change.plan, max(change.generations, default=OLD_GENERATION))
+            self._apply_plan(change.plan, max(change.incarnations, default=OLD_INCARNATION))
         elif isinstance(change, GroupStep):
             # The other steps delete the points of slots, and these are uncertain.
             # A store without a context has taken all files of its directory, including those of moves.
             if change.kind is MoveStep.INSTALL and self._store.context:
                 self._copy.apply(entry)
         elif change is not None and not isinstance(change, Adoption | CloseFile):
-            self._apply_plan(change, OLD_GENERATION)
+            self._apply_plan(change, OLD_INCARNATION)
 
-    def _apply_plan(self, plan: Plan, generation: Generation) -> None:
+    def _apply_plan(self, plan: Plan, incarnation: Incarnation) -> None:
         if isinstance(plan, InsertPlan | TabletPlan | BlockPlan | BlockListPlan):
             try:
                 self._write(plan)
@@ -97,9 +97,9 @@ class LenientReplay:
         else:
             # Such a plan holds no points. It fails if its effect is there already, or if its series is unknown.
             with suppress(RequestError):
-                self._change(plan, generation)
+                self._change(plan, incarnation)
 
-    def _change(self, plan: Plan, generation: Generation) -> None:
+    def _change(self, plan: Plan, incarnation: Incarnation) -> None:
         match plan:
             case CreateSeriesPlan(database):
                 self._create_database(database)
@@ -109,19 +109,19 @@ class LenientReplay:
                 self._widen(path, data_type)  # The entry of its watch may be lost.
                 return
             case DeletePlan() | DeleteTimeseriesPlan() | DeleteStorageGroupPlan() | ExpirePlan():
-                if any(self._is_newer(path, generation) for path in self._copy.slots.databases_met(plan.path)):
+                if any(self._is_newer(path, incarnation) for path in self._copy.slots.databases_met(plan.path)):
                     return
-        self._store.apply(self._store.applied, plan, generation=generation)
+        self._store.apply(self._store.applied, plan, incarnation=incarnation)
 
-    def _is_newer(self, database: str, generation: Generation) -> bool:
-        """Tell whether the store may hold a later incarnation of a database than `generation`.
+    def _is_newer(self, database: str, incarnation: Incarnation) -> bool:
+        """Tell whether the store may hold a later incarnation of a database than `incarnation`.
 
         A deletion that was meant for a dropped database must not affect a new one with the same path.
         """
         if self._last_creations.get(database, 0) > self._store.applied.index:
-            return (self._store.schema.generation_of(database) or OLD_GENERATION) > generation
-        known = (self._store.schema.generation_of(database), self._state.generation_of(database))
-        return any(each is not None and each > generation for each in known)
+            return (self._store.schema.incarnation_of(database) or OLD_INCARNATION) > incarnation
+        known = (self._store.schema.incarnation_of(database), self._state.incarnation_of(database))
+        return any(each is not None and each > incarnation for each in known)
 
     @cached_property
     def _last_creations(self) -> dict[str, LogIndex]:

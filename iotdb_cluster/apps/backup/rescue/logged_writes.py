@@ -23,7 +23,7 @@ SeriesKey = tuple[str | None, str | None]
 
 
 def plan_in(entry: Entry) -> Change:
-    """Decode the change in a log entry, without the hash slots and database generations that were added for routing."""
+    """Decode the change in a log entry, without the slots and database incarnations that were added for routing."""
     change = decode_entry(entry)
     return change.plan if isinstance(change, RoutedPlan) else change
 

@@ -11,7 +11,7 @@ import structlog
 from iotdb_cluster.clock import Deadline
 from iotdb_cluster.cluster.datagroup.groups import DataGroups
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
-from iotdb_cluster.cluster.metagroup.databases.generations import Dropped
+from iotdb_cluster.cluster.metagroup.databases.incarnations import Dropped
 from iotdb_cluster.cluster.metagroup.databases.unknown_databases import UnknownFound
 from iotdb_cluster.cluster.metagroup.member import plan_of
 from iotdb_cluster.cluster.metagroup.state import MetaState
@@ -31,10 +31,10 @@ class Content(NamedTuple):
 
     slots: GroupSlots
     databases: tuple[Dropped, ...]
-    """The replica's databases with their generations, except those from before format 5, which `drop_leftovers`
+    """The replica's databases with their incarnations, except those from before format 5, which `drop_leftovers`
     handles.
 
-    They are not dropped: the type `Dropped` only serves as a pair of path and generation.
+    They are not dropped: the type `Dropped` only serves as a pair of path and incarnation.
     """
 
 
@@ -104,7 +104,7 @@ class GroupComparison:
         if found is not None and member.slots.disagreement is None:
             log.error("groups_disagree", group=member.group, way_out="run 'iotdb-cluster status'")
         member.slots.disagreement = found
-        if before.generations is after.generations and (unknown := _unknown_in(content, after)):
+        if before.incarnations is after.incarnations and (unknown := _unknown_in(content, after)):
             log.error("database_unknown", group=member.group, databases=[one.database for one in unknown])
             report = UnknownFound(before.unknown_databases.round, unknown)
             await self._group_client.one(META_GROUP, plan_of(report.payload()), deadline)
@@ -114,8 +114,8 @@ class GroupComparison:
 
 
 def _content_of(member: DataGroupMember) -> Content:
-    generations = {path: member.store.schema.generation_of(path) for path in member.store.schema.databases()}
-    databases = tuple(Dropped(path, generation) for path, generation in generations.items() if generation)
+    incarnations = {path: member.store.schema.incarnation_of(path) for path in member.store.schema.databases()}
+    databases = tuple(Dropped(path, incarnation) for path, incarnation in incarnations.items() if incarnation)
     return Content(member.slots.states, databases)
 
 

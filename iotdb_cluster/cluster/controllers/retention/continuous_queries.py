@@ -34,7 +34,7 @@ from iotdb_cluster.cluster.metagroup.view import ClusterView
 from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.cluster.replication.group_client import GroupClient
 from iotdb_cluster.errors import Fault, RequestError
-from iotdb_cluster.protocol.payloads.generations import of_generations
+from iotdb_cluster.protocol.payloads.incarnations import of_incarnations
 from iotdb_cluster.protocol.payloads.moves import in_slots
 from iotdb_cluster.protocol.payloads.plans import encode_plan
 from iotdb_cluster.types.identity import META_GROUP
@@ -182,7 +182,7 @@ class ContinuousQueryController:
                 report = continuous_query_plan(PointsChanged(path, changes.backlog.taken))
                 await self._group_client.one(META_GROUP, report, deadline())
             take = encode_plan(TakeChangesPlan(path, changes.backlog.round))
-            meant = in_slots(member.slots.states.served(path), of_generations(state.named_generation(path), take))
+            meant = in_slots(member.slots.states.served(path), of_incarnations(state.named_incarnation(path), take))
             if await member.execute([meant], deadline()) != [None]:
                 return  # The database moves, or was dropped.
 

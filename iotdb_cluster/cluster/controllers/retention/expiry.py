@@ -22,7 +22,7 @@ from iotdb_cluster.cluster.raft.events import Propose
 from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.cluster.replication.waiting import Proposal, ProposalBatch
 from iotdb_cluster.errors import RequestError
-from iotdb_cluster.protocol.payloads.generations import of_generations
+from iotdb_cluster.protocol.payloads.incarnations import of_incarnations
 from iotdb_cluster.protocol.payloads.moves import in_slots
 from iotdb_cluster.protocol.payloads.plans import encode_plan
 from iotdb_cluster.types.disk_floors import DiskFloors
@@ -162,8 +162,8 @@ class ExpiryController:
             if known.refused or dict(plan.devices) != known.times or store.reads.expires(path, plan.until):
                 due.append(plan)
         if due:
-            # The times belong to the generations that the meta log has here, which may be older than the store's.
-            meant = {plan.path: of_generations(state.named_generation(plan.path), encode_plan(plan)) for plan in due}
+            # The times belong to the incarnations that the meta log has here, which may be older than the store's.
+            meant = {plan.path: of_incarnations(state.named_incarnation(plan.path), encode_plan(plan)) for plan in due}
             bodies = [in_slots(slots.served(path), plan) for path, plan in meant.items()]
             payloads = tuple(Payload(member.plan_kind, body) for body in bodies)
             member.step(Propose(ProposalBatch([Proposal(payloads, (None,) * len(due))]), payloads))

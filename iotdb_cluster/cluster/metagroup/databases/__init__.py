@@ -1,1 +1,1 @@
-"""What the meta log knows of databases: generations, placement, tag keys and expiry."""
+"""What the meta log knows of databases: incarnations, placement, tag keys and expiry."""

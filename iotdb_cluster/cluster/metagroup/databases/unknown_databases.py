@@ -7,11 +7,11 @@ Such *unknown databases* appear only if nodes are put back to old copies of thei
 from dataclasses import dataclass, replace
 from typing import NamedTuple
 
-from iotdb_cluster.cluster.metagroup.databases.generations import Dropped
+from iotdb_cluster.cluster.metagroup.databases.incarnations import Dropped
 from iotdb_cluster.protocol.payloads.reader import PayloadReader, each, i64
 from iotdb_cluster.types.entries import EntryKind, Payload
-from iotdb_cluster.types.generations import OLD_GENERATION, Generation
 from iotdb_cluster.types.identity import LogIndex
+from iotdb_cluster.types.incarnations import OLD_INCARNATION, Incarnation
 from iotdb_cluster.types.paths import is_prefix
 
 
@@ -46,23 +46,23 @@ class UnknownDatabases:
     A report must carry the current number, so that a delayed report cannot list a database again that a DROP has
     deleted.
     """
-    highest: Generation = OLD_GENERATION
-    """The highest generation number of any unknown database, or that a new database got to stay above those."""
+    highest: Incarnation = OLD_INCARNATION
+    """The highest incarnation number of any unknown database, or that a new database got to stay above those."""
 
     def after_report(self, report: UnknownFound) -> "UnknownDatabases":
         if report.round != self.round or not report.databases:
             return self
-        highest = max(self.highest, *(one.generation for one in report.databases))
+        highest = max(self.highest, *(one.incarnation for one in report.databases))
         return UnknownDatabases(self.found.union(report.databases), self.round + 1, highest)
 
     def without(self, dropped: Dropped) -> "UnknownDatabases":
         return replace(self, found=self.found - {dropped})
 
-    def next_generation(self, index: LogIndex) -> tuple[Generation, "UnknownDatabases"]:
-        """Return the generation number for a database that the log entry at `index` creates, and the new state.
+    def next_incarnation(self, index: LogIndex) -> tuple[Incarnation, "UnknownDatabases"]:
+        """Return the incarnation number for a database that the log entry at `index` creates, and the new state.
 
         The number is normally `index`. But a database that the meta log does not know may have the index of a lost
-        entry as its generation, and this log may not have reached that index yet. Such a number is never used again,
+        entry as its incarnation, and this log may not have reached that index yet. Such a number is never used again,
         because a delayed DROP of the unknown database could otherwise drop the new one.
         """
         if index > self.highest:
@@ -72,7 +72,7 @@ class UnknownDatabases:
     def near(self, path: str) -> Dropped | None:
         """Return a database that equals, contains or lies below `path`, and that only a data group knows, or None.
 
-        The meta log has no record of its creation. `Dropped` is just its path and generation: it is not dropped yet.
+        The meta log has no record of its creation. `Dropped` is just its path and incarnation: it is not dropped yet.
         """
         near = (one for one in self.found if is_prefix(one.database, path) or is_prefix(path, one.database))
         return min(near, default=None)

@@ -92,7 +92,7 @@ async def schema_versions(finder: RouteFinder, pattern: str, grants: ReadGrants 
         routes = await finder.fresh_routes(Lookup((wide,)))
         state, groups = routes.state, sorted(routes.slots)
         versions = await gather([_version_of_group(finder, routes, group) for group in groups])
-        databases = [(path, state.generation_of(path)) for path in databases_met(state, parse_pattern(wide))]
+        databases = [(path, state.incarnation_of(path)) for path in databases_met(state, parse_pattern(wide))]
         own_versions = [
             version if member is None else member.store.schema.version_of(path)
             for member, version in zip(map(finder.members.find, groups), versions, strict=True)

@@ -59,8 +59,8 @@ def _check_same_time(state: MetaState, member: DataGroupMember, slots: set[Slot]
             f"data group {member.group} lacks data that the cluster expects there, probably since nodes were put back "
             "to VM snapshots. Run 'iotdb-cluster status' for the remedy"
         )
-    for path, generation in sorted(state.unknown_databases.found):
-        if member.store.schema.generation_of(path) == generation:
+    for path, incarnation in sorted(state.unknown_databases.found):
+        if member.store.schema.incarnation_of(path) == incarnation:
             # Its series would pass for those of these databases.
             living = filter(None, (state.database_of(path), *state.databases_below(path)))
             if any(not slots.isdisjoint(state.slot_map.slots_of(database)) for database in living):
@@ -139,7 +139,7 @@ def only_owned(state: MetaState, group: GroupId, found: Sequence[TimeseriesSchem
     database that is being restored has no owner yet, and neither has one that is being deleted, or one that a data
     group stores although the meta log does not know it.
     """
-    has_ownerless = state.backups.restores or state.generations.purges or state.unknown_databases.found
+    has_ownerless = state.backups.restores or state.incarnations.purges or state.unknown_databases.found
     if not (state.moves.newest or state.slot_map.spread or has_ownerless):
         return found
     devices = [split_series(schema.path)[0] for schema in found]

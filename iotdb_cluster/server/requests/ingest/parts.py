@@ -14,15 +14,15 @@ import numpy as np
 
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.protocol.payloads.blocks import encode_block, encode_block_list
-from iotdb_cluster.protocol.payloads.generations import of_generations
+from iotdb_cluster.protocol.payloads.incarnations import of_incarnations
 from iotdb_cluster.protocol.payloads.moves import in_slots
 from iotdb_cluster.server.requests.ingest.layout import PlacedBlock
 from iotdb_cluster.storage.columns.blocks import Positions
 from iotdb_cluster.topology.table import PartitionTable, Region
 from iotdb_cluster.types.block import Block, are_inside
 from iotdb_cluster.types.buckets import buckets_of
-from iotdb_cluster.types.generations import named
 from iotdb_cluster.types.identity import GroupId, Slot
+from iotdb_cluster.types.incarnations import named
 from iotdb_cluster.types.paths import ROOT
 
 _DEVICES_AT_ONCE = 64
@@ -48,16 +48,16 @@ class GroupPart(NamedTuple):
         path = self.databases[0] if len(self.databases) == 1 else ROOT
         blocks = [each.received or each.block for each in self.blocks]
         plan = encode_block(path, blocks[0]) if len(blocks) == 1 else encode_block_list(path, blocks)
-        generations = named(map(state.generations.living.get, self.databases))
-        return in_slots(self.slots, of_generations(generations, plan))
+        incarnations = named(map(state.incarnations.living.get, self.databases))
+        return in_slots(self.slots, of_incarnations(incarnations, plan))
 
 
 def routed_plan(state: MetaState, database: str, device: str, plan: bytes) -> tuple[GroupId, bytes]:
-    """Return the data group of a device, and a plan for that device with the slot and generation that it must name."""
+    """Return the data group of a device, and a plan for that device with the slot and incarnation that it must name."""
     assert state.table is not None, "a state with a database has a table"
     group, slots = state.table.region_of(database, device)
-    generation = state.generations.living.get(database)
-    return group, in_slots(slots, of_generations((generation,), plan) if generation else plan)
+    incarnation = state.incarnations.living.get(database)
+    return group, in_slots(slots, of_incarnations((incarnation,), plan) if incarnation else plan)
 
 
 def routed_block(state: MetaState, database: str, given: PlacedBlock) -> tuple[GroupId, bytes]:

@@ -23,7 +23,7 @@ from iotdb_cluster.errors import (
     StorageGroupUnknown,
 )
 from iotdb_cluster.pending import gather
-from iotdb_cluster.protocol.payloads.generations import named_generations
+from iotdb_cluster.protocol.payloads.incarnations import named_incarnations
 from iotdb_cluster.protocol.payloads.moves import named_slots
 from iotdb_cluster.protocol.payloads.plans import decode_plan, encode_plan
 from iotdb_cluster.server.requests.ingest.layout import PlacedBlock, Refused, RowBlocks
@@ -117,7 +117,7 @@ class Router:
 
     async def _after_refusal(self, row: PreparedRow, error: RequestError, deadline: Deadline) -> Outcome:
         data = named_slots(row.plan)[1]
-        plan = cast(InsertPlan | BlockPlan, decode_plan(data, named_generations(data)[1]))
+        plan = cast(InsertPlan | BlockPlan, decode_plan(data, named_incarnations(data)[1]))
         device = plan.block.devices[0] if isinstance(plan, BlockPlan) else str(plan.device)
         if not isinstance(error, SlotMoving | StorageGroupUnknown):
             # This row must not be sent again: its other values may be written, or its outcome may be unknown.
@@ -223,8 +223,8 @@ class Router:
         check_first(plan)
         database = ".".join(nodes[:2])
         await self._log_database(database, deadline)
-        if self._cluster.state.generation_of(database) is None:
-            await self._cluster.catch_up(deadline)  # Its plans must name its generation.
+        if self._cluster.state.incarnation_of(database) is None:
+            await self._cluster.catch_up(deadline)  # Its plans must name its incarnation.
         return database
 
     async def _parts(self, insert: _Insert) -> list[GroupPart]:

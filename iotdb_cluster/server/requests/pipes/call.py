@@ -95,5 +95,5 @@ def check_inside(database: str, device: str) -> None:
 
 
 def database_in(state: MetaState, path: str) -> Database:
-    facts = state.cluster_id + f"{state.generation_of(path)} {path}".encode()
+    facts = state.cluster_id + f"{state.incarnation_of(path)} {path}".encode()
     return Database(path, blake2b(facts, digest_size=8).digest())

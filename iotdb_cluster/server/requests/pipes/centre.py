@@ -257,6 +257,6 @@ def _altered(
 async def _to_devices(call: PipeCall, target: str, plans: Iterable[tuple[str, bytes]]) -> None:
     """Send each plan to the data group of its device. A plan for a series that is gone has no effect."""
     node = call.node
-    generation = node.cluster.ready_state().generation_of(target)
-    region_plans = [RegionPlan(target, generation, plan, device) for device, plan in plans]
+    incarnation = node.cluster.ready_state().incarnation_of(target)
+    region_plans = [RegionPlan(target, incarnation, plan, device) for device, plan in plans]
     await to_regions(node.cluster, node.group_client, region_plans, call.deadline, PathNotFound)

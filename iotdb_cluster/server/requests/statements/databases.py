@@ -105,7 +105,7 @@ class DatabaseStatements:
         state = await self._finder.sync_meta()
         restoring = [each.path for each in state.backups.restores if not each.is_done]
         # A DROP that is repeated after a timeout waits for the purge of the first one.
-        ended = state.unknown_databases.found.union(state.generations.purges)
+        ended = state.unknown_databases.found.union(state.incarnations.purges)
         known = dict.fromkeys((*state.databases, *restoring, *sorted(each.database for each in ended)))
         if self._rules.drops_by_pattern:
             wanted = [Pattern.of_statement(pattern) for pattern in patterns]

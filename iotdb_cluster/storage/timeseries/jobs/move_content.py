@@ -62,10 +62,10 @@ class MoveContent:
 
         Return None if that replica lacks one of the databases.
         """
-        files = {(each.path, each.generation): each.files for each in own.databases}
-        if any((each.path, each.generation) not in files for each in self.databases):
+        files = {(each.path, each.incarnation): each.files for each in own.databases}
+        if any((each.path, each.incarnation) not in files for each in self.databases):
             return None
-        databases = tuple(replace(each, files=files[each.path, each.generation]) for each in self.databases)
+        databases = tuple(replace(each, files=files[each.path, each.incarnation]) for each in self.databases)
         deletions = tuple(each for each in own.deletions if any(is_prefix(path, each.path) for path in self.paths))
         return replace(self, databases=databases, deletions=deletions)
 

@@ -30,8 +30,8 @@ from iotdb_cluster.types.backlog import Backlog
 from iotdb_cluster.types.disk import Disk
 from iotdb_cluster.types.format_1 import old_split, respelled
 from iotdb_cluster.types.formats import FORMAT_2, NEWEST_FORMAT
-from iotdb_cluster.types.generations import OLD_GENERATION, Generation
 from iotdb_cluster.types.identity import BEFORE_FIRST, EntryId
+from iotdb_cluster.types.incarnations import OLD_INCARNATION, Incarnation
 from iotdb_cluster.types.lost_files import FileLoss
 from iotdb_cluster.types.paths import check_database, check_pattern
 from iotdb_cluster.types.precision import LEAST_TIME
@@ -40,6 +40,9 @@ from iotdb_cluster.types.spans import MarkedSpan
 
 MANIFEST_FILE = "manifest"
 MANIFEST_FORMAT = "iotdb-cluster manifest"
+_INCARNATION_KEY = "generation"
+"""The key under which manifests store the incarnation of a database."""
+
 MANIFEST_VERSION = 2
 CATALOG_VERSION = 3
 CHECK_BLOCK_BYTES = 1 << 20
@@ -122,7 +125,7 @@ class DatabaseContent:
     expired: int = NOTHING_DELETED
     device_expiry: DeviceExpiry = field(default_factory=DeviceExpiry)
     changes: ChangedRanges = field(default_factory=ChangedRanges)
-    generation: Generation = OLD_GENERATION
+    incarnation: Incarnation = OLD_INCARNATION
     losses: tuple[FileLoss, ...] = ()
 
     def lost_since(self, other: "DatabaseContent") -> list[MarkedSpan]:
@@ -321,8 +324,8 @@ def _database_json(database: DatabaseContent, version: int) -> dict[str, Any]:
         found["marks"] = [*database.changes.backlog, sorted(database.device_expiry.times.items())]
     if database.device_expiry.number:
         found["refused"] = [database.device_expiry.number, sorted(database.device_expiry.refused.items())]
-    if database.generation != OLD_GENERATION:
-        found["generation"] = database.generation
+    if database.incarnation != OLD_INCARNATION:
+        found[_INCARNATION_KEY] = database.incarnation
     if database.losses:
         found["lost"] = [[loss.id.hex(), [[span.first, span.last] for span in loss.spans]] for loss in database.losses]
     return found
@@ -363,9 +366,9 @@ def _database(found: dict[str, Any], version: int) -> DatabaseContent:
         number, refused = found["refused"]
         device_expiry = DeviceExpiry(device_expiry.times, _path_times(refused), whole_number(number))
     expired = whole_number(found.get("expired", NOTHING_DELETED))
-    generation = whole_number(found.get("generation", OLD_GENERATION))
+    incarnation = whole_number(found.get(_INCARNATION_KEY, OLD_INCARNATION))
     losses = tuple(_loss(*entry) for entry in found.get("lost", ()))
-    return DatabaseContent(path, runs, files, expired, device_expiry, changes, generation, losses)
+    return DatabaseContent(path, runs, files, expired, device_expiry, changes, incarnation, losses)
 
 
 def _epoch(entry: list[Any]) -> Epoch:

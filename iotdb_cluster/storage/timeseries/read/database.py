@@ -12,7 +12,7 @@ from iotdb_cluster.storage.timeseries.parquet.format import FileIndex
 from iotdb_cluster.storage.timeseries.parquet.manifest import DatabaseContent, DataFile
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.storage.timeseries.summaries.directory import SummaryDirectory
-from iotdb_cluster.types.generations import OLD_GENERATION, Generation
+from iotdb_cluster.types.incarnations import OLD_INCARNATION, Incarnation
 from iotdb_cluster.types.lost_files import FileLoss
 from iotdb_cluster.types.precision import LEAST_TIME
 from iotdb_cluster.types.schema import DataType, TimeseriesSchema
@@ -47,7 +47,7 @@ class Database:
     """Points up to this time have expired: existing ones are deleted, and new ones are refused."""
     device_expiry: DeviceExpiry = field(default_factory=DeviceExpiry)
     changes: ChangedRanges = field(default_factory=ChangedRanges)
-    generation: Generation = OLD_GENERATION
+    incarnation: Incarnation = OLD_INCARNATION
     losses: tuple[FileLoss, ...] = ()
     deleted_spans: list[Span] = field(default_factory=list)
     """The time ranges in which points were deleted since the last flush began.
@@ -70,7 +70,7 @@ class Database:
             expired=content.expired,
             device_expiry=content.device_expiry,
             changes=content.changes,
-            generation=content.generation,
+            incarnation=content.incarnation,
             losses=content.losses,
         )
 
@@ -85,7 +85,7 @@ class Database:
             expired=self.expired,
             device_expiry=self.device_expiry,
             changes=self.changes,
-            generation=self.generation,
+            incarnation=self.incarnation,
             losses=self.losses,
         )
 

@@ -1,10 +1,10 @@
 """Databases that only a data group knows, in the state of the meta group."""
 
-from iotdb_cluster.cluster.metagroup.databases.generations import Dropped
+from iotdb_cluster.cluster.metagroup.databases.incarnations import Dropped
 from iotdb_cluster.cluster.metagroup.databases.unknown_databases import UnknownFound
 from iotdb_cluster.errors import StatusCode
 from iotdb_cluster.types.formats import FORMAT_5, FORMAT_6
-from tests.cluster.metagroup.databases.test_generations import Log
+from tests.cluster.metagroup.databases.test_incarnations import Log
 
 LOST = Dropped("root.a.b", 12)
 
@@ -31,7 +31,7 @@ def test_its_name_waits_for_a_drop_and_its_purge():
 
 
 def test_a_delayed_drop_never_meets_a_later_database_whichever_entry_creates_it():
-    for entries_between in range(LOST.generation):
+    for entries_between in range(LOST.incarnation):
         log = with_unknown()
         drop_and_purge(log, LOST)
         for number in range(entries_between):
@@ -39,7 +39,7 @@ def test_a_delayed_drop_never_meets_a_later_database_whichever_entry_creates_it(
         log.create(LOST.database)
         assert 200 != log.drop(LOST)
         assert LOST.database in log.state.databases
-        assert len(log.state.databases) == len(set(log.state.generations.living.values()))
+        assert len(log.state.databases) == len(set(log.state.incarnations.living.values()))
 
 
 def test_a_late_report_does_not_bring_it_back():

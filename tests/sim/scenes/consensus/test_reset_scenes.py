@@ -23,7 +23,7 @@ def errors_after_a_reset():
     group = scene.owner("root.plant")
     leader = scene.leader(group)
     follower = next(node for node in scene.nodes if node is not leader)
-    generation = scene.newest_state().generation_of("root.plant")
+    incarnation = scene.newest_state().incarnation_of("root.plant")
 
     def errors():
         outcomes = []
@@ -31,7 +31,7 @@ def errors_after_a_reset():
         for time in range(CLIENTS):
             plan = encode_plan(DeletePlan(time, "root.plant.press.v"))
             work = group_client.leader(
-                group, [RegionPlan("root.plant", generation, plan).encode()], follower.node.context.write_deadline()
+                group, [RegionPlan("root.plant", incarnation, plan).encode()], follower.node.context.write_deadline()
             )
             follower.run(work, lambda results, error: outcomes.append(error or results[0]))
         scene.until(lambda: len(outcomes) == CLIENTS)

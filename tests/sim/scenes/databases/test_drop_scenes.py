@@ -17,7 +17,7 @@ from iotdb_cluster.cluster.controllers.moves.controller import MoveController
 from iotdb_cluster.cluster.controllers.purges import PurgeController
 from iotdb_cluster.cluster.datagroup import entries
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
-from iotdb_cluster.cluster.metagroup.databases.generations import Dropped, Generations
+from iotdb_cluster.cluster.metagroup.databases.incarnations import Dropped, Incarnations
 from iotdb_cluster.cluster.metagroup.member import MetaGroupMember
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.errors import OutcomeUnknown, SlotMoving
@@ -207,7 +207,7 @@ def test_a_drop_frees_the_disk_and_leaves_no_state():
     assert scene.scheduler.now_us - began_us < scene.knobs.heartbeat_interval_ms * 1_000, "a step waited for a timer"
     scene.run_ms(scene.short_ms)
     assert [] == files()
-    assert Generations() == scene.dropping.node.cluster.state.generations
+    assert Incarnations() == scene.dropping.node.cluster.state.incarnations
 
 
 # -- moves -------------------------------------------------------------------------------------------------------------
@@ -287,7 +287,7 @@ def test_a_group_does_not_end_before_it_has_purged():
         assert NodeId(group) in scene.table.identifiers
     scene.until(lambda: NodeId(group) not in scene.table.identifiers)
     scene.balanced()
-    assert ([], {}) == (scene.holders(), scene.dropping.node.cluster.state.generations.purges)
+    assert ([], {}) == (scene.holders(), scene.dropping.node.cluster.state.incarnations.purges)
 
 
 # -- backups -----------------------------------------------------------------------------------------------------------
@@ -328,7 +328,7 @@ _after_drop = MetaState._after_drop
 
 
 def drops_whatever_lives(state, dropped):
-    return _after_drop(state, Dropped(dropped.database, state.generation_of(dropped.database) or dropped.generation))
+    return _after_drop(state, Dropped(dropped.database, state.incarnation_of(dropped.database) or dropped.incarnation))
 
 
 async def answers_at_once(databases, dropped, deadline):
@@ -340,7 +340,7 @@ late_write = partial(
 )
 
 BUGS = {
-    "plans_name_no_generation": (entries, "check_generations", lambda *_: None, late_write),
+    "plans_name_no_incarnation": (entries, "check_incarnations", lambda *_: None, late_write),
     "drops_whatever_lives": (
         MetaState,
         "_after_drop",
@@ -360,12 +360,12 @@ BUGS = {
         test_a_drop_waits_for_a_group_that_is_down_and_keeps_the_name_until_then,
     ),
     "purges_ignore_moves": (
-        Generations,
+        Incarnations,
         "due_purges",
         lambda self, *_: sorted(self.purges),
         test_a_purge_waits_for_a_move_that_is_copied,
     ),
-    "moves_ignore_purges": (Generations, "holds_up", lambda *_: False, test_a_move_waits_for_a_purge),
+    "moves_ignore_purges": (Incarnations, "holds_up", lambda *_: False, test_a_move_waits_for_a_purge),
 }
 
 

@@ -22,11 +22,11 @@ pytestmark = pytest.mark.slow
 
 class LeftoverScene(DropScene):
     @contextmanager
-    def without_generations(self):
-        """The meta log is applied as before format 5: a database gets no generation, and a DROP records no purge."""
+    def without_incarnations(self):
+        """The meta log is applied as before format 5: a database gets no incarnation, and a DROP records no purge."""
 
         def supports_others(format_number, feature):
-            return feature is not Feature.DATABASE_GENERATIONS and supports(format_number, feature)
+            return feature is not Feature.DATABASE_INCARNATIONS and supports(format_number, feature)
 
         with patch.object(meta_state, "supports", supports_others), self.without_purges():
             yield self.begin()
@@ -43,7 +43,7 @@ class LeftoverScene(DropScene):
         assert self.database in orphans(self)
 
     def write_row_of_2020(self, device):
-        """Without a generation, such a row finds its series by the path alone, also in a leftover."""
+        """Without an incarnation, such a row finds its series by the path alone, also in a leftover."""
         node, row = self.dropping, encode_plan(InsertPlan(NEW, device, ("v",), ("1.5",)))
         write = node.node.parts().writes.plain.execute(PlanKind.INSERT, device, row, soon(node))
         assert None is finish(self, begin(node, write))
@@ -55,7 +55,7 @@ class LeftoverScene(DropScene):
     [("", 1), pytest.param("", 3, marks=pytest.mark.long), pytest.param(".line", 1, marks=pytest.mark.long)],
 )
 def test_what_a_drop_has_missed_is_deleted_after_the_upgrade(below, groups):
-    with LeftoverScene().without_generations() as scene:
+    with LeftoverScene().without_incarnations() as scene:
         scene.drop_in_meta_log()
     with scene.without_purges():
         scene.create(groups, scene.database + below)
@@ -65,7 +65,7 @@ def test_what_a_drop_has_missed_is_deleted_after_the_upgrade(below, groups):
 
 
 def test_a_leftover_that_holds_rows_of_a_living_database_stays_until_that_one_is_dropped():
-    with LeftoverScene().without_generations() as scene:
+    with LeftoverScene().without_incarnations() as scene:
         home = scene.owner(scene.database)
         names = (f"root.p{number}" for number in count())
         living = next(name for name in names if scene.owner(name) == scene.owner(f"{name}.a") == home)
@@ -89,7 +89,7 @@ def test_a_leftover_that_holds_rows_of_a_living_database_stays_until_that_one_is
 @pytest.mark.parametrize("moved", ["line", pytest.param("new", marks=pytest.mark.long)])
 def test_a_move_waits_until_a_leftover_with_living_rows_is_gone(moved):
     """The rows of `line` are in the leftover above it. Its own move would leave them, and that of `new` delete them."""
-    with LeftoverScene().without_generations() as scene:
+    with LeftoverScene().without_incarnations() as scene:
         home, node = scene.owner(scene.database), scene.dropping
         names = (f"root.p{number}" for number in count())
         top = scene.database = next(

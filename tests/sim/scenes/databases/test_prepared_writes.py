@@ -13,7 +13,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from iotdb_cluster.protocol.payloads.generations import of_generations
+from iotdb_cluster.protocol.payloads.incarnations import of_incarnations
 from iotdb_cluster.protocol.payloads.plans import encode_plan
 from iotdb_cluster.protocol.wire import structs, structs_v3
 from iotdb_cluster.protocol.wire.header import Protocol
@@ -232,7 +232,7 @@ def test_prepared_writes_change_no_response_in_a_longer_search(monkeypatch, seed
 
 
 def test_the_comparison_notices_a_revoked_right_that_expires_nothing(monkeypatch):
-    monkeypatch.setattr(prepared_writes, "_READ_PARTS", attrgetter("databases", "generations", "roster"))
+    monkeypatch.setattr(prepared_writes, "_READ_PARTS", attrgetter("databases", "incarnations", "roster"))
     with pytest.raises(AssertionError):
         [compare_clusters(monkeypatch, seed) for seed in (0, 1)]
 
@@ -244,8 +244,8 @@ def test_a_prepared_row_is_converted_if_its_series_gets_another_type_just_before
     (member,) = node.node.groups
 
     def propose(*plans):
-        generation = node.node.cluster.state.named_generation("root.a")
-        encoded = [of_generations(generation, encode_plan(plan)) for plan in plans]
+        incarnation = node.node.cluster.state.named_incarnation("root.a")
+        encoded = [of_incarnations(incarnation, encode_plan(plan)) for plan in plans]
         node.run(member.execute(encoded, member.context.write_deadline()), lambda found, _: outcomes.extend(found))
 
     propose(block("root.a", [("root.a.d", 1, {("x", DataType.INT32): 1})]))

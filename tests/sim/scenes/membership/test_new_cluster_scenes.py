@@ -12,8 +12,8 @@ from iotdb_cluster.protocol.rpc.transport import Port
 from iotdb_cluster.protocol.wire import structs
 from iotdb_cluster.storage.logstore.identity import IdentityStore
 from iotdb_cluster.types.formats import NEWEST_FORMAT
-from iotdb_cluster.types.generations import OLD_GENERATION
 from iotdb_cluster.types.helpers.passwords import has_parameters, matches_secret
+from iotdb_cluster.types.incarnations import OLD_INCARNATION
 from iotdb_cluster.types.plans import SetStorageGroupPlan
 from tests.sim.cluster.moving_scene import MovingScene
 from tests.sim.cluster.scene import Scene
@@ -43,7 +43,7 @@ def test_the_first_client_meets_the_newest_format(nodes):
     first = start_until_bootstrapped(scene)
     state = create_at(scene, first, "root.first")
     assert NEWEST_FORMAT == state.format
-    assert OLD_GENERATION != state.generation_of("root.first")
+    assert OLD_INCARNATION != state.incarnation_of("root.first")
     assert first.node.parts().writes.databases.separates_policies("root.first")
     assert has_parameters(state.accounts.main_secret)
 
@@ -60,7 +60,7 @@ def test_so_does_a_plan_that_comes_without_a_login():
         )
 
     assert 200 == scene.do(send).statusType.code
-    assert OLD_GENERATION != first.node.cluster.state.generation_of("root.first")
+    assert OLD_INCARNATION != first.node.cluster.state.incarnation_of("root.first")
 
 
 def test_a_node_that_dies_right_after_the_bootstrap_does_not_hold_the_format():

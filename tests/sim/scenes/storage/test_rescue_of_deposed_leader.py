@@ -3,7 +3,7 @@
 import pytest
 
 from iotdb_cluster.cluster.replication.waiting import Proposal
-from iotdb_cluster.protocol.payloads.generations import of_generations
+from iotdb_cluster.protocol.payloads.incarnations import of_incarnations
 from iotdb_cluster.protocol.payloads.plans import encode_plan
 from iotdb_cluster.types.entries import Payload
 from iotdb_cluster.types.plans import DeletePlan
@@ -20,7 +20,7 @@ def test_a_deposed_leader_serves_a_damaged_range_without_its_uncommitted_deletio
     member = replica_at(scene, deposed)
     scene.cut_off(deposed)
     plan = encode_plan(DeletePlan(2 * DAY_MS, DEVICES[0]))
-    deletion = Payload(member.plan_kind, of_generations((member.store.schema.generation_of(DATABASE),), plan))
+    deletion = Payload(member.plan_kind, of_incarnations((member.store.schema.incarnation_of(DATABASE),), plan))
     member.context.runtime.propose(member.group, Proposal((deletion,), (None,)))
     scene.run_ms(100)
     assert member.raft.last_id.index > member.raft.commit_index

@@ -1,12 +1,12 @@
-"""The generations of databases in the meta log, and the purges of dropped ones: PURGE entries and their state.
+"""The incarnations of databases in the meta log, and the purges of dropped ones: PURGE entries and their state.
 
-A *generation* is the number that distinguishes a database from earlier ones with the same path. A *purge* is the
+An *incarnation* is the number that distinguishes a database from earlier ones with the same path. A *purge* is the
 deletion of a dropped database's data in its data groups.
 
-A DROP ends a generation and records a purge. Each data group that owns slots of the database deletes its share of the
+A DROP ends an incarnation and records a purge. Each data group that owns slots of the database deletes its share of the
 data, and reports that. The record is removed when all of these groups have reported. Until then the path cannot be
 created again, and its slots stay where they are, unless their move had already reached the state *copied*. So no group
-ever has to keep two generations of a path apart.
+ever has to keep two incarnations of a path apart.
 """
 
 from collections.abc import Iterable, Mapping
@@ -14,38 +14,38 @@ from dataclasses import dataclass, field, replace
 from typing import NamedTuple
 
 from iotdb_cluster.errors import MalformedInput
-from iotdb_cluster.protocol.payloads.generations import of_generations
+from iotdb_cluster.protocol.payloads.incarnations import of_incarnations
 from iotdb_cluster.protocol.payloads.plans import encode_plan
 from iotdb_cluster.protocol.payloads.reader import PayloadReader, each, i32, i64, text
 from iotdb_cluster.topology.hashing import SlotMap
 from iotdb_cluster.topology.moves import Move, MoveBook
 from iotdb_cluster.topology.table import PartitionTable
 from iotdb_cluster.types.entries import EntryKind, Payload
-from iotdb_cluster.types.generations import OLD_GENERATION, Generation, named
 from iotdb_cluster.types.identity import GroupId
+from iotdb_cluster.types.incarnations import OLD_INCARNATION, Incarnation, named
 from iotdb_cluster.types.paths import is_prefix
 from iotdb_cluster.types.plans import DeleteStorageGroupPlan
 
 
 class Dropped(NamedTuple):
-    """The path and the generation of a database, which together distinguish it from other databases at that path.
+    """The path and the incarnation of a database, which together distinguish it from other databases at that path.
 
-    A generation is dropped only once, so the pair also identifies its purge (the deletion of its data in the data
+    An incarnation is dropped only once, so the pair also identifies its purge (the deletion of its data in the data
     groups). The pair is also used for databases that a data group holds and that have not been dropped yet.
     """
 
     database: str
-    generation: Generation
+    incarnation: Incarnation
 
     def plan(self) -> bytes:
-        """Encode the command that deletes the database of exactly this generation.
+        """Encode the command that deletes the database of exactly this incarnation.
 
         In the meta log the command is the DROP DATABASE, and in a data group's log it deletes the data.
         """
-        return of_generations(named([self.generation]), encode_plan(DeleteStorageGroupPlan(self.database)))
+        return of_incarnations(named([self.incarnation]), encode_plan(DeleteStorageGroupPlan(self.database)))
 
     def encode(self) -> bytes:
-        return text(self.database) + i64(self.generation)
+        return text(self.database) + i64(self.incarnation)
 
     @classmethod
     def read(cls, reader: PayloadReader) -> "Dropped":
@@ -67,25 +67,25 @@ class Purged(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
-class Generations:
-    living: Mapping[str, Generation] = field(default_factory=dict)
-    """The generation of each existing database and unfinished restore, by path.
+class Incarnations:
+    living: Mapping[str, Incarnation] = field(default_factory=dict)
+    """The incarnation of each existing database and unfinished restore, by path.
 
-    Databases from before generations were introduced (`OLD_GENERATION`) are left out.
+    Databases from before incarnations were introduced (`OLD_INCARNATION`) are left out.
     """
     purges: Mapping[Dropped, frozenset[GroupId]] = field(default_factory=dict)
     """The dropped databases whose data is still being deleted, each with the data groups that have finished."""
 
-    def after_creation(self, database: str, generation: Generation) -> "Generations":
-        return replace(self, living={**self.living, database: generation})
+    def after_creation(self, database: str, incarnation: Incarnation) -> "Incarnations":
+        return replace(self, living={**self.living, database: incarnation})
 
-    def without(self, database: str) -> "Generations":
+    def without(self, database: str) -> "Incarnations":
         return replace(self, living={path: number for path, number in self.living.items() if path != database})
 
-    def with_purge(self, dropped: Dropped) -> "Generations":
+    def with_purge(self, dropped: Dropped) -> "Incarnations":
         return replace(self, purges={**self.purges, dropped: frozenset()})
 
-    def after_report(self, report: Purged, table: PartitionTable) -> "Generations":
+    def after_report(self, report: Purged, table: PartitionTable) -> "Incarnations":
         """Return the state after a data group has reported that it has deleted the data of some dropped databases.
 
         The purge of a database ends when all data groups that own its slots have reported. A repeated report has no
@@ -133,11 +133,11 @@ class Generations:
         return living + each(sorted(self.purges), lambda one: one.encode() + each(sorted(self.purges[one]), i32))
 
     @classmethod
-    def read(cls, reader: PayloadReader) -> "Generations":
+    def read(cls, reader: PayloadReader) -> "Incarnations":
         def read_purge() -> tuple[Dropped, frozenset[GroupId]]:
             return Dropped.read(reader), frozenset(map(GroupId, reader.each(reader.i32, 4)))
 
         living = dict(reader.each(lambda: (reader.text(), reader.i64()), 12))
-        if any(generation <= OLD_GENERATION for generation in living.values()):
-            raise MalformedInput("a generation that is not the index of an entry")
+        if any(incarnation <= OLD_INCARNATION for incarnation in living.values()):
+            raise MalformedInput("an incarnation that is not the index of an entry")
         return cls(living, dict(reader.each(read_purge, 16)))

@@ -1,9 +1,9 @@
-"""Generations and purges in the state of the meta group."""
+"""Incarnations and purges in the state of the meta group."""
 
 import pytest
 
 from iotdb_cluster.cluster.metagroup.backups import RestoreBegun, RestoreDone, encode_step
-from iotdb_cluster.cluster.metagroup.databases.generations import Dropped, Generations, Purged
+from iotdb_cluster.cluster.metagroup.databases.incarnations import Dropped, Incarnations, Purged
 from iotdb_cluster.cluster.metagroup.databases.placement import Spread, placement_payload
 from iotdb_cluster.cluster.metagroup.databases.tag_keys import TagKeys
 from iotdb_cluster.cluster.metagroup.entries import FormatChange
@@ -32,7 +32,7 @@ class Log:
         self.state, outcome = self.state.apply(Entry(1, self.state.applied + 1, payload.kind, payload.body))
         # The next entry meets a node that has come from a snapshot.
         restored = decode_state(encode_state(self.state))
-        assert self.state.generations == restored.generations
+        assert self.state.incarnations == restored.incarnations
         self.state = restored
         return int(outcome.code) if outcome else 200
 
@@ -52,22 +52,22 @@ class Log:
         return self.enter(Payload(EntryKind.PHYSICAL_PLAN, dropped.plan()))
 
     def living(self, path):
-        return Dropped(path, self.state.generation_of(path))
+        return Dropped(path, self.state.incarnation_of(path))
 
     def report(self, dropped, *groups):
         for group in groups:
             assert 200 == self.enter(Purged(GroupId(group), (dropped,)).payload())
 
 
-def test_a_generation_is_the_index_of_the_first_creation():
+def test_an_incarnation_is_the_index_of_the_first_creation():
     log = Log()
     log.create("root.a")
     index = log.state.applied
     assert 200 == log.create("root.a")
-    assert [index, None, None] == list(map(log.state.generation_of, ("root.a", "root.a.d", "root.b")))
+    assert [index, None, None] == list(map(log.state.incarnation_of, ("root.a", "root.a.d", "root.b")))
 
 
-def test_a_restore_keeps_its_generation_when_it_is_taken_over_and_when_it_ends():
+def test_a_restore_keeps_its_incarnation_when_it_is_taken_over_and_when_it_ends():
     log = Log()
     log.restore(RestoreBegun("root.a", "source#1"))
     begun = log.living("root.a")
@@ -79,17 +79,17 @@ def test_a_restore_keeps_its_generation_when_it_is_taken_over_and_when_it_ends()
 def test_a_cluster_of_format_4_records_nothing():
     log = Log(FORMAT_4)
     assert [200] * 3 == [log.create("root.a"), log.drop(Dropped("root.a", 0)), log.create("root.a.b")]
-    assert Generations() == log.state.generations
+    assert Incarnations() == log.state.incarnations
 
 
-def test_a_database_from_before_format_5_has_generation_0_and_is_purged_like_any_other():
+def test_a_database_from_before_format_5_has_incarnation_0_and_is_purged_like_any_other():
     log = Log(FORMAT_4)
     log.create("root.a")
     log.raise_format(FORMAT_5)
     log.create("root.a")
     assert Dropped("root.a", 0) == log.living("root.a")
     assert 200 == log.drop(Dropped("root.a", 0))
-    assert [Dropped("root.a", 0)] == list(log.state.generations.purges)
+    assert [Dropped("root.a", 0)] == list(log.state.incarnations.purges)
 
 
 def test_the_record_of_a_purge_goes_when_all_owners_have_reported():
@@ -99,9 +99,9 @@ def test_the_record_of_a_purge_goes_when_all_owners_have_reported():
     log.drop(dropped := log.living("root.a"))
     log.report(dropped, 1, 1, 3)
     assert 200 == log.drop(dropped), "a repeated DROP"
-    assert [2] == log.state.generations.awaited_groups(dropped, log.state.table)
+    assert [2] == log.state.incarnations.awaited_groups(dropped, log.state.table)
     log.report(dropped, 2, 2)
-    assert Generations() == log.state.generations
+    assert Incarnations() == log.state.incarnations
 
 
 @pytest.mark.parametrize("path", ["root.a", "root.a.b", "root.a.b.c"])
@@ -114,7 +114,7 @@ def test_a_path_is_not_used_again_until_the_purge_is_over(path):
     assert 200 == log.create(path)
 
 
-def test_late_entries_leave_the_next_generation_alone():
+def test_late_entries_leave_the_next_incarnation_alone():
     log = Log()
     log.create("root.a")
     log.drop(first := log.living("root.a"))
@@ -123,4 +123,4 @@ def test_late_entries_leave_the_next_generation_alone():
     assert [303, 303] == [log.drop(first), log.drop(Dropped("root.a", 0))]
     log.drop(second := log.living("root.a"))
     log.report(first, 1, 2, 3)
-    assert [second] == list(log.state.generations.purges)
+    assert [second] == list(log.state.incarnations.purges)

@@ -1,4 +1,4 @@
-"""A plan affects only the generations that it names, and two generations are never mixed in one store."""
+"""A plan affects only the incarnations that it names, and two incarnations are never mixed in one store."""
 
 import pytest
 
@@ -6,14 +6,14 @@ from iotdb_cluster.cluster.datagroup.entries import apply_change, decode_entry
 from iotdb_cluster.cluster.datagroup.held_slots import HeldSlots
 from iotdb_cluster.cluster.datagroup.planning import Planner
 from iotdb_cluster.errors import MetadataRefused, SlotMoving, StorageGroupUnknown
-from iotdb_cluster.protocol.payloads.generations import of_generations
+from iotdb_cluster.protocol.payloads.incarnations import of_incarnations
 from iotdb_cluster.protocol.payloads.plans import encode_plan
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.storage.timeseries.store import GroupStore
 from iotdb_cluster.topology.hashing import SLOT_COUNT
 from iotdb_cluster.types.entries import Entry, EntryKind
-from iotdb_cluster.types.generations import DatabaseChanged, named
 from iotdb_cluster.types.identity import EntryId
+from iotdb_cluster.types.incarnations import DatabaseChanged, named
 from iotdb_cluster.types.plans import (
     ChangePropertiesPlan,
     CreateSeriesPlan,
@@ -44,16 +44,16 @@ class Replica:
         self.store = GroupStore.open(self.disk, "data/1", StoreSettings(), lambda work: work())
         self.slots = HeldSlots(range(SLOT_COUNT), self.store.schema.has_database, self.store.schema.databases)
 
-    def apply(self, plan, *generations):
-        body = of_generations(named(generations), encode_plan(plan))
+    def apply(self, plan, *incarnations):
+        body = of_incarnations(named(incarnations), encode_plan(plan))
         entry = Entry(1, self.store.applied.index + 1, EntryKind.PLAN_5, body)
         apply_change(self.store, self.slots, entry.id, decode_entry(entry))
 
-    def fill(self, database, generation):
-        """One point, whose time is the generation."""
-        self.apply(SetStorageGroupPlan(database), generation)
-        self.apply(create(f"{database}.d.s", DataType.INT64), generation)
-        self.apply(InsertPlan(generation, f"{database}.d", ("s",), ("1",)), generation)
+    def fill(self, database, incarnation):
+        """One point, whose time is the incarnation."""
+        self.apply(SetStorageGroupPlan(database), incarnation)
+        self.apply(create(f"{database}.d.s", DataType.INT64), incarnation)
+        self.apply(InsertPlan(incarnation, f"{database}.d", ("s",), ("1",)), incarnation)
         return self
 
     def flush(self):
@@ -80,7 +80,7 @@ CHANGES = [
 
 @pytest.mark.parametrize("plan", CHANGES, ids=lambda plan: type(plan).__name__)
 @pytest.mark.parametrize(("held", "other"), [(7, 0), (7, 5), (0, 7)])
-def test_only_the_named_generation_is_changed_also_after_a_restart(plan, held, other):
+def test_only_the_named_incarnation_is_changed_also_after_a_restart(plan, held, other):
     replica = Replica().fill("root.a", held).flush()
     replica.open()
     before = content_hash(replica.store)
@@ -91,7 +91,7 @@ def test_only_the_named_generation_is_changed_also_after_a_restart(plan, held, o
 
 
 @pytest.mark.parametrize("others", [(), (7,), (9,), (5, 9), (7, 9, 11)])
-def test_a_block_for_several_databases_needs_all_their_generations(others):
+def test_a_block_for_several_databases_needs_all_their_incarnations(others):
     replica = Replica().fill("root.a", 7).fill("root.b", 0).fill("root.c", 9)
     rows = block("root", [(f"root.{name}.d", 50, {S: 2}) for name in "abc"])
     with pytest.raises(SlotMoving):
@@ -103,7 +103,7 @@ def test_a_block_for_several_databases_needs_all_their_generations(others):
 
 @pytest.mark.parametrize(("here", "moved"), [("root.a", "root.a"), ("root.a", "root.a.b"), ("root.a.b", "root.a")])
 @pytest.mark.parametrize(("own", "coming"), [(0, 7), (7, 0)])
-def test_of_two_generations_that_meet_in_an_install_the_newer_one_stays(here, moved, own, coming):
+def test_of_two_incarnations_that_meet_in_an_install_the_newer_one_stays(here, moved, own, coming):
     source, target = Replica().fill(moved, coming).flush(), Replica().fill(here, own).flush()
     content, staging = source.store.snapshots.offer_move({moved: None}).content, target.store.moves.staging(1)
     staging.begin(content)
@@ -112,25 +112,27 @@ def test_of_two_generations_that_meet_in_an_install_the_newer_one_stays(here, mo
     target.store.install_move(EntryId(1, 9), 1, content, spread=[moved])
     target.flush().open()
     newer = here if own else moved
-    assert [(newer, 7)] == [(path, target.store.schema.generation_of(path)) for path in target.store.schema.databases()]
+    assert [(newer, 7)] == [
+        (path, target.store.schema.incarnation_of(path)) for path in target.store.schema.databases()
+    ]
     assert [(7, 1)] == read_all(target.store, f"{newer}.d.s")
 
 
-def prepared(plan, generation):
-    """By a leader of format 4 that does not hold the database. Its meta log has generation 7."""
-    planner = Planner(lambda _: False, lambda _: False, lambda _: "root.a", True, generation_of=lambda _: 7)
-    return planner.prepare([of_generations(named([generation]), encode_plan(plan))])
+def prepared(plan, incarnation):
+    """By a leader of format 4 that does not hold the database. Its meta log has incarnation 7."""
+    planner = Planner(lambda _: False, lambda _: False, lambda _: "root.a", True, incarnation_of=lambda _: 7)
+    return planner.prepare([of_incarnations(named([incarnation]), encode_plan(plan))])
 
 
-def test_all_entries_for_a_row_name_its_generation():
+def test_all_entries_for_a_row_name_its_incarnation():
     found = prepared(CHANGES[0], 7)
-    assert [(7,)] * 3 == [decode_entry(Entry(1, 1, each.kind, each.body)).generations for each in found.payloads]
+    assert [(7,)] * 3 == [decode_entry(Entry(1, 1, each.kind, each.body)).incarnations for each in found.payloads]
 
 
 @pytest.mark.parametrize(
     ("plan", "error"), [(CHANGES[0], StorageGroupUnknown), (DeletePlan(9, "root.a"), DatabaseChanged)]
 )
-@pytest.mark.parametrize("generation", [0, 5])
-def test_a_leader_enters_nothing_for_a_generation_that_its_meta_log_lacks(plan, error, generation):
-    found = prepared(plan, generation)
+@pytest.mark.parametrize("incarnation", [0, 5])
+def test_a_leader_enters_nothing_for_an_incarnation_that_its_meta_log_lacks(plan, error, incarnation):
+    found = prepared(plan, incarnation)
     assert ([], [error]) == (found.payloads, list(map(type, found.results)))

@@ -1,7 +1,7 @@
 """A model of a database that is dropped and created again: two buckets, two groups, moves, late calls and a backup.
 
-Any plan may arrive at any time. So a write, a purge or a DROP may name each generation that has ever existed, and a
-write may reach either group. Each bucket has one point that may exist. Generation 0 is a leftover: a DROP of format 4
+Any plan may arrive at any time. So a write, a purge or a DROP may name each incarnation that has ever existed, and a
+write may reach either group. Each bucket has one point that may exist. Incarnation 0 is a leftover: a DROP of format 4
 has missed it, and the meta log does not know it.
 """
 
@@ -10,15 +10,15 @@ from typing import NamedTuple
 BUCKETS = (0, 1)
 
 RULES = {
-    "writes_name_generation": "a write has an effect only on the generation that it names",
-    "purges_name_generation": "a purge deletes only the generation that it names",
-    "drops_name_generation": "a DROP ends only the generation that it names",
-    "no_creation_after_purge": "a group does not open a generation again after its purge",
+    "writes_name_incarnation": "a write has an effect only on the incarnation that it names",
+    "purges_name_incarnation": "a purge deletes only the incarnation that it names",
+    "drops_name_incarnation": "a DROP ends only the incarnation that it names",
+    "no_creation_after_purge": "a group does not open an incarnation again after its purge",
     "creation_waits": "a path is not created again while its purge is recorded",
     "purge_waits_for_fence": "a purge begins when no move of its slots is copied",
     "fence_waits_for_purge": "a move does not become copied while a purge of its slots is recorded",
-    "sweeps_leftovers": "a group deletes a generation 0 that the meta log does not know",
-    "install_prefers_newer": "if an install meets another generation, the older one is deleted",
+    "sweeps_leftovers": "a group deletes an incarnation 0 that the meta log does not know",
+    "install_prefers_newer": "if an install meets another incarnation, the older one is deleted",
     "backup_looks_again": "a backup keeps a database only if it still lives after its parts were offered",
 }
 
@@ -26,7 +26,7 @@ RULES = {
 class Group(NamedTuple):
     slots: tuple
     """For each bucket: None, "serving", "fenced" or "installed"."""
-    generation: int | None = None
+    incarnation: int | None = None
     points: frozenset = frozenset()
 
     def with_slot(self, bucket, state):
@@ -34,7 +34,7 @@ class Group(NamedTuple):
 
 
 class Backup(NamedTuple):
-    generation: int
+    incarnation: int
     needed: frozenset
     """The points that were acknowledged before it began."""
     bucket: int = 0
@@ -47,7 +47,7 @@ class State(NamedTuple):
     newest: int = 0
     living: int | None = None
     purges: tuple = ()
-    """Pairs of a generation and the groups that have purged it."""
+    """Pairs of an incarnation and the groups that have purged it."""
     expected: frozenset = frozenset()
     move: tuple | None = None
     moves: int = 0
@@ -57,13 +57,13 @@ class State(NamedTuple):
         return self._replace(groups=tuple(group if at == number else each for at, each in enumerate(self.groups)))
 
 
-WITH_LEFTOVER = State().with_group(1, Group((None, "serving"), generation=0))
+WITH_LEFTOVER = State().with_group(1, Group((None, "serving"), incarnation=0))
 
 
 class Model:
-    def __init__(self, without=None, generations=2, moves=2):
+    def __init__(self, without=None, incarnations=2, moves=2):
         self.holds = {rule: rule != without for rule in RULES}
-        self.most_generations, self.most_moves = generations, moves
+        self.most_incarnations, self.most_moves = incarnations, moves
 
     def steps(self, state):
         for kind in (self.creating, self.writing, self.purging, self.moving):
@@ -74,34 +74,34 @@ class Model:
 
     def creating(self, state):
         is_free = state.living is None and not (state.purges and self.holds["creation_waits"])
-        if is_free and state.newest < self.most_generations:
+        if is_free and state.newest < self.most_incarnations:
             yield "create", state._replace(newest=state.newest + 1, living=state.newest + 1)
 
     def dropping(self, state):
         for named in range(1, state.newest + 1) if state.living else ():
-            if named == state.living or not self.holds["drops_name_generation"]:
+            if named == state.living or not self.holds["drops_name_incarnation"]:
                 purges = (*state.purges, (state.living, frozenset()))
-                fault = None if named == state.living else "a late DROP has ended a later generation"
+                fault = None if named == state.living else "a late DROP has ended a later incarnation"
                 yield f"drop {named}", state._replace(living=None, purges=purges, expected=frozenset()), fault
 
     def writing(self, state):
         for named in range(1, state.newest + 1):
             for number, group in enumerate(state.groups):
-                if group.generation is None and self.may_open(state, number, named):
-                    yield f"open {named} in {number}", state.with_group(number, group._replace(generation=named))
-                is_meant = group.generation == named or not self.holds["writes_name_generation"]
+                if group.incarnation is None and self.may_open(state, number, named):
+                    yield f"open {named} in {number}", state.with_group(number, group._replace(incarnation=named))
+                is_meant = group.incarnation == named or not self.holds["writes_name_incarnation"]
                 for bucket in BUCKETS:
-                    if group.generation is not None and is_meant and group.slots[bucket] == "serving":
+                    if group.incarnation is not None and is_meant and group.slots[bucket] == "serving":
                         after = state.with_group(number, group._replace(points=group.points | {bucket}))
                         expected = state.expected | {bucket} if named == state.living else state.expected
                         yield f"write {named} to {bucket}", after._replace(expected=expected)
 
-    def may_open(self, state, number, generation):
+    def may_open(self, state, number, incarnation):
         """The leader has asked the meta group, but a DROP may have come since. Its own purge it cannot have missed."""
         if "serving" not in state.groups[number].slots:
             return False
-        is_unpurged = any(each == generation and number not in done for each, done in state.purges)
-        return generation == state.living or is_unpurged or not self.holds["no_creation_after_purge"]
+        is_unpurged = any(each == incarnation and number not in done for each, done in state.purges)
+        return incarnation == state.living or is_unpurged or not self.holds["no_creation_after_purge"]
 
     def purging(self, state):
         recorded = dict(state.purges)
@@ -109,11 +109,11 @@ class Model:
         for number, group in enumerate(state.groups):
             if {"fenced", "installed"} & set(group.slots):
                 continue
-            emptied = state.with_group(number, group._replace(generation=None, points=frozenset()))
-            if group.generation == 0 and self.holds["sweeps_leftovers"]:
+            emptied = state.with_group(number, group._replace(incarnation=None, points=frozenset()))
+            if group.incarnation == 0 and self.holds["sweeps_leftovers"]:
                 yield f"sweep in {number}", emptied
             for named in (each for each in range(1, state.newest + 1) if each != state.living):
-                after = emptied if group.generation == named or not self.holds["purges_name_generation"] else state
+                after = emptied if group.incarnation == named or not self.holds["purges_name_incarnation"] else state
                 if named not in recorded:
                     yield f"late purge of {named} in {number}", after
                 elif number in state.owners and not (is_copied and self.holds["purge_waits_for_fence"]):
@@ -156,13 +156,13 @@ class Model:
 
     def installed(self, old, new, bucket):
         new, moved = new.with_slot(bucket, "installed"), old.points & {bucket}
-        if old.generation is None:
+        if old.incarnation is None:
             return new
-        if new.generation is None:
-            return new._replace(generation=old.generation, points=moved)
-        if old.generation == new.generation or not self.holds["install_prefers_newer"]:
+        if new.incarnation is None:
+            return new._replace(incarnation=old.incarnation, points=moved)
+        if old.incarnation == new.incarnation or not self.holds["install_prefers_newer"]:
             return new._replace(points=new.points | moved)
-        return new._replace(generation=old.generation, points=moved) if old.generation > new.generation else new
+        return new._replace(incarnation=old.incarnation, points=moved) if old.incarnation > new.incarnation else new
 
     def backing_up(self, state):
         backup = state.backup
@@ -174,7 +174,7 @@ class Model:
                 found = backup.found | (group.points & {backup.bucket})
                 yield "offer", state._replace(backup=backup._replace(bucket=backup.bucket + 1, found=found)), None
         else:
-            is_kept = backup.generation == state.living or not self.holds["backup_looks_again"]
+            is_kept = backup.incarnation == state.living or not self.holds["backup_looks_again"]
             fault = "a backup has a part of a database" if is_kept and not backup.needed <= backup.found else None
             yield "end the backup", state._replace(backup=None), fault
 
@@ -193,11 +193,11 @@ class Model:
         return not label.startswith(("create", "drop", "write", "late", "intend", "abort"))
 
     def is_good(self, state):
-        """Nothing is under way, and no group keeps a generation that does not live."""
-        is_clean = all(group.generation in (None, state.living) for group in state.groups)
+        """Nothing is under way, and no group keeps an incarnation that does not live."""
+        is_clean = all(group.incarnation in (None, state.living) for group in state.groups)
         return is_clean and not state.purges and state.move is None
 
 
 def _released(group, bucket):
     group = group.with_slot(bucket, None)._replace(points=group.points - {bucket})
-    return group if any(group.slots) else group._replace(generation=None)
+    return group if any(group.slots) else group._replace(incarnation=None)

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.models import generations
+from tests.models import incarnations
 from tests.models.explore import explore
 
 
@@ -12,14 +12,14 @@ def search(model, initial):
 
 @pytest.mark.slow
 @pytest.mark.long
-@pytest.mark.parametrize("initial", [generations.State(), generations.WITH_LEFTOVER], ids=["clean", "leftover"])
-def test_generations_hold_in_the_whole_state_space(initial):
-    result = search(generations.Model(), initial)
+@pytest.mark.parametrize("initial", [incarnations.State(), incarnations.WITH_LEFTOVER], ids=["clean", "leftover"])
+def test_incarnations_hold_in_the_whole_state_space(initial):
+    result = search(incarnations.Model(), initial)
     assert result.complete and {} == result.violations and result.stuck is None
 
 
-@pytest.mark.parametrize("rule", generations.RULES)
-def test_a_rule_of_generations_left_out_is_found(rule):
+@pytest.mark.parametrize("rule", incarnations.RULES)
+def test_a_rule_of_incarnations_left_out_is_found(rule):
     has_leftover = rule in ("sweeps_leftovers", "install_prefers_newer")
-    result = search(generations.Model(rule), generations.WITH_LEFTOVER if has_leftover else generations.State())
+    result = search(incarnations.Model(rule), incarnations.WITH_LEFTOVER if has_leftover else incarnations.State())
     assert result.violations or result.stuck is not None

@@ -1,6 +1,6 @@
-"""Keeps a logged change from affecting another generation of a database than it names (docs/internals/generations.md).
+"""Keeps a logged change from affecting another incarnation of a database than it names (docs/internals/generations.md).
 
-A *generation* is the number that tells a database from dropped ones with the same path.
+An *incarnation* is the number that tells a database from dropped ones with the same path.
 """
 
 from collections.abc import Iterable
@@ -10,7 +10,7 @@ from iotdb_cluster.cluster.datagroup.held_slots import HeldSlots
 from iotdb_cluster.errors import MetadataRefused
 from iotdb_cluster.storage.timeseries.store import GroupStore
 from iotdb_cluster.types.block import database_runs
-from iotdb_cluster.types.generations import DatabaseChanged, Named, named
+from iotdb_cluster.types.incarnations import DatabaseChanged, Named, named
 from iotdb_cluster.types.paths import ROOT
 from iotdb_cluster.types.plans import (
     BlockListPlan,
@@ -33,24 +33,24 @@ from iotdb_cluster.types.plans import (
 )
 
 
-def check_generations(store: GroupStore, slots: HeldSlots, plan: Plan, generations: Named) -> None:
-    """Raise an error unless the databases that a plan concerns here have exactly the `generations` that its sender
+def check_incarnations(store: GroupStore, slots: HeldSlots, plan: Plan, incarnations: Named) -> None:
+    """Raise an error unless the databases that a plan concerns here have exactly the `incarnations` that its sender
     named.
 
-    A generation tells a database from dropped ones with the same path. A plan that creates a database is not checked.
+    An incarnation tells a database from dropped ones with the same path. A plan that creates a database is not checked.
     """
-    if isinstance(plan, SetStorageGroupPlan) or not (generations or store.schema.has_generations):
+    if isinstance(plan, SetStorageGroupPlan) or not (incarnations or store.schema.has_incarnations):
         # A creation leaves an existing database as it is. Its leader makes sure that it never follows the purge.
         return
-    if named(map(store.schema.generation_of, _databases_of(plan, slots))) == generations:
+    if named(map(store.schema.incarnation_of, _databases_of(plan, slots))) == incarnations:
         return
     if isinstance(plan, DeleteStorageGroupPlan):
         # There is nothing to purge. As in a group that never had the database, it must not be sent again.
-        raise MetadataRefused(f"this generation of {plan.path} is not a database here")
-    raise other_generation()
+        raise MetadataRefused(f"this incarnation of {plan.path} is not a database here")
+    raise other_incarnation()
 
 
-def other_generation() -> DatabaseChanged:
+def other_incarnation() -> DatabaseChanged:
     """Return the error for a change that was meant for an earlier or a later database with the same path."""
     return DatabaseChanged(
         "the database of this request was dropped, or an earlier one of its name is still being deleted"
