@@ -1,4 +1,4 @@
-"""Incarnations tell databases of the same path apart (docs/internals/generations.md)."""
+"""Incarnations tell databases of the same path apart (docs/internals/incarnations.md)."""
 
 from collections.abc import Iterable
 

@@ -4,7 +4,7 @@ Most of them are simply deleted. But databases from before format 5 have no inca
 the *old incarnation*), and a write to one finds its series by the path alone. So a leftover may hold rows of such a
 database above or below it. It is then kept while that database exists.
 
-See docs/internals/generations.md, "Leftovers".
+See docs/internals/incarnations.md, "Leftovers".
 """
 
 from dataclasses import dataclass

@@ -1,4 +1,4 @@
-"""Deletes the data of dropped databases from the data groups (docs/internals/generations.md, "Purges").
+"""Deletes the data of dropped databases from the data groups (docs/internals/incarnations.md, "Purges").
 
 The leader of a group proposes such a deletion, a *purge*, when its applied meta log asks for one, and reports it when
 the entry is applied. The entry names its incarnation, so a repeated or late one does no harm. A new leader simply

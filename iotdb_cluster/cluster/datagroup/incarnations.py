@@ -1,4 +1,4 @@
-"""Keeps a logged change from affecting another incarnation of a database than it names (docs/internals/generations.md).
+"""Keeps a logged change from affecting an incarnation that it does not name (docs/internals/incarnations.md).
 
 An *incarnation* is the number that tells a database from dropped ones with the same path.
 """

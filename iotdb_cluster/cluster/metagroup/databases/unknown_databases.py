@@ -1,7 +1,7 @@
 """Databases that a data group has, but the meta log does not know: UNKNOWN_DATABASES entries and their state.
 
 Such *unknown databases* appear only if nodes are put back to old copies of their disks, such as VM snapshots
-(docs/internals/generations.md, "Unknown databases").
+(docs/internals/incarnations.md, "Unknown databases").
 """
 
 from dataclasses import dataclass, replace

@@ -1,4 +1,4 @@
-"""DROP DATABASE with late calls, old meta logs, moves and backups (docs/internals/generations.md).
+"""DROP DATABASE with late calls, old meta logs, moves and backups (docs/internals/incarnations.md).
 
 Each story raises `AssertionError` if a rule is broken. The last test plants a bug for each rule.
 """
