@@ -424,7 +424,7 @@ def rejoin(
     from iotdb_cluster.cli.local.node_orders import NodeOrders
     from iotdb_cluster.cli.local.single_node import configured_among
     from iotdb_cluster.cli.target import CONF_DIRECTORIES, address_of
-    from iotdb_cluster.client.admin.node_changes import Readmission
+    from iotdb_cluster.client.admin.changes.readmission import Readmission
     from iotdb_cluster.client.connections.cluster_secrets import remember_configuration
     from iotdb_cluster.server.node.configuration.config import load
 
