@@ -133,7 +133,9 @@ def test_a_confirmation_spares_a_replacement_that_has_begun_since():
 def test_a_seed_node_that_knows_its_cluster_begins_no_new_one():
     context = context_of(cluster_id=CLUSTER_ID.hex(), seed_nodes="10.0.0.1:9003:40010", local_ip="10.0.0.1")
     context.disk.exists.return_value = False  # It has no permit.
-    bootstrapper = Bootstrapper(context, Mock(member=None), Mock(), AsyncMock(callers=()), Mock())
+    bootstrapper = Bootstrapper(
+        context, Mock(member=None, state=Mock(is_bootstrapped=False)), Mock(), AsyncMock(callers=()), Mock()
+    )
     with pytest.raises(ClusterExists, match="set-cluster-id --new"):
         run(bootstrapper.run(Pending()))
 
