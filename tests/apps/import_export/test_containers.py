@@ -145,3 +145,8 @@ def test_a_date_beyond_the_year_9999_is_a_bad_value(read):
 def test_a_date_and_a_clock_of_parquet_belong_together(read):
     store = read(parquet(date=[date(2024, 3, 14)] * 2, time=[time(10), time(10, 10)], x=[1, 2]))
     assert ms("2024-03-14 10:00", "2024-03-14 10:10") == store.times
+
+
+def test_a_workbook_without_a_table_is_not_advised_to_choose_a_sheet(read):
+    with pytest.raises(RequestError, match="no sheet has a row with two cells, for the time and at least one series$"):
+        read(workbook(log=[["time"], ["2024-03-14 10:00"]]))

@@ -49,8 +49,9 @@ def _chosen_sheet(sheets: dict[str, Any], name: str, file_name: str) -> str:
     with_table = list(filter(has_table, sheets))
     if not name and len(with_table) == 1:
         return with_table[0]
-    found = f"one of {listed(with_table)}" if with_table else "but none has a table"
-    raise ValueRefused(f"{file_name}: pass the sheet to import with --sheet, {found}")
+    if not with_table:
+        raise ValueRefused(f"{file_name}: no sheet has a row with two cells, for the time and at least one series")
+    raise ValueRefused(f"{file_name}: pass the sheet to import with --sheet, one of {listed(with_table)}")
 
 
 def _rows_of(sheet: Any) -> Iterator[tuple[str, ...]]:
