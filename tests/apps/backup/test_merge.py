@@ -387,7 +387,7 @@ def test_only_root_may_merge_or_count(server, dest):
     account = Account("anna", "first-word", "UTC")
     with (
         closing(ClusterCalls([server.node.client_address], account)) as calls,
-        pytest.raises(RequestError, match="Only the admin user"),
+        pytest.raises(RequestError, match="root"),
     ):
         LiveDatabase(calls, "root.new").create(None, [])
     assert [(1, 2)] == server.sql("SELECT v FROM root.a.d")
