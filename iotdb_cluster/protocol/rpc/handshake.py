@@ -28,7 +28,8 @@ NONCE_BYTES = 32
 
 OTHER_SECRET = (
     "the two sides have different values of cluster_secret. All nodes of a cluster need the same one, by "
-    "cluster_secret, cluster_secret_file or IOTDB_CLUSTER_SECRET"
+    "cluster_secret, cluster_secret_file or IOTDB_CLUSTER_SECRET. Once root has a password, nodes can do without it "
+    "only if they share the home directory of one Linux user"
 )
 
 OWNER_SECRET_NEEDED = (
@@ -95,6 +96,8 @@ class Greeting:
         self._secrets = chain([secret], others)
         self._own = own
         self._nonce = new_nonce()
+        self.used_secret: bytes | None = None
+        """The secret that the listener has proved, once its response is accepted."""
 
     def request(self) -> structs.HelloRequest:
         own = None if self._own is None else nodes.introduction_struct(self._own)
@@ -115,4 +118,5 @@ class Greeting:
             raise NotAuthenticated(f"{peer.node}: {OTHER_SECRET}")
         if self._expected not in (None, peer.node):
             raise NotAuthenticated(f"{peer.node} responds where {self._expected} was expected")
+        self.used_secret = handshake.secret
         return peer, handshake.proof(Side.CALLER, None if self._own is None else self._own.node)

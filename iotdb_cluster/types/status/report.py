@@ -566,6 +566,8 @@ class Report:
     """The nodes of another cluster that take this address for their member."""
     foreign_members: dict[NodeId, str] = field(default_factory=dict)
     """The members at whose address a node of another cluster gave the last response, with the id of that cluster."""
+    members_without_secret: tuple[Node, ...] = ()
+    """The members that did not know this node's secret when it last called them."""
     refused_members: dict[NodeId, str] = field(default_factory=dict)
     """The members whose new connections this node refuses, each with the reason."""
     clones: dict[NodeId, str] = field(default_factory=dict)

@@ -13,6 +13,7 @@ from structlog.testing import capture_logs
 
 from iotdb_cluster import Session
 from iotdb_cluster.client.admin.calls import MetaClient
+from iotdb_cluster.client.admin.status import examine_cluster
 from iotdb_cluster.client.connections import cluster_secrets
 from iotdb_cluster.errors import NotAuthenticated, RemoteError
 from iotdb_cluster.protocol.rpc import nodes
@@ -127,6 +128,40 @@ def test_nodes_of_one_user_stay_together_and_refuse_a_node_of_another(tmp_path, 
         second.start()
         connector = first._process._transport._connector
         with pytest.raises(NotAuthenticated, match="different values of cluster_secret"):
+            connector.introduce(second.meta_address, connector.now_ms() + 10_000)
+
+
+def problems_at(node):
+    return {problem.kind: problem.message for problem in examine_cluster(node.meta_address).problems}
+
+
+def test_nodes_without_a_common_secret_keep_format_12_and_stay_together(tmp_path):
+    (tmp_path / "state").write_text("not a directory")
+    with running(new_nodes(tmp_path / "cluster", 2)) as (first, second):
+        assert FORMAT_12 == first.report().cluster_format
+        set_password(first)
+        set_password(second, "the next one", PASSWORD)
+        assert "the same cluster_secret" in problems_at(first)["upgrade_incomplete"]
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+def test_status_names_the_remedy_if_format_13_has_separated_the_nodes(tmp_path, monkeypatch, restarts):
+    with running(new_nodes(tmp_path, 2)) as (first, second):
+        wait_for(lambda: supports(second.report().cluster_format, Feature.OWNER_SECRET), "the format is raised")
+        set_password(first)
+        set_password(second, "the next one", PASSWORD)
+        second.stop()
+        if restarts:
+            first.stop()
+            first.start()
+        with monkeypatch.context() as other_user:
+            other_user.setenv("XDG_STATE_HOME", str(tmp_path / "other user"))
+            second.start()
+        wait_for(lambda: first.report().members_without_secret, "the first node has called the second")
+        advice = wait_for(lambda: problems_at(first).get("no_quorum"), "the first node no longer leads")
+        assert "the same cluster_secret" in advice
+        connector = first._process._transport._connector
+        with pytest.raises(NotAuthenticated, match=r"need the same one.* one Linux user"):
             connector.introduce(second.meta_address, connector.now_ms() + 10_000)
 
 

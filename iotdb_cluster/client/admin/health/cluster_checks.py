@@ -5,7 +5,8 @@ from collections.abc import Iterator
 from iotdb_cluster.client.admin.health.problem import Finding, about_cluster
 from iotdb_cluster.client.admin.health.steps import UPGRADE, Advice
 from iotdb_cluster.client.admin.health.survey import HealthSurvey
-from iotdb_cluster.types.identity import address_text
+from iotdb_cluster.types.formats import Feature, supports
+from iotdb_cluster.types.identity import Node, address_text
 from iotdb_cluster.types.membership import majority_of
 from iotdb_cluster.types.messages.wording import counted
 
@@ -33,6 +34,8 @@ def no_quorum(survey: HealthSurvey) -> Iterator[Finding]:
     responding = len(survey.reports.keys() & voters)
     if survey.format_conflicts:
         remedy = Advice((), UPGRADE).text
+    elif not survey.is_upgrading and (separated := _without_common_secret(survey)):
+        remedy = f"To end this, {_advice_on_secret(separated)}"
     elif any(report.name_troubles for report in survey.reports.values()):
         remedy = "Start the nodes that are off. If all run, they may not find each other: see 'name_lookup_failing'"
     elif responding >= majority_of(len(voters)):
@@ -52,7 +55,27 @@ def upgrade_incomplete(survey: HealthSurvey) -> Iterator[Finding]:
     newest = max(formats.values(), default=None)
     behind = [member.identifier for member in survey.members if formats.get(member.identifier) != newest]
     remedy = f"upgrade or start {survey.addresses_of(behind)}" if behind else "it ends when all nodes have caught up"
+    # A node of format 12 knows no secret of its Linux user, but may well share it after its upgrade.
+    upgraded = {node for node, number in formats.items() if supports(number, Feature.OWNER_SECRET)}
+    if separated := {node for node in _without_common_secret(survey) if node.identifier in upgraded}:
+        advice = _advice_on_secret(separated)
+        remedy = f"{remedy}. Also {advice}" if behind else advice
     yield about_cluster(f"The cluster has format {survey.format}, and the upgrade is not complete; {remedy}.")
+
+
+def _without_common_secret(survey: HealthSurvey) -> set[Node]:
+    """Return the members that do not know the secret of some other member, unless they seem to be off."""
+    named = {node for report in survey.reports.values() for node in report.members_without_secret}
+    return named - {member for member in survey.silent if not survey.refusals.get(member.meta_address)}
+
+
+def _advice_on_secret(separated: set[Node]) -> str:
+    addresses = ", ".join(sorted(address_text(node.meta_address) for node in separated))
+    return (
+        "stop all nodes, give them the same cluster_secret ('iotdb-cluster secret' prints one), and start them again. "
+        f"Not all nodes share a secret with {addresses}, for example because they run under "
+        "different Linux users"
+    )
 
 
 def unbalanced(survey: HealthSurvey) -> Iterator[Finding]:

@@ -64,6 +64,8 @@ class Introductions:
 
         The dict is replaced, never changed.
         """
+        self.without_common_secret: frozenset[Node] = frozenset()
+        """The nodes that did not know this node's secret when they were last called."""
         self.replaces: NodeId | None = None
         """The member whose place this node takes when it joins."""
         self.removes_replaced = False
@@ -237,6 +239,15 @@ class Introductions:
         with self._guard:
             others = {each: why for each, why in self.format_conflicts.items() if each != address}
             self.format_conflicts = others if conflict is None else {**others, address: conflict}
+
+    def note_secret(self, node: Node, *, is_common: bool) -> None:
+        """Remember whether a called node has proved that it knows this node's secret.
+
+        Call this before the node's introduction is believed, because the meta leader may then raise the format.
+        """
+        with self._guard:
+            others = self.without_common_secret - {node}
+            self.without_common_secret = others if is_common else others | {node}
 
     def _note_cluster_at(self, member: NodeId, cluster_id: bytes | None) -> None:
         """Remember for the node's report whether another cluster responds at the address of a member."""

@@ -139,6 +139,7 @@ class Connector:
             try:
                 client.peer, proof = self._greet(client, address, port)
             except NotAuthenticated as error:
+                self.introductions().note_secret(to, is_common=False)
                 raise Unreachable(error.message) from error
             if (fault := self.introductions().fault_of_answer(to.identifier, client.peer)) is not None:
                 raise Unreachable(f"{client.name} is not used: {fault}")
@@ -168,7 +169,7 @@ class Connector:
         timeout_ms = self.left_ms(client.greeting_ends_at_ms)
         greeting = Greeting(self.secret, self.introductions().own(), others=self._other_secrets())
         try:
-            return greeting.accepted(client.call("hello", (greeting.request(),), timeout_ms))
+            peer, proof = greeting.accepted(client.call("hello", (greeting.request(),), timeout_ms))
         except (Unreachable, NotAuthenticated):
             raise
         except RequestError as error:
@@ -177,3 +178,5 @@ class Connector:
                     self.introductions().note_format_conflict(address, MIXED_WITH_FORMAT_1)
                 raise Unreachable(f"{client.name}: {MIXED_WITH_FORMAT_1}") from error
             raise Unreachable(f"{client.name}: no hello: {error.message}") from error
+        self.introductions().note_secret(peer.node, is_common=greeting.used_secret == self.secret)
+        return peer, proof

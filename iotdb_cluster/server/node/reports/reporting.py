@@ -169,6 +169,9 @@ def _with_peers(report: Report, state: MetaState, introductions: Introductions) 
         client_ports={node: port for node, port in ports.items() if port},
         format_conflicts=_of_members(introductions.format_conflicts, state),
         foreign_members={node: named for node, named in introductions.foreign_members.items() if state.node(node)},
+        members_without_secret=tuple(
+            node for node in introductions.without_common_secret if node in state.nodes or not state.is_bootstrapped
+        ),
         refused_members=introductions.refusals.reasons,
         clones=introductions.refusals.clones,
         removed_members=tuple(node for node in introductions.seen_members() if node.identifier in state.tombstones),

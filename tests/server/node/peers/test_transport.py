@@ -71,6 +71,9 @@ class Names:
     def has_started_again(self, shown: Introduction) -> bool:
         return False
 
+    def note_secret(self, node, *, is_common):
+        pass
+
 
 @dataclass
 class Peer:
