@@ -46,6 +46,13 @@ def test_a_report_survives_its_way_over_the_wire():
     assert sent == Report.from_json(sent.to_json())
 
 
+def test_a_report_of_0_12_with_its_count_of_overwritten_points_is_read():
+    sent = report(1, group(None, 1, 1))
+    raw = json.loads(sent.to_json())
+    assert "overwrites" not in raw
+    assert sent == Report.from_json(json.dumps(raw | {"overwrites": {"points": 3, "finer_unit": "us"}}))
+
+
 @pytest.mark.parametrize("text", ["", "[]", "{}", '{"node": 1}', "nonsense"])
 def test_what_is_no_report_is_refused(text):
     with pytest.raises(MalformedInput, match="not the report of a node"):

@@ -407,19 +407,6 @@ class CrowdedPath:
 
 
 @dataclass(frozen=True, slots=True)
-class OverwriteReport:
-    """The points that requests in line protocol have lately lost to their own later lines.
-
-    Paths and users are left out, because a report needs no login.
-    """
-
-    points: int = 0
-    """The number of these points. It returns to 0 after an hour without any."""
-    finer_unit: str = ""
-    """The `timestamp_precision` that would have kept such lines apart. It is empty if their timestamps were equal."""
-
-
-@dataclass(frozen=True, slots=True)
 class HiddenAlias:
     """A series whose name is the alias of another series of its device. All is empty if the user may not see it."""
 
@@ -623,7 +610,6 @@ class Report:
 
     Users and causes are left out, because a report needs no login.
     """
-    overwrites: OverwriteReport = OverwriteReport()
     has_gateway: bool | None = None
     """True while the HTTP gateway beside the node serves. None before 0.7."""
     copy_floor_bytes: int = 0
