@@ -194,3 +194,21 @@ def test_an_account_that_may_only_write_some_paths_can_resume(run, sql, monkeypa
     interrupt(run, monkeypatch, (*command, *login), parts=2)
     assert (1, ["40 points"]) == said(run(*command, *login, "--resume"))
     assert "41 points: 40 equal, 1 missing" in run(*command, "--verify").stdout
+
+
+@pytest.mark.parametrize("form", ["lp", "csv"])
+def test_verify_finds_the_points_of_a_column_that_names_an_alias(run, sql, form):
+    database = f"root.alias_{form}"
+    sql(f"CREATE TIMESERIES {database}.m.real(x) WITH DATATYPE=FLOAT")
+    command = file_of(form, database, [(T, 0.1), (T + 1, 2.5)])
+    assert 0 == run(*command).exit_code
+    assert (0, ["2 points: 2 equal, 0 missing, 0 different"]) == said(run(*command, "--verify"))
+    sql(f"INSERT INTO {database}.m(time, real) VALUES ({T}000, 3)")
+    assert "2 points: 1 equal, 0 missing, 1 different" == said(run(*command, "--verify"))[1][-1]
+
+
+def test_verify_resolves_an_alias_with_special_characters_only_for_its_own_device(run, sql):
+    sql("CREATE TIMESERIES root.odd_alias.a.`r 1`(`t °C.x`) WITH DATATYPE=INT32")
+    Path("in").write_text(f"time,root.odd_alias.a.`t °C.x`,root.odd_alias.b.`t °C.x`\n{T},1,2.5\n")
+    assert 0 == run("import", "in").exit_code
+    assert (0, ["2 points: 2 equal, 0 missing, 0 different"]) == said(run("import", "in", "--verify"))

@@ -152,15 +152,15 @@ def open_import(
 
     `zone` is for local times, unless the options or the file name one. Without a `session`, no series exists and times
     are milliseconds. With `skip_bad`, rows that cannot be read are left out instead of refused.
-    `unit_session` looks up and stores units of measure, which are skipped without it. It is of the same user, but in
-    the current dialect, because the 2020 dialect does not list the attributes of series.
+    `unit_session` looks up aliases, and looks up and stores units of measure. Both are skipped without it. It is of the
+    same user, but in the current dialect, because the 2020 dialect lists neither aliases nor attributes.
     Unless `is_zone_known`, `zone` is only the machine's present offset, and local times in it are refused.
     """
     with temporary_directory("iotdb-import-") as directory:
         paths = CollectorPaths(session)
         job = ImportJob(Path(directory), SeriesUnits(unit_session), InfluxTags(paths, options.prefix))
         spool = Spool(job.directory, unpacked_max_bytes, lambda done: on_progress(Progress(done, 0)))
-        planner = _Planner(job, spool, paths, session, on_progress, skip_bad=skip_bad)
+        planner = _Planner(job, spool, paths, session, unit_session, on_progress, skip_bad=skip_bad)
         try:
             for name, path in sources.items():
                 for source in inputs_of(name, path, spool, options.member):
@@ -189,12 +189,14 @@ class _Planner:
         spool: Spool,
         paths: CollectorPaths,
         session: InternalSession | None,
+        alias_session: InternalSession | None,
         on_progress: Callable[[Progress], None],
         *,
         skip_bad: bool,
     ) -> None:
         self._job = job
         self._session = session
+        self._alias_session = alias_session
         self._precision = session.precision if session else Precision.MS
         self._on_progress = on_progress
         self._on_bad = ignore_row if skip_bad else None
@@ -363,7 +365,7 @@ class _Planner:
         if corrected:
             return self._plan(readers)
         fields = [field for field in self._fields.all if field.device]
-        types = SeriesTypes(list(surveys.values()), fields, self._job.layouts[0], self._session)
+        types = SeriesTypes(list(surveys.values()), fields, self._job.layouts[0], self._session, self._alias_session)
         line_surveys = self._survey_lines(types, names, overlaps)
         sources: list[Source] = [TableSource(reader, names) for reader in readers]
         sources += [survey.source for survey in line_surveys]

@@ -31,7 +31,7 @@ from iotdb_cluster.errors import ValueRefused
 from iotdb_cluster.sql.names import path_text
 from iotdb_cluster.storage.columns.values import DECIMALS
 from iotdb_cluster.types.mixed_numbers import common_type
-from iotdb_cluster.types.paths import name_of, path_above, split_series
+from iotdb_cluster.types.paths import name_of, path_above, series_path, split_series, stored_node, stored_path
 from iotdb_cluster.types.schema import DataType
 from iotdb_cluster.types.widening import can_widen
 
@@ -59,8 +59,12 @@ class SeriesTypes:
         fields: Sequence[LineField],
         layout: Layout,
         session: InternalSession | None,
+        alias_session: InternalSession | None,
     ) -> None:
-        """Choose all types. `fields` are those of line protocol, and `layout` is that of the first file."""
+        """Choose all types. `fields` are those of line protocol, and `layout` is that of the first file.
+
+        `alias_session` must be in the current dialect, because the 2020 dialect does not list aliases.
+        """
         self.of_fields: dict[str, str] = {}
         """The type of each series that line protocol writes."""
         self.given_to_fields: set[str] = set()
@@ -88,6 +92,11 @@ class SeriesTypes:
         }
         all_series |= {field.series for field in fields}
         self.existing = _existing_types(session, all_series) if session else {}
+        # A series hides an alias with the same name.
+        aliased = _series_by_alias(alias_session, all_series - self.existing.keys()) if alias_session else {}
+        self.existing |= {series: data_type for series, (_, data_type) in aliased.items()}
+        self.real_names = {series: measurement for series, (measurement, _) in aliased.items()}
+        """The real measurement of each series that the files name by its alias."""
         unknown = set(layout.types) - {name_of(field.name) for field in fields}
         for survey in surveys:
             self._choose(survey)
@@ -363,7 +372,7 @@ def paths_to_list(series: set[str]) -> list[str]:
     return devices if len(devices) <= _DEVICES_ASKED_MAX else [path_above(devices)]
 
 
-def _existing_types(session: InternalSession, series: set[str]) -> Mapping[str, DataType]:
+def _existing_types(session: InternalSession, series: set[str]) -> dict[str, DataType]:
     wanted = {path_text(each): each for each in series}
     found: dict[str, DataType] = {}
     for above in paths_to_list(series):
@@ -371,6 +380,19 @@ def _existing_types(session: InternalSession, series: set[str]) -> Mapping[str, 
             path, name = result.columns.index("timeseries"), result.columns.index("dataType")
             found |= {wanted[row[path]]: STORED_AS[row[name]] for row in result if row[path] in wanted}
     return found
+
+
+def _series_by_alias(session: InternalSession, paths: set[str]) -> dict[str, tuple[str, DataType]]:
+    """Return the measurement and the type of the series for each of these paths that ends with an alias."""
+    found: dict[str, tuple[str, DataType]] = {}
+    for above in paths_to_list(paths):
+        with session.query(f"SHOW TIMESERIES {path_text(above)}.**") as result:
+            path, alias, name = map(result.columns.index, ("Timeseries", "Alias", "DataType"))
+            for row in result:
+                if row[alias]:
+                    device, measurement = split_series(stored_path(row[path]))
+                    found[series_path(device, stored_node(row[alias]))] = measurement, STORED_AS[row[name]]
+    return {path: found[path] for path in paths & found.keys()}
 
 
 def type_change(series: str, present: DataType, wanted: str) -> str:

@@ -79,12 +79,24 @@ class _Comparison:
         The others are counted at once.
         """
         for points, is_rounded in self._batches():
-            pairs = read_back(self._session, points, self._plan.names)
+            pairs = read_back(self._session, self._with_real_names(points), self._plan.names)
             if is_rounded.any():
                 pairs["stored_type"][is_rounded & are_equal(pairs)] = _ROUNDED
             may_repeat = self._plan.overlaps.are_marked(pairs["time"]) & bool(self._plan.repeats.points)
             self._count(pairs.compress(~may_repeat))
             yield pairs.compress(may_repeat)
+
+    def _with_real_names(self, points: Points) -> Points:
+        """Replace aliases by the measurements that they stand for, because a scan knows no aliases."""
+        if not (real_names := self._plan.types.real_names):
+            return points
+        names, renamed = self._plan.names, points.copy()
+        _, firsts, series_of = np.unique(points[["device", "measurement"]], return_index=True, return_inverse=True)
+        measurements = [
+            real_names.get(names.series_of(point), names.texts[point["measurement"]]) for point in points[firsts]
+        ]
+        renamed["measurement"] = names.numbers_of(measurements)[series_of]
+        return renamed
 
     def _batches(self) -> Iterator[tuple[Points, Mask]]:
         """Yield the points of the files, with a mask of those whose values the import rounds."""
