@@ -31,7 +31,9 @@ MEMORIES = {
     "mqtt": ("mqtt",),
 }
 """The ways by what they share. A session compares its methods with each other, and its statements with each other."""
-COMPARES_CALLS = ("methods", "statements", "gateway")
+COMPARES_CALLS = ("methods", "statements", "gateway", "mqtt")
+WRITES_IN_PART = ("gateway", "mqtt")
+"""The ways that refuse only the colliding values, and store the rest of the call."""
 REPLACES_SAME_TIME = ("gateway", "rest", "mqtt")
 """The protocols in which sending exactly the same time again within a call asks for a replacement."""
 
@@ -80,8 +82,8 @@ def test_the_model_covers_all_ways():
 def test_every_value_of_a_successful_call_is_stored(doors, memory, seed):
     random, device = Random(f"{memory}{seed}"), f"root.{DATABASE}.{memory}{seed}"
     keeps_last = seed == 0 and memory in ("methods", "statements")
-    # REST takes only whole timestamps. MQTT has no caller to refuse, and notes finer digits in its log.
-    has_digits = memory not in ("rest", "mqtt")
+    # REST takes only whole timestamps.
+    has_digits = memory != "rest"
     stored: dict[int, list[Value]] = {}
     """For each timestamp, the sent values that equal the stored one. Any of them may be the one in the memory."""
     refusals = now_ms = 0
@@ -101,8 +103,8 @@ def test_every_value_of_a_successful_call_is_stored(doors, memory, seed):
             if is_refused:
                 assert not keeps_last, case
                 assert memory == "import" or may_be_refused(call, stored, memory), case
-                assert memory == "gateway" or points == {time: own[0].value for time, own in stored.items()}, case
-                assert memory != "gateway" or {each.time_ms for each in call} <= points.keys(), case
+                assert memory in WRITES_IN_PART or points == {time: own[0].value for time, own in stored.items()}, case
+                assert memory not in WRITES_IN_PART or {each.time_ms for each in call} <= points.keys(), case
             else:
                 for place, each in enumerate(call):
                     later = [other for other in call[place + 1 :] if other.time_ms == each.time_ms]
@@ -116,7 +118,7 @@ def test_every_value_of_a_successful_call_is_stored(doors, memory, seed):
                 is_asked_for = any(each.rest_us in (0, *[old.rest_us for old in earlier]) for each in sent)
                 is_beyond_limit = memory not in COMPARES_CALLS or time < max(stored)
                 assert sent and (is_asked_for or is_beyond_limit or keeps_last), case
-            written = () if is_refused and memory != "gateway" else call
+            written = () if is_refused and memory not in WRITES_IN_PART else call
             stored = {
                 time: [each for each in (*stored.get(time, ()), *written) if each[::2] == (time, value)]
                 for time, value in points.items()

@@ -156,7 +156,7 @@ CASES = {
             ONLY_NUMBERS: CANNOT_SAY,
             "insert_row": refused("this session has written.*--precision us", [(T, 0.5)]),
             "line_protocol": refused("partial write.*--precision us.*dropped=2", FAST_KEPT),
-            "mqtt": warned("replaces the value of an earlier message.*send finer times", FAST_KEPT),
+            "mqtt": refused("collides with a value with a later time.*--precision us", FAST_KEPT),
             "import_csv": refused("2 of 4 rows would be overwritten.*timestamp_precision: us"),
         },
     ),

@@ -6,7 +6,7 @@ Each way returns the warnings that its user would see, and raises an error if it
 
 import json
 import math
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import datetime
 from pathlib import Path
 from zoneinfo import ZoneInfo
@@ -47,6 +47,8 @@ class Doors:
     http: Http
     directory: Path
     node: RunningNode
+    decoders: dict = field(default_factory=dict)
+    """The MQTT decoder for each device, which lasts from one call to the next, as in a running subscriber."""
 
 
 def _times(rows):
@@ -174,7 +176,8 @@ def mqtt(doors, device, rows):
     prefix, _, topic = device.rpartition(".")
     objects = [{"time": _time_text(time), "v": None if value is GAP else value, "beside": 0} for time, value in rows]
     messages = [message(json.dumps(each), topic) for each in objects]
-    decoded = Decoder(Mapping(prefix, zone=ZoneInfo(ZONE)), Precision.MS).decode(messages)
+    decoder = doors.decoders.setdefault(device, Decoder(Mapping(prefix, zone=ZoneInfo(ZONE)), Precision.MS))
+    decoded = decoder.decode(messages)
     remarks = ClusterSink(doors.subscriber, prefix).store(messages, decoded).remarks
     if remarks.refused:
         raise ValueRefused("; ".join(remarks.refused.values()))

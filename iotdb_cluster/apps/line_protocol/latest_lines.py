@@ -149,7 +149,7 @@ class LineAdmission:
                 writes.append(write)
                 left_out += [(first + row, name) for row, name in own]
         if batch.lacks_time is not None or left_out:
-            rows = _without(replace(rows, times=np.concatenate([write.times for write in writes])), left_out)
+            rows = without_values(replace(rows, times=np.concatenate([write.times for write in writes])), left_out)
             self._admitted[id(batch)] = _Admitted(rows, batch, places, writes)
         return rows
 
@@ -175,7 +175,7 @@ class LineAdmission:
             rivals[write.devices[row], name, int(write.times[row])] = rival
         if left_out:
             memory.end(write, is_stored=False)
-            write = begun(_without(rows, left_out))
+            write = begun(without_values(rows, left_out))
             write.rivals = rivals
         return write, left_out
 
@@ -227,7 +227,7 @@ class LineAdmission:
         return times
 
 
-def _without(rows: MixedRows, values: Sequence[tuple[int, str]]) -> MixedRows:
+def without_values(rows: MixedRows, values: Sequence[tuple[int, str]]) -> MixedRows:
     """Return rows that skip some values, each of which is given by the position of its row and by its name."""
     if not values:
         return rows

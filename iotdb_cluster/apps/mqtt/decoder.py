@@ -6,7 +6,9 @@ from dataclasses import dataclass, field, replace
 
 import numpy as np
 
+from iotdb_cluster.apps.line_protocol.overwrites import rests_of
 from iotdb_cluster.apps.line_protocol.parser import PRECISIONS, Batch, head_of, parse
+from iotdb_cluster.apps.mqtt.collisions import CollisionFilter
 from iotdb_cluster.apps.mqtt.mapping import Mapping
 from iotdb_cluster.apps.mqtt.message import Message
 from iotdb_cluster.apps.mqtt.overwrites import OverwriteCheck
@@ -14,6 +16,7 @@ from iotdb_cluster.apps.mqtt.records import Devices, Record, RecordReader
 from iotdb_cluster.apps.mqtt.remarks import About, Remarks
 from iotdb_cluster.apps.mqtt.times import ArrivalTimes, OwnClockCheck, StatedTimes, TimeCheck
 from iotdb_cluster.apps.mqtt.values import Point, RowCollector, Spellings
+from iotdb_cluster.client.tables.mixed_rows import MixedRows
 from iotdb_cluster.storage.columns.frames import Mask
 from iotdb_cluster.storage.columns.values import Times
 from iotdb_cluster.types.paths import node_of
@@ -46,7 +49,7 @@ class Decoded:
 class Decoder:
     """Converts batches of MQTT messages to rows.
 
-    Use one for all batches, because it remembers paths and the last timestamps.
+    Use one for all batches, because it remembers paths, the last timestamps and the latest values.
     """
 
     def __init__(self, mapping: Mapping, precision: Precision) -> None:
@@ -57,6 +60,7 @@ class Decoder:
         self._line_arrivals = ArrivalTimes(precision)
         self._own_clock = OwnClockCheck()
         self._time_check = TimeCheck(precision, takes_any_time=mapping.takes_any_time)
+        self._collisions = CollisionFilter(precision)
         self._overwrites = OverwriteCheck()
         self._devices = Devices(mapping)
 
@@ -96,7 +100,7 @@ class Decoder:
             decoded.remarks.note(positions[row], About.WRONG_TIME, messages[positions[row]].topic, text)
         is_stated = self._checked(messages, positions, times, arrivals, is_stated, decoded.remarks)
 
-        kept_positions, kept_times = [], []
+        kept_positions, kept_times, kept_rows = [], [], []
         first_times = np.where(is_stated, times, arrivals).tolist()
         for row, (position, device, values, packed, marks, _, _) in enumerate(records):
             time = first_times[row]
@@ -111,9 +115,11 @@ class Decoder:
                 collector.add_row(device, packed)
                 kept_positions.append(position)
                 kept_times.append(time)
+                kept_rows.append(row)
         if kept_positions:
             rows = collector.rows_at(np.array(kept_times, np.int64))
-            decoded.records.append(Batch(rows, kept_positions, {}, len(rows)))
+            rests_ns = np.where(is_stated, stated.rests_ns(len(records)), 0)[kept_rows]
+            decoded.records.append(self._batch_of(rows, kept_positions, rests_ns, decoded.remarks))
 
     def _add_lines(self, messages: Sequence[Message], group: list[tuple[int, bytes]], decoded: Decoded) -> None:
         last_lines = np.cumsum([data.count(b"\n") + 1 for _, data in group]).tolist()
@@ -129,6 +135,7 @@ class Decoder:
             times, arrivals = rows.times.copy(), self._arrivals_of(messages, positions)
             is_stated = times != self._precision.from_ns(_NO_TIME_NS)
             is_kept = self._checked(messages, positions, times, arrivals, is_stated, decoded.remarks)
+            rests_ns = np.where(is_kept, rests_of(batch, self._precision), 0)
             for row in np.flatnonzero(~is_kept).tolist():
                 if messages[positions[row]].is_retained:
                     decoded.remarks.note_retained(positions[row])
@@ -139,7 +146,13 @@ class Decoder:
                     is_kept[row] = True
             if len(kept := np.flatnonzero(is_kept)):
                 rows = replace(rows, times=times).take(kept)
-                decoded.lines.append(Batch(rows, [positions[row] for row in kept.tolist()], {}, len(rows)))
+                kept_positions = [positions[row] for row in kept.tolist()]
+                decoded.lines.append(self._batch_of(rows, kept_positions, rests_ns[kept], decoded.remarks))
+
+    def _batch_of(self, rows: MixedRows, positions: list[int], rests_ns: Times, remarks: Remarks) -> Batch:
+        """Return the rows without the values that collide. `rests_ns` has what was cut off from each row's time."""
+        times_ns = rows.times * self._precision.unit_ns + rests_ns
+        return self._collisions.filtered(Batch(rows, positions, {}, len(rows), times_ns), remarks)
 
     def _checked(
         self,

@@ -1,4 +1,7 @@
-"""Finds values in MQTT messages that overwrite each other, because a series has only one value per timestamp."""
+"""Finds values in MQTT messages that overwrite each other, because they have the same time.
+
+Values whose times differ below the cluster's unit are the job of `collisions`.
+"""
 
 from collections import Counter
 from collections.abc import Iterator, Sequence

@@ -35,6 +35,8 @@ _ISO_DATE = re.compile(r"\d{4}-\d\d-\d\d|\d{8}T\d{4}")
 _CLEAR_DATE = re.compile(r"\d{4}([./_: ])\d\d?\1\d|\d\d?\. ?\d\d?\. ?\d{4}|\d\d?[-./ ][A-Za-z]{3,9}[-./ ]\d\d")
 """Matches the other dates whose order is certain from a single one, such as `14.03.2024` and `14-Mar-24`."""
 _MAY_BE_MOMENT = re.compile(r".{6,30}\d[:._-]\d\d.{0,40}")
+_FOUR_MORE_DIGITS = re.compile(r"\D\d{4}|\d{15}")
+"""Matches each date with digits below the millisecond, and some others."""
 _RECENT_S = 366 * 86_400
 """How far a number since 1970 may be from the arrival of its message to count as a time under any key."""
 _FIRST_LIKELY_S = int(datetime(2001, 1, 1, tzinfo=UTC).timestamp())
@@ -139,6 +141,22 @@ class StatedTimes:
                     "and --time-key"
                 )
         return times, is_read, notices
+
+    def rests_ns(self, row_count: int) -> Times:
+        """Return the nanoseconds that the cluster's unit cuts off from each row's timestamp, or 0 if it has none."""
+        rests_ns = np.zeros(row_count, np.int64)
+        for form, texts in self._by_form.items():
+            if form is not None and self._may_have_rests(form, texts.values()):
+                reader = TimeReader(self._zone, form, Precision.NS, is_zone_given=self._is_zone_given)
+                times_ns, is_bad, _ = reader.read_local([pa.array(list(texts.values()), pa.string())])
+                rests_ns[list(texts)] = np.where(is_bad, 0, times_ns % self._precision.unit_ns)
+        return rests_ns
+
+    def _may_have_rests(self, form: str, texts: Iterable[str]) -> bool:
+        """Return False for common timestamps that the cluster's unit holds exactly, to save parsing them again."""
+        if form in UNITS:
+            return UNITS[form] > self._precision.per_second or not all(map(str.isdecimal, texts))
+        return any(map(_FOUR_MORE_DIGITS.search, texts)) or is_pattern(form)
 
     def _read(self, form: str, texts: Sequence[str], arrivals: Times) -> tuple[Times, np.ndarray, dict[int, str]]:
         """Parse timestamps of one format, and return them with a mask of the unreadable ones.
