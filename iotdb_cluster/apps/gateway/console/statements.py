@@ -41,7 +41,7 @@ def run(call: Call) -> Response:
     With `advice=true`, the response also has `hints`. A statement that destroys data then does not run, and only
     returns the question `confirm`, until the request has `confirmed=true`.
 
-    The tree of series sets `skip_missing=true` for its own queries, because a series may be gone since it was listed.
+    The tree and the charts set `skip_missing=true` for their own queries, and explain a missing series themselves.
     """
     limit = call.number("limit", ROW_LIMIT)
     with call.session(for_user_sql=True, is_guarded=call.parameter("skip_missing") != "true") as session:

@@ -29,7 +29,7 @@ const within = ({ from, to }) => `WHERE time >= ${toCluster(from)} AND time < ${
 
 // The type of a series, and the times of its first and last point in milliseconds; null without points.
 export async function describe(names, signal) {
-  const result = await select(names, ["min_time", "max_time", "last_value"], "", { signal });
+  const result = await select(names, ["min_time", "max_time", "last_value"], "", { signal, skip_missing: true });
   if (!result.names.length) throw new Error(`${sqlPath(names)} does not exist, or you may not read it.`);
   const [first, last] = firstRow(result).slice(0, 2).map((time) => (time === null ? null : toMs(time)));
   return { type: result.types[2], first, last };
