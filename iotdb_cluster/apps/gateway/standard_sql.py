@@ -28,6 +28,7 @@ from iotdb_cluster.client.connections.statuses import is_transient
 from iotdb_cluster.errors import MalformedInput, RequestError
 from iotdb_cluster.machine_zones import machine_zone
 from iotdb_cluster.types.dates.posix_zones import posix_name
+from iotdb_cluster.types.dates.time_zones import normalised
 from iotdb_cluster.types.dialect import REMOTE_CLIENT
 from iotdb_cluster.types.processes.gateway_proof import forwarded_for
 
@@ -109,7 +110,9 @@ def tables(call: Call) -> Response:
 
 
 def _time_zone(call: Call) -> str:
-    return call.account.time_zone or posix_name(call.gateway.settings.time_zone or machine_zone().zone_id)
+    """Return the request's time zone in the notation of PostgreSQL, which counts offsets to the west."""
+    zone = call.account.time_zone or call.gateway.settings.time_zone or machine_zone().zone_id
+    return posix_name(normalised(zone))
 
 
 @contextmanager

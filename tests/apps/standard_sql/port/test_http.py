@@ -120,6 +120,18 @@ def test_the_node_sees_the_address_of_the_gateways_client(http):
     assert ["127.0.0.4"] == [line["address"] for line in logs if line["event"] == "login_failed"]
 
 
+@pytest.mark.parametrize("zone", ["+05:30", "GMT+05:30", "Asia/Kolkata"])
+def test_an_offset_in_the_header_counts_to_the_east_as_in_rest(http, zone):
+    body = {"sql": "SELECT timestamptz '2024-03-04 10:00' = timestamptz '2024-03-04 04:30Z'"}
+    assert [[True]] == http.post(ROUTE, body, headers=ROOT | {"Time-Zone": zone}).json["columns"]
+
+
+@pytest.mark.parametrize("zone", ["+25:00", "Mars/Olympus"])
+def test_a_wrong_zone_in_the_header_is_named(http, zone):
+    answer = http.post(ROUTE, {"sql": "SELECT 1"}, headers=ROOT | {"Time-Zone": zone})
+    assert (400, True) == (answer.status, zone in str(answer.json))
+
+
 def test_the_tables_of_a_user(http):
     found = http.get(f"{ROUTE}/tables", headers=login("anna:a secret")).json["tables"]
     columns = [{"name": "time", "type": "timestamp with time zone"}, {"name": "pH", "type": "real"}]
