@@ -191,6 +191,14 @@ def test_line_protocol_gets_the_paths_of_the_gateway(run: Run) -> None:
         assert [{"Time": "2024-03-14T11:00:00.000+01:00", **values}] == rows(run, f"SELECT ** FROM {database}")
 
 
+def test_a_unit_is_stored_for_a_device_whose_names_are_numbers(run: Run) -> None:
+    """Units and aliases are looked up in the current dialect, where such names need backticks."""
+    Path("x").write_text("time,t\n2024-03-14T10:00:00Z,20.5 °C\n", encoding="utf-8")
+    done = run("import", "x", "--prefix", "root.numbered.`1`.`2`")
+    assert (None, "1 point\n") == (done.exception, done.stdout)
+    assert "°C" in str(rows(run, "SHOW TIMESERIES root.numbered.**"))
+
+
 def test_line_protocol_is_checked_before_it_is_written(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(csv_table, "PIECE_BYTES", 30)
     good = 'm,a=1,b=2 x=1i,s="two\nlines" 1710410400\nm,b=2,a=1 x=2i 1710410400\n'

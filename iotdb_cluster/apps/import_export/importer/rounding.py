@@ -16,7 +16,7 @@ from iotdb_cluster.apps.import_export.importer.cells.times import TimeReader
 from iotdb_cluster.apps.import_export.importer.cells.values import mask_of, plain_numbers
 from iotdb_cluster.apps.import_export.importer.layout import quoted, types_option
 from iotdb_cluster.apps.import_export.importer.reader import Reader, Rows, Values
-from iotdb_cluster.sql.names import path_text
+from iotdb_cluster.sql.names import current_path_text
 from iotdb_cluster.storage.columns.frames import Mask
 from iotdb_cluster.types.paths import name_of, split_series
 from iotdb_cluster.types.precision import Precision
@@ -84,7 +84,7 @@ def _lacks_digits(stored: float, text: str) -> bool:
 def doubt_on_rounded(counts: Counter[str]) -> str:
     """Describe the values that FLOAT series would round. `counts` has their number for each series."""
     values = "1 value has" if counts.total() == 1 else f"{counts.total():,} values have"
-    statement = f"ALTER TIMESERIES {path_text(next(iter(counts)))} SET DATA TYPE DOUBLE"
+    statement = f"ALTER TIMESERIES {current_path_text(next(iter(counts)))} SET DATA TYPE DOUBLE"
     names = dict.fromkeys(name_of(split_series(series)[1]) for series in counts)
     return (
         f"{values} more digits than their FLOAT series can store. To keep the digits, widen each series first, as in "

@@ -28,7 +28,7 @@ from iotdb_cluster.apps.import_export.importer.reader import Readings
 from iotdb_cluster.apps.import_export.importer.survey import ImportProfile
 from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.errors import ValueRefused
-from iotdb_cluster.sql.names import path_text
+from iotdb_cluster.sql.names import current_path_text, path_text
 from iotdb_cluster.storage.columns.values import DECIMALS
 from iotdb_cluster.types.mixed_numbers import common_type
 from iotdb_cluster.types.paths import name_of, path_above, series_path, split_series, stored_node, stored_path
@@ -386,7 +386,7 @@ def _series_by_alias(session: InternalSession, paths: set[str]) -> dict[str, tup
     """Return the measurement and the type of the series for each of these paths that ends with an alias."""
     found: dict[str, tuple[str, DataType]] = {}
     for above in paths_to_list(paths):
-        with session.query(f"SHOW TIMESERIES {path_text(above)}.**") as result:
+        with session.query(f"SHOW TIMESERIES {current_path_text(above)}.**") as result:
             path, alias, name = map(result.columns.index, ("Timeseries", "Alias", "DataType"))
             for row in result:
                 if row[alias]:
@@ -398,6 +398,6 @@ def _series_by_alias(session: InternalSession, paths: set[str]) -> dict[str, tup
 def type_change(series: str, present: DataType, wanted: str) -> str:
     """Return the advice for a series that does not accept values of the wanted type."""
     if wanted in DataType.__members__ and can_widen(present, DataType[wanted]):
-        statement = f"ALTER TIMESERIES {path_text(series)} SET DATA TYPE {wanted}"
+        statement = f"ALTER TIMESERIES {current_path_text(series)} SET DATA TYPE {wanted}"
         return f"{quoted(statement)} widens the series, and keeps its points"
     return 'For another type, see "Change a type" in docs/corrections.md'

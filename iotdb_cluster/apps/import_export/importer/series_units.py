@@ -11,7 +11,7 @@ from iotdb_cluster.apps.import_export.importer.survey import ImportProfile
 from iotdb_cluster.apps.import_export.importer.unit_names import are_different, are_same, bare_unit
 from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.errors import RequestError, RowsRefused, ValueRefused
-from iotdb_cluster.sql.names import path_text, quoted
+from iotdb_cluster.sql.names import current_path_text, path_text, quoted
 from iotdb_cluster.types.messages.wording import counted
 from iotdb_cluster.types.paths import stored_path
 
@@ -77,7 +77,7 @@ class SeriesUnits:
         Returns a note if the cluster refused, as it does for an account that may only write, and otherwise "".
         """
         statements = [
-            f"ALTER TIMESERIES {path_text(series)} ADD ATTRIBUTES unit={quoted(unit)}"
+            f"ALTER TIMESERIES {current_path_text(series)} ADD ATTRIBUTES unit={quoted(unit)}"
             for series, unit in self._new.items()
         ]
         errors: list[RequestError] = []
@@ -94,7 +94,7 @@ class SeriesUnits:
         if self._session is None:
             return found
         for above in paths_to_list(series):
-            with self._session.query(f"SHOW TIMESERIES {path_text(above)}.**") as result:
+            with self._session.query(f"SHOW TIMESERIES {current_path_text(above)}.**") as result:
                 path, attributes = result.columns.index("Timeseries"), result.columns.index("Attributes")
                 for row in result:
                     if unit := json.loads(row[attributes] or "{}").get("unit"):
@@ -136,4 +136,4 @@ def _remedy(series: str, *, is_stored: bool) -> str:
     remedy = "Convert the numbers, or pass another --prefix, or --skip-column"
     if not is_stored:
         return remedy
-    return f"{remedy}. If the stored unit is wrong, run ALTER TIMESERIES {path_text(series)} DROP unit"
+    return f"{remedy}. If the stored unit is wrong, run ALTER TIMESERIES {current_path_text(series)} DROP unit"
