@@ -94,6 +94,8 @@ def write(session, prefix, case):
         statement = f"INSERT INTO {device}(time, v, beside) VALUES (?, ?, 0)"
         Connection(session).cursor().executemany(statement, zip(times, values, strict=True))
     elif case.way.startswith("insert_row"):
+        if case.values.type_name == "INT64":
+            session.execute(f"CREATE TIMESERIES {device}.v INT64")
         rows = [(device, time, ["v", "beside"], [value, 0]) for time, value in zip(times, values, strict=True)]
         if case.way == "insert_rows":
             session.insert_rows(rows)

@@ -78,7 +78,8 @@ class History:
         return time, value
 
     def _insert(self, session, database: str, device: str, name: str) -> None:
-        rows = ", ".join(str(self._new_point(device, name)) for _ in range(2))
+        last_values = dict(self._new_point(device, name) for _ in range(2))
+        rows = ", ".join(map(str, last_values.items()))
         session.execute(f"INSERT INTO {device}(time, {name}) VALUES {rows}")
 
     def _insert_texts(self, session, database: str, device: str, name: str) -> None:

@@ -22,7 +22,7 @@ from iotdb_cluster.cluster.metagroup.view import ClusterView
 from iotdb_cluster.cluster.raft.events import Propose
 from iotdb_cluster.cluster.replication.waiting import Proposal, ProposalBatch
 from iotdb_cluster.pending import Pending
-from iotdb_cluster.types.formats import FORMAT_12, MINIMUM_FORMAT, Feature, supports
+from iotdb_cluster.types.formats import MINIMUM_FORMAT, Feature, supports
 from iotdb_cluster.types.identity import NodeId
 from iotdb_cluster.version import VERSION
 
@@ -77,7 +77,7 @@ def raise_format(meta: MetaGroupMember, introductions: Introductions, caught_up:
     number = min(map(introductions.newest_format_of, nodes)) if is_new or nodes <= caught_up else MINIMUM_FORMAT
     has_common_secret = introductions.without_common_secret.isdisjoint(state.nodes)
     if not has_common_secret and not supports(state.format, Feature.OWNER_SECRET):
-        number = min(number, FORMAT_12)
+        number = min(number, Feature.OWNER_SECRET.first_format - 1)
     if number <= state.format:
         return False
     # An entry that is not applied yet may be this very change. It must not be proposed again in every turn.

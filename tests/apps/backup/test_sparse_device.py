@@ -11,7 +11,7 @@ NAMES = [f"s{number:02}" for number in range(100)]
 def check_answers(session, model):
     points = {name: sorted((time, value) for (of, time), value in model.items() if of == name) for name in NAMES}
     last = {
-        row[1].rpartition(".")[2]: (row[0], int(row[2])) for row in session.query("SELECT LAST * FROM root.plant.d")
+        row[1].rpartition(".")[2]: (row[0], float(row[2])) for row in session.query("SELECT LAST * FROM root.plant.d")
     }
     assert {name: own[-1] for name, own in points.items() if own} == last
     items = ", ".join(f"count({name}), max_value({name})" for name in NAMES)
@@ -37,7 +37,7 @@ def test_every_reader_finds_the_points_of_a_sparse_device(server, other, tmp_pat
             model = {key: value for key, value in model.items() if not 300 <= key[1] < 400}
             check_answers(session, model)
     server.run("backup", tmp_path / "backup")
-    assert {("device", "time", "INT64")} == {
+    assert {("device", "time", "DOUBLE")} == {
         tuple(pq.read_schema(file).names) for file in (tmp_path / "backup").rglob("*.parquet")
     }
     other.run("restore", tmp_path / "backup")

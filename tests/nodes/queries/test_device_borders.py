@@ -127,7 +127,7 @@ def test_a_remainder_by_zero_in_one_device_rounds_no_integer_of_another(node, ne
     db = new_name()
     with Session([node.client_address], dialect="current") as session:
         for device, divisor in (("a", 5), ("b", 0), ("c", 5)):
-            session.insert_rows([(f"{db}.{device}", 1, ["v", "n"], [2**60 + 7, divisor])])
+            session.insert_tablet(f"{db}.{device}", ["v", "n"], ["INT64", "INT64"], [1], [[2**60 + 7], [divisor]])
         with pytest.raises(RequestError, match=r"\.a\.v.*: the result is DOUBLE"):
             rows(session, f"SELECT v - v % n FROM {db}.* ALIGN BY DEVICE")
 
