@@ -174,6 +174,9 @@ class SnapshotSender:
         """
         covered = member.store.covered
         refusal = self._refusals.get((member.group, to))
+        if refusal is not None and member.store.space.has_new_deletions:
+            # A follower with a full disk may take only a smaller snapshot, and a snapshot has only flushed deletions.
+            member.flush_soon()
         if refusal is not None and self._context.clock.now_ms() < refusal.retry_at_ms:
             self._context.runtime.post(member.group, SnapshotSent(to.identifier, covered, ok=False))
             return

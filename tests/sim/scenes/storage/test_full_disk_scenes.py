@@ -92,8 +92,10 @@ def test_a_flush_that_does_not_fit_waits_and_says_so():
     assert [] == scene.waits_of(node)
 
 
-def test_a_follower_that_has_used_up_its_room_for_inserts_still_takes_a_smaller_snapshot():
-    scene = FullScene(log_keep_entries=2).begin()
+@pytest.mark.parametrize("seed", ["spread", "b", pytest.param("e", marks=pytest.mark.long)])
+def test_a_follower_that_has_used_up_its_room_for_inserts_still_takes_a_smaller_snapshot(seed):
+    """With these seeds, the deletion is the leader's last entry, and nothing else makes the leader flush it."""
+    scene = FullScene(seed=seed, log_keep_entries=2).begin()
     full, _ = scene.followers()
     room = scene.member(full, scene.group).room
     scene.leave_free(full, 6 * MIB)
