@@ -132,6 +132,8 @@ class Machine:
         }
         if release.format > 1:
             settings |= {"rpc_port": 0, "http_port": self.http_port}
+        if release.format > 12:
+            settings.setdefault("time_zone", "+08:00")  # That is the default of the earlier releases.
         (self.directory / "iotdb-cluster.yaml").write_text(json.dumps(settings))
         with (self.directory / "output.txt").open("a") as output:
             mode = "--auto" if is_auto else "-a" if joins else "-s"
