@@ -131,7 +131,8 @@ def test_a_refused_snapshot_is_sent_again_after_a_pause_that_grows() -> None:
     snapshots = SimpleNamespace(take=lambda: StoreSnapshot(Manifest(covered=covered), ()))
     disputes = SimpleNamespace(by_database=dict)
     history = SimpleNamespace(directory="data/2", unknown_ranges=lambda manifest: (), disputes=disputes)
-    store = SimpleNamespace(covered=covered, snapshots=snapshots, history=history)
+    space = SimpleNamespace(has_new_deletions=False)
+    store = SimpleNamespace(covered=covered, snapshots=snapshots, history=history, space=space)
     member: Any = SimpleNamespace(store=store, group=GroupId(2), transfer_watch=lambda to, is_snapshot: None)
     sender = SnapshotSender(context, offered)
     for now_ms in range(0, 10_000, 250):
