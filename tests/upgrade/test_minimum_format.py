@@ -108,12 +108,15 @@ def test_status_asks_for_the_upgrade_of_the_other_nodes_and_not_for_a_rescue(kep
     ("name", "every"),
     [
         ("format11-one-log-killed", 3),
-        pytest.param("format1-one-files-killed", 1, marks=pytest.mark.long),
-        pytest.param("format4-three-log-killed", 1, marks=pytest.mark.long),
+        pytest.param("format11-one-log-killed", 1, marks=pytest.mark.long),
+        pytest.param("format4-three-log-killed", 1, marks=[pytest.mark.long, pytest.mark.timeout(900)]),
     ],
 )
 def test_a_power_cut_at_any_step_of_the_upgrade_loses_nothing(name, every):
-    """The steps are those of one node's disk, from its start until it has applied the new format."""
+    """The steps are those of one node's disk, from its start until it has applied the new format.
+
+    `test_migration.py` cuts the power during the conversion of format 1.
+    """
     for step in count(1, every):
         scene = Opened(name)
         victim = scene.nodes[-1]
