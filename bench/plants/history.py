@@ -21,6 +21,7 @@ from iotdb_cluster.storage.timeseries.jobs.check import file_number
 from iotdb_cluster.storage.timeseries.jobs.job import file_name
 from iotdb_cluster.storage.timeseries.ordering.planning import OrderingLimits, due_spans
 from iotdb_cluster.storage.timeseries.parquet.catalog import load_manifest
+from iotdb_cluster.storage.timeseries.parquet.file_form import rows_suit_sparse_form
 from iotdb_cluster.storage.timeseries.parquet.file_set import FileSet
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile, Manifest, save_manifest
 from iotdb_cluster.storage.timeseries.parquet.writer import FilePlan
@@ -104,6 +105,7 @@ class History:
             precision=Precision.MS,
             origin={"group": "built", "covered_term": 0, "covered_index": 0},
             is_tile=shape.tile_group_rows is not None,
+            is_sparse=rows_suit_sparse_form(shape.row_groups(), len(shape.signature), shape.points),
         )
         with closing(RealDisk(self.directory)) as disk:
             file = write_model(disk, plan, shape.row_groups, has_random_times=self.plant.reports_by_exception)

@@ -388,8 +388,14 @@ class MergedOrder:
         columns = _typed_columns(self._parts[0].columns, table)
         return {key: columns[key] for key in sorted(columns)}
 
-    def rows(self, low: int, high: int, keys: Iterable[ColumnKey] | None = None) -> DeviceRows:
-        """Rows `low` to `high`, at least one. With `keys`, other columns have no value and may be left out."""
+    def rows(
+        self, low: int, high: int, keys: Iterable[ColumnKey] | None = None, *, as_sparse: bool = False
+    ) -> DeviceRows:
+        """Return the rows `low` to `high`, at least one.
+
+        With `keys`, other columns have no value and may be left out. With `as_sparse`, rows that were sparse stay so,
+        however many cells are filled.
+        """
         first, last = np.searchsorted(self.ends, (low, high - 1), "right").tolist()
         ends = np.minimum(self.ends[first : last + 1], high) - np.int32(low)
         times = self.times[low:high]
@@ -409,7 +415,7 @@ class MergedOrder:
         keys = self.keys if keys is None else tuple(keys)
         if self._numbers is not None and keys == self.keys:
             columns = self._number_columns(_table_of_row_ranges(self._numbers, row_ranges), taken, run_ends)
-        elif self.is_sparse:
+        elif as_sparse or self.is_sparse:
             columns = _sparse_columns(self._pieces(row_ranges), taken, run_ends, len(times))
         else:
             pieces = self._pieces(row_ranges)

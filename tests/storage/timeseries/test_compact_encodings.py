@@ -1,5 +1,6 @@
 """Data files return every value and timestamp bit for bit. They are smaller than in format 10, and mix with those."""
 
+from dataclasses import replace
 from types import SimpleNamespace
 
 import duckdb
@@ -17,6 +18,7 @@ from iotdb_cluster.storage.columns.frames import Column
 from iotdb_cluster.storage.logstore.disk import RealDisk
 from iotdb_cluster.storage.timeseries.jobs.found_files import describe_file
 from iotdb_cluster.storage.timeseries.parquet.decimals import DIGITS_MAX
+from iotdb_cluster.storage.timeseries.parquet.file_form import rows_suit_sparse_form
 from iotdb_cluster.storage.timeseries.parquet.file_health import FileHealth
 from iotdb_cluster.storage.timeseries.parquet.format import (
     DIGITS_KEY,
@@ -77,7 +79,9 @@ def plan_for(rows, name="1.parquet", precision=Precision.MS, scaled_rows=512, is
 
 def write(disk, *row_groups, **options):
     """Write a data file, and return its catalog entry and its index."""
-    return write_data_file(disk, plan_for(row_groups[0], **options), lambda: row_groups)
+    plan = plan_for(row_groups[0], **options)
+    is_sparse = rows_suit_sparse_form(row_groups, len(plan.signature), sum(map(len, row_groups)))
+    return write_data_file(disk, replace(plan, is_sparse=is_sparse), lambda: row_groups)
 
 
 def points_in(rows):
@@ -224,7 +228,7 @@ def test_an_impossible_footer_is_refused(monkeypatch, key, text):
     monkeypatch.setattr(Footer, "texts", lambda footer: true_texts(footer) | {key: text})
     disk, rows = MemoryDisk(), rows_of(REGULAR, v=WALK)
     plan = plan_for(rows)
-    file = _Writer(disk, plan, frozenset()).run([rows], only_if_dense=False)
+    file = _Writer(disk, plan, frozenset()).run([rows])
     with pytest.raises(MalformedInput):
         index_in(disk, plan.path, file.size)
 

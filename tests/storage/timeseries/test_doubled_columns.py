@@ -25,7 +25,7 @@ def filled_columns(filled, empty):
     rows = device_rows([("root.sg.d", time, {key: 1}) for time, key in enumerate(sorted(filled))])
     listed = tuple(dict(plan.signature).items())
     with patch.object(writer, "Footer", lambda **fields: Footer(**fields | {"signature": listed})):
-        file = writer._SparseWriter(disk, plan, frozenset()).run([rows], only_if_dense=False)
+        file = writer._SparseWriter(disk, plan, frozenset()).run([rows])
     (share,) = shares_of_file(load_index(disk, "data", file))
     return share.columns
 

@@ -399,7 +399,7 @@ def test_no_flipped_bit_changes_a_result_while_the_node_runs(
     bench: Any, monkeypatch: pytest.MonkeyPatch, is_sparse: bool
 ) -> None:
     """Parquet's own checksums leave out the footer and the headers of pages."""
-    monkeypatch.setattr("iotdb_cluster.storage.timeseries.parquet.writer.is_sparse", lambda *_: is_sparse)
+    monkeypatch.setattr("iotdb_cluster.storage.timeseries.parquet.file_form.is_sparse", lambda *_: is_sparse)
     bench.device("root.sg.d", a=I)
     bench.write(tablet("root.sg.d", {"a": (I, [time * time for time in range(12)])}, range(12)))
     bench.flush()

@@ -9,7 +9,7 @@ import pytest
 
 from iotdb_cluster.storage.columns.blocks import MergedOrder
 from iotdb_cluster.storage.timeseries.jobs import visible_files
-from iotdb_cluster.storage.timeseries.parquet import file_layout, reader, writer
+from iotdb_cluster.storage.timeseries.parquet import file_form, file_layout, reader
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.types.schema import DataType
 from tests.storage.timeseries.aged import settle
@@ -30,7 +30,7 @@ SETTINGS = StoreSettings(piece_cells=8_192, group_text_bytes=130_000, compact_at
 
 @pytest.fixture(autouse=True)
 def small_sparse_groups(monkeypatch):
-    monkeypatch.setattr(writer, "SPARSE_GROUP_BYTES", VALUE_BYTES)
+    monkeypatch.setattr(file_form, "SPARSE_GROUP_BYTES", VALUE_BYTES)
 
 
 def document(flush, row, name="state"):
@@ -117,7 +117,7 @@ def test_ordering_holds_a_small_part_of_its_inputs(shape):
 
 @pytest.mark.parametrize("shape", [many_devices, wide_device, sparse_tags])
 def test_long_strings_are_the_same_in_batches(shape, monkeypatch):
-    monkeypatch.setattr(writer, "is_sparse", lambda *_: shape is sparse_tags)
+    monkeypatch.setattr(file_form, "is_sparse", lambda *_: shape is sparse_tags)
     bench = with_long_row_groups(shape)
     monkeypatch.setattr(reader, "LONG_TEXT_BYTES", VALUE_BYTES // 2)
     assert all(index.text_bytes(0) > reader.LONG_TEXT_BYTES for index in bench.indexes)

@@ -9,7 +9,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from iotdb_cluster.storage.columns import sparse
-from iotdb_cluster.storage.timeseries.parquet import writer
+from iotdb_cluster.storage.timeseries.parquet import file_form, writer
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.types.plans import CreateSeriesPlan, DeletePlan, InsertPlan
 from iotdb_cluster.types.schema import DataType, Measurement
@@ -24,7 +24,7 @@ D = DataType.DOUBLE
 def played(seed: int) -> Counter[str]:
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(sparse, "CELLS_PER_POINT", 2)
-        patch.setattr(writer, "SPARSE_GROUP_BYTES", 6_000)
+        patch.setattr(file_form, "SPARSE_GROUP_BYTES", 6_000)
         world = TurningWorld(Random(seed))
         world.run(steps=40)
         world.check_files_alone()
@@ -98,6 +98,42 @@ def test_a_file_is_sparse_once_its_dense_rows_are_deleted(bench: Any) -> None:
     assert bench.compact()
     assert {"sparse": 1} == layouts(bench.disk)
     assert [(7, 7), (57, 57)] == read_all(bench.store, "root.sg.d.s7")
+
+
+def test_a_flush_and_a_compaction_write_each_sparse_file_once_in_one_piece(bench: Any, monkeypatch: Any) -> None:
+    written = []
+    write = writer._Writer._write
+    monkeypatch.setattr(writer._Writer, "_write", lambda self, rows: (written.append(len(rows)), write(self, rows)))
+    names = wide_device(bench, 600)
+    for flush in range(4):
+        # The first rows alone would suit the dense form.
+        bench.write(tablet("root.sg.d", dict.fromkeys(names, (D, [0.5] * 2)), [10_000 * flush, 10_000 * flush + 1]))
+        write_sparse(bench, names, range(10_000 * flush + 2, 10_000 * flush + 200))
+        bench.flush()
+    assert bench.compact()
+    assert ([200, 200, 200, 200, 800], {"sparse": 1}) == (written, layouts(bench.disk))
+
+
+def test_few_wide_rows_are_sparse_until_a_compaction_has_enough_of_them(bench: Any) -> None:
+    names = wide_device(bench, 600)
+    for flush in range(4):
+        times = list(range(40 * flush, 40 * flush + 40))
+        bench.write(tablet("root.sg.d", dict.fromkeys(names, (D, [time / 2 for time in times])), times))
+        bench.flush()
+    assert {"sparse": 4} == layouts(bench.disk)
+    assert bench.compact()
+    assert {"dense": 1} == layouts(bench.disk)
+    assert [(time, time / 2) for time in range(160)] == read_all(bench.store, "root.sg.d.s599")
+
+
+def test_files_with_other_columns_of_the_same_rows_are_merged_into_a_dense_one(bench_over: Any) -> None:
+    bench = bench_over(compact_at_tiers=5)
+    names = wide_device(bench, 300)
+    for flush in range(5):
+        bench.write(tablet("root.sg.d", dict.fromkeys(["s0", *names[flush::5]], (D, [0.5] * 200)), list(range(200))))
+        bench.flush()
+    assert bench.compact()
+    assert {"dense": 1} == layouts(bench.disk)
 
 
 def test_compaction_makes_the_files_of_format_3_sparse() -> None:

@@ -627,6 +627,7 @@ def test_a_file_is_opened_once_however_many_of_its_series_are_read(
     bench_over: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A file with thousands of columns was opened for each series, which took the square of their number."""
+    monkeypatch.setattr("iotdb_cluster.storage.timeseries.parquet.file_form.FEW_ROWS", 0)
     reads: list[Any] = []
     read = FileReader._read
     monkeypatch.setattr(FileReader, "_read", lambda *args: reads.append(args) or read(*args))

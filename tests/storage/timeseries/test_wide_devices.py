@@ -4,6 +4,7 @@ import numpy as np
 import pytest
 
 from iotdb_cluster.storage.timeseries.memory import memtable
+from iotdb_cluster.storage.timeseries.parquet import file_form
 from iotdb_cluster.storage.timeseries.parquet.format import FileForm
 from iotdb_cluster.storage.timeseries.parquet.reader import FileReader
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
@@ -16,6 +17,11 @@ DEVICE = "root.sg.d"
 NAMES = [f"s{number:02}" for number in range(12)]
 WIDE = {"piece_cells": 32, "least_group_rows": 8, "statistics_rows": 8, "scaled_rows": 8, "compact_at_tiers": 2}
 """A piece has two rows of all columns, and a band has four columns."""
+
+
+@pytest.fixture(autouse=True)
+def few_rows_stand_for_many(monkeypatch):
+    monkeypatch.setattr(file_form, "FEW_ROWS", 0)
 
 
 def flush_rows(bench, times, value=0.5, names=NAMES, data_type=D):

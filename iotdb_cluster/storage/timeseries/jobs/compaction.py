@@ -2,12 +2,20 @@
 
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
+from functools import partial
 from itertools import product
 
 from iotdb_cluster.errors import Corruption, FileDamaged, JobFailed
 from iotdb_cluster.storage.columns.blocks import ColumnKey, DeviceRows
 from iotdb_cluster.storage.columns.widening import WidenedSeries
-from iotdb_cluster.storage.timeseries.jobs.file_rows import WideMerge, are_wide, first_visible_series, pieces_of
+from iotdb_cluster.storage.timeseries.jobs.file_rows import (
+    WideMerge,
+    are_wide,
+    first_visible_series,
+    merge_suits_sparse_form,
+    pieces_of,
+    sparse_piece_rows,
+)
 from iotdb_cluster.storage.timeseries.jobs.job import Job, StoreDirectory, file_name
 from iotdb_cluster.storage.timeseries.jobs.partition_work import Choice
 from iotdb_cluster.storage.timeseries.jobs.proof import FileChecksums, OnProved, prove_compaction
@@ -31,7 +39,7 @@ from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.storage.timeseries.parquet.merging import merged, regrouped
 from iotdb_cluster.storage.timeseries.parquet.opened_files import OpenedFiles
 from iotdb_cluster.storage.timeseries.parquet.reader import FileAccess, verify_file
-from iotdb_cluster.storage.timeseries.parquet.writer import FilePlan, write_data_file
+from iotdb_cluster.storage.timeseries.parquet.writer import FilePlan, SortedRows, write_data_file
 from iotdb_cluster.storage.timeseries.read.database import Indexed
 from iotdb_cluster.storage.timeseries.read.deleted_rows import DatabaseDeletions, hiding_in, surveyed
 from iotdb_cluster.storage.timeseries.schema.file import load_schema
@@ -224,19 +232,29 @@ class CompactionJob(Job):
             self._check_stop(0)
             return task.widened.convert(rows if devices is None else select_devices(rows, devices).with_values())
 
-        def rows() -> Iterator[DeviceRows]:
-            opened = self._opened_files()
-            deletions = self._root.deletions
-            if are_wide(files, len(signature), settings):
-                former_keys = task.widened.with_former_keys
-                merge = WideMerge(opened, files, deletions, span, select, devices, former_keys, settings)
-                return merge.row_groups(signature, row_target)
-            sources = [pieces_of(opened, each, deletions, span, select, devices, columns) for each in files]
-            # A row group is larger than a piece here only if it is sparse. Its empty cells take no memory.
-            piece_rows = settings.rows_per_row_group_with(len(signature))
-            return regrouped(merged(sources, piece_rows, settings.held_bytes), row_target, settings)
+        deletions = self._root.deletions
 
-        return write_data_file(self._place.disk, plan, rows)
+        def by_bands() -> Iterator[DeviceRows]:
+            former_keys = task.widened.with_former_keys
+            merge = WideMerge(self._opened_files(), files, deletions, span, select, devices, former_keys, settings)
+            return merge.row_groups(signature, row_target)
+
+        def pieces(piece_rows: int) -> Iterator[DeviceRows]:
+            opened = self._opened_files()
+            sources = [pieces_of(opened, each, deletions, span, select, devices, columns) for each in files]
+            return merged(sources, piece_rows, settings.held_bytes)
+
+        group_rows = settings.rows_per_row_group_with(len(signature))
+        rows: SortedRows
+        if are_wide(files, len(signature), settings):
+            rows = by_bands
+        else:
+            rows = partial(pieces, sparse_piece_rows(files, len(signature)) or group_rows)
+        if merge_suits_sparse_form(files, deletions, devices, span, len(signature), rows):
+            return write_data_file(self._place.disk, replace(plan, is_sparse=True), rows)
+        if group_rows > settings.rows_per_piece_with(len(signature)):
+            return write_data_file(self._place.disk, plan, by_bands)
+        return write_data_file(self._place.disk, plan, lambda: regrouped(pieces(group_rows), row_target, settings))
 
     def _next_plan(self, signature: Signature, *, is_tile: bool) -> FilePlan:
         plan = self._place.plan(self._task.choice.database, self._next_file, self._version, self._root, signature)

@@ -12,9 +12,11 @@ from iotdb_cluster.storage.columns.blocks import ColumnKey, DeviceRows, joined
 from iotdb_cluster.storage.columns.frames import Column
 from iotdb_cluster.storage.columns.row_sizes import text_bytes
 from iotdb_cluster.storage.columns.series_table import ROW
-from iotdb_cluster.storage.columns.sparse import is_sparse
+from iotdb_cluster.storage.columns.sparse import COLUMNS_MAX, SparseColumns, is_sparse
 from iotdb_cluster.storage.timeseries.memory.deletions import Deletion, without_deleted
+from iotdb_cluster.storage.timeseries.parquet.file_form import rows_suit_sparse_form
 from iotdb_cluster.storage.timeseries.parquet.file_layout import select_devices
+from iotdb_cluster.storage.timeseries.parquet.format import FileIndex
 from iotdb_cluster.storage.timeseries.parquet.merging import (
     Key,
     UnreadPiece,
@@ -27,7 +29,9 @@ from iotdb_cluster.storage.timeseries.parquet.merging import (
 from iotdb_cluster.storage.timeseries.parquet.opened_files import OpenedFiles
 from iotdb_cluster.storage.timeseries.parquet.read_caches import ReadCache
 from iotdb_cluster.storage.timeseries.parquet.reader import FileAccess, FileReader
+from iotdb_cluster.storage.timeseries.parquet.writer import SortedRows
 from iotdb_cluster.storage.timeseries.read.database import Indexed
+from iotdb_cluster.storage.timeseries.read.deleted_rows import hiding_in
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.types.spans import Span
 
@@ -111,6 +115,48 @@ def _row_groups_with(source: Indexed, span: Span, devices: frozenset[str] | None
         _, first, last = index.extent_of(row_group)
         if first <= span[1] and span[0] <= last and not (devices and devices.isdisjoint(index.rows_in(row_group)[0])):
             yield row_group
+
+
+def merge_suits_sparse_form(
+    files: Sequence[Indexed],
+    deletions: Sequence[Deletion],
+    devices: frozenset[str] | None,
+    span: Span,
+    columns: int,
+    rows: SortedRows,
+) -> bool:
+    """Tell whether a new file gets the sparse form, if its `rows` are those of `devices` and `span` in `files`.
+
+    The rows are counted unless the inputs settle the matter: dense files stay dense if they neither gain columns nor
+    lose points. Files from before format 4, which have no statistics, are dense however few points they have.
+    """
+    if all(
+        not index.is_sparse
+        and index.statistics_rows is not None
+        and len(index.keys) >= columns
+        and not hiding_in(file, deletions)
+        for file, index in files
+    ):
+        return False
+    return rows_suit_sparse_form(rows(), columns, sum([_stored_rows(index, devices, span) for _, index in files]))
+
+
+def _stored_rows(index: FileIndex, devices: frozenset[str] | None, span: Span) -> int:
+    """Return an upper bound for the number of rows that some devices have within a time range of a file."""
+    parts = index.parts
+    is_wanted = (parts.min_time[:] <= span[1]) & (parts.max_time[:] >= span[0])
+    if devices is not None:
+        is_wanted &= np.repeat([device in devices for device in index.devices], np.diff(index.part_starts[:]))
+    return int(parts.rows[:][is_wanted].sum())
+
+
+def sparse_piece_rows(files: Sequence[Indexed], columns: int) -> int:
+    """Return the number of rows that a merge may handle at a time because its inputs are wide and sparse, or else 0.
+
+    Each step of a merge visits all names, and empty cells take no memory. So a step takes a whole row group.
+    """
+    lengths = [max(index.row_groups) for _, index in files if index.is_sparse]
+    return max(lengths, default=0) if columns > COLUMNS_MAX else 0
 
 
 def are_wide(files: Sequence[Indexed], columns: int, settings: StoreSettings) -> bool:
@@ -201,7 +247,9 @@ class WideMerge:
     def _read(self, reader: FileReader, row_group: int, band: Sequence[ColumnKey], first: Key, last: Key) -> DeviceRows:
         rows = rows_between(reader.rows(row_group, self.with_former_keys(band)), first, last)
         rows = without_deleted(rows_within(self.select(rows), self.span), reader.file.clean, self.deletions)
-        # A sparse file returns all its columns.
+        if isinstance(rows.columns, SparseColumns):
+            # A sparse file returns all its columns.
+            return replace(rows, columns=rows.columns.only(band))
         columns = {key: column for key in band if (column := rows.columns.get(key)) is not None}
         return replace(rows, columns=columns)
 

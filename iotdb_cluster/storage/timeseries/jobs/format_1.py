@@ -24,6 +24,7 @@ from iotdb_cluster.storage.timeseries.jobs.job import StoreDirectory, file_name
 from iotdb_cluster.storage.timeseries.jobs.leftovers import remove_leftovers
 from iotdb_cluster.storage.timeseries.jobs.move_content import MoveContent, move_prefix, staged_name
 from iotdb_cluster.storage.timeseries.memory.deletions import Deletion
+from iotdb_cluster.storage.timeseries.parquet.file_form import rows_suit_sparse_form
 from iotdb_cluster.storage.timeseries.parquet.file_layout import select_devices
 from iotdb_cluster.storage.timeseries.parquet.format import COLUMNS_KEY, FIXED_COLUMNS, PARTS_KEY
 from iotdb_cluster.storage.timeseries.parquet.manifest import (
@@ -144,6 +145,7 @@ class _Converter:
                 origin={"converted_from": file.digest.hex()},
             )
             rows = partial(self._rows, old, output, frozenset(devices), deletions)
+            plan = replace(plan, is_sparse=rows_suit_sparse_form(rows(), len(plan.signature), file.rows))
             written = write_data_file(place.disk, plan, rows)
             if written is not None:
                 yield written[0]

@@ -214,10 +214,7 @@ class _Cursor:
         """
         selection = self._selection
         if isinstance(rows.columns, SparseColumns) and not selection.names.issuperset(self._index.columns):
-            cells = {
-                data_type: own.where(np.array([name in selection.names for name in own.names])[own.columns])
-                for data_type, own in rows.columns.cells.items()
-            }
+            cells = {data_type: own.of_names(selection.names) for data_type, own in rows.columns.cells.items()}
             rows = replace(rows, columns=SparseColumns(len(rows), cells))
         if selection.devices.issuperset(rows.devices):
             return rows

@@ -122,6 +122,7 @@ class OrderingJob(CompactionJob):
         group_rows = min([shape.group_rows, *[max(index.row_groups) for index in earlier if len(index.row_groups) > 1]])
         plan = self._next_plan(shape.signature, is_tile=True)
         shape = shape._replace(group_rows=group_rows)
+        plan = replace(plan, is_sparse=source.suits_sparse_form(shape, span))
         return write_data_file(self._place.disk, plan, lambda: source.row_groups(shape, span))
 
 

@@ -171,10 +171,13 @@ class _RebuildJob(CompactionJob):
 
     def _write_shape(self, source: TileRows, shape: TileShape, group: int) -> list[Indexed]:
         source.prepare([shape])
-        rows = partial(source.row_groups, shape, (self._damaged.min_time, self._damaged.max_time))
+        span = self._damaged.min_time, self._damaged.max_time
+        rows = partial(source.row_groups, shape, span)
         plan = self._next_plan(shape.signature, is_tile=False)
         # After the loss of a catalog, the version in a footer counts only among the files of its group.
-        plan = replace(plan, origin={**plan.origin, "group": str(group)})
+        plan = replace(
+            plan, origin={**plan.origin, "group": str(group)}, is_sparse=source.suits_sparse_form(shape, span)
+        )
         written = write_data_file(self._place.disk, plan, rows)
         return [] if written is None else [written]
 

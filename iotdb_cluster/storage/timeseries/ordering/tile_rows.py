@@ -5,21 +5,20 @@ A tile is a new data file with few series over the whole range.
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import replace
-
-import numpy as np
+from functools import partial
 
 from iotdb_cluster.storage.columns.blocks import DeviceRows
 from iotdb_cluster.storage.columns.sparse import SparseColumns
 from iotdb_cluster.storage.columns.widening import WidenedSeries
-from iotdb_cluster.storage.timeseries.jobs.file_rows import pieces_of
+from iotdb_cluster.storage.timeseries.jobs.file_rows import merge_suits_sparse_form, pieces_of, sparse_piece_rows
 from iotdb_cluster.storage.timeseries.memory.deletions import Deletion
 from iotdb_cluster.storage.timeseries.ordering.layout import TileShape, even_runs
+from iotdb_cluster.storage.timeseries.parquet.file_form import sparse_groups
 from iotdb_cluster.storage.timeseries.parquet.file_layout import select_devices
 from iotdb_cluster.storage.timeseries.parquet.format import Signature
 from iotdb_cluster.storage.timeseries.parquet.merging import UnreadPiece, merged, regrouped, rows_within
 from iotdb_cluster.storage.timeseries.parquet.opened_files import OpenedFiles
 from iotdb_cluster.storage.timeseries.parquet.reader import VALUE_BYTES
-from iotdb_cluster.storage.timeseries.parquet.writer import gathered
 from iotdb_cluster.storage.timeseries.read.database import Indexed
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
@@ -69,7 +68,13 @@ class TileRows:
             signature = tuple([key for shape in self._held_shapes for key in shape.signature])
             pieces = self._merged(first.devices, signature, (LEAST_TIME, GREATEST_TIME))
             # Each band searches the names of each piece, so there must be few pieces.
-            self._held_rows = self._if_fitting(gathered(pieces))
+            self._held_rows = self._if_fitting(sparse_groups(pieces))
+
+    def suits_sparse_form(self, shape: TileShape, span: Span) -> bool:
+        """Tell whether the file with the rows of `row_groups` gets the sparse form."""
+        files = self._files_with(shape.devices, shape.signature)
+        rows = partial(self._rows_of, shape, span)
+        return merge_suits_sparse_form(files, self._deletions, shape.devices, span, len(shape.signature), rows)
 
     def row_groups(self, shape: TileShape, span: Span) -> Iterator[DeviceRows]:
         """Return the rows for the file whose `shape` was prepared last, within the time range `span`, by row group."""
@@ -122,6 +127,7 @@ class TileRows:
         files = self._files_with(devices, signature)
         # Most inputs follow each other in time, so each step takes the rows of only one.
         row_target = len(files) * self._settings.rows_per_piece_with(len(signature))
+        row_target = max(row_target, sparse_piece_rows(files, len(signature)))
         return merged(map(pieces, files), row_target, self._settings.held_bytes)
 
 
@@ -129,8 +135,5 @@ def _of_measurements(rows: DeviceRows, names: frozenset[str]) -> DeviceRows:
     """The values of some measurements, in the rows that have one."""
     if not isinstance(rows.columns, SparseColumns):
         return replace(rows, columns={key: rows.columns[key] for key in rows.columns if key[0] in names}).with_values()
-    cells = {
-        data_type: own.where(np.fromiter(map(names.__contains__, own.names), np.bool_)[own.columns])
-        for data_type, own in rows.columns.cells.items()
-    }
+    cells = {data_type: own.of_names(names) for data_type, own in rows.columns.cells.items()}
     return replace(rows, columns=SparseColumns(len(rows), cells)).with_values()

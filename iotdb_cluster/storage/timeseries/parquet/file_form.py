@@ -1,0 +1,60 @@
+"""Chooses whether a data file gets the sparse form, before the file is written (docs/internals/storage.md)."""
+
+from collections.abc import Iterable, Iterator, Sequence
+
+from iotdb_cluster.storage.columns.blocks import DeviceRows, MergedOrder
+from iotdb_cluster.storage.columns.sparse import COLUMNS_MAX, is_sparse
+
+SPARSE_GROUP_BYTES = 4 * 1024 * 1024
+"""The memory of a row group of a sparse file: about 100,000 numbers. A reader of one series decodes them all."""
+
+FEW_ROWS = 128
+"""The number of rows below which a wide file is sparse even if all its cells are filled.
+
+A column of its own would cost each measurement more time and disk space than so few values do.
+"""
+
+
+def suits_sparse_form(points: int, rows: int, columns: int) -> bool:
+    """Tell whether a file with these contents gets the sparse form. This is the rule for every job."""
+    return is_sparse(points, rows, columns) or (columns > COLUMNS_MAX and rows < FEW_ROWS)
+
+
+def rows_suit_sparse_form(pieces: Iterable[DeviceRows], columns: int, most_rows: int) -> bool:
+    """Apply `suits_sparse_form` to rows that have not been counted, of which there are at most `most_rows`.
+
+    The pieces are read only until the file is sure to be dense, even if each remaining row has a single point.
+    """
+    points = rows = 0
+    unread = iter(pieces)
+    while suits_sparse_form(points, rows, columns) or is_sparse(points + most_rows - rows, most_rows, columns):
+        if (piece := next(unread, None)) is None:
+            return suits_sparse_form(points, rows, columns)
+        points += piece.points
+        rows += len(piece)
+        del piece  # frees its rows before the next ones are read
+    return False
+
+
+def sparse_group_rows(parts: Sequence[DeviceRows], rows: int) -> int:
+    """Return how many rows fill a row group of a sparse file, if `parts` are merged into `rows` rows."""
+    return max(1, rows * SPARSE_GROUP_BYTES // sum([part.size_bytes for part in parts]))
+
+
+def sparse_groups(pieces: Iterable[DeviceRows]) -> Iterator[DeviceRows]:
+    """Join consecutive pieces of rows while they fit into a row group of a sparse file, and make them sparse."""
+    waiting: list[DeviceRows] = []
+    size = 0
+    for piece in pieces:
+        piece_bytes = piece.size_bytes
+        if waiting and size + piece_bytes > SPARSE_GROUP_BYTES:
+            yield MergedOrder(waiting).sparse_rows()
+            waiting, size = [], 0
+        waiting.append(piece)
+        size += piece_bytes
+        del piece  # frees its rows before the next ones are read
+        if size >= SPARSE_GROUP_BYTES:
+            yield MergedOrder(waiting).sparse_rows()
+            waiting, size = [], 0
+    if waiting:
+        yield MergedOrder(waiting).sparse_rows()
