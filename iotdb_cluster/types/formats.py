@@ -92,6 +92,8 @@ class Feature(Enum):
 
     DOUBLE_ROWS = FORMAT_13, "rows of texts whose whole numbers create DOUBLE series"
 
+    WATCHES = FORMAT_13, "renames, and other changes that depend on the stored values,"
+
     def __init__(self, first_format: int, description: str) -> None:
         self.first_format = first_format
         self.description = description

@@ -9,7 +9,7 @@ from enum import IntEnum
 
 from iotdb_cluster.types.block import Block, Packed
 from iotdb_cluster.types.helpers.frozen import value
-from iotdb_cluster.types.precision import LEAST_TIME
+from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.schema import Compression, DataType, Encoding, Measurement, Properties
 
 FOR_EVER = (1 << 63) - 1
@@ -72,6 +72,12 @@ class PlanKind(IntEnum):
     """Data group, format 9. Like DELETE_TIMESERIES, then a `NamedSeries`."""
     INSERT_PREFERRING_DOUBLE = 96
     """Data group, format 13. Like INSERT, but a whole number creates a DOUBLE series."""
+    WATCH = 97
+    """Data group, format 13. `str database | u8 step | str token | i64 first | i64 last | i32 n | str[n] paths`."""
+    WATCHED_BLOCK = 98
+    """Data group, format 13. Like BLOCK, then `str token`: the watch that must have seen no write to its devices."""
+    DELETE_WATCHED_TIMESERIES = 100
+    """Data group, format 13. `str path | str token`: like DELETE_TIMESERIES, if the watch has seen no write."""
 
 
 @value
@@ -235,12 +241,55 @@ class WidenPlan:
     token: str
 
 
+class WatchStep(IntEnum):
+    """What a `WatchPlan` does. The numbers are stored in the log."""
+
+    BEGIN = 0
+    BEGIN_EXCLUSIVE = 1
+    """Begin the watch, and end all others on any of its series."""
+    END = 2
+    """End the watch or the seal with this token."""
+    SEAL = 3
+    """Refuse new series from now on. This fails if the group has any series of the database."""
+
+
+@value
+class WatchPlan:
+    """Begin or end a watch in the database `path` (`storage/timeseries/watches.py`).
+
+    The watch notes the writes to the series at and below `watched`, at times from `first` to `last`. `token` differs
+    for each watch.
+    """
+
+    path: str
+    step: WatchStep
+    token: str
+    watched: tuple[str, ...] = ()
+    first: int = LEAST_TIME
+    last: int = GREATEST_TIME
+
+
+@value
+class WatchedBlockPlan:
+    """An insert into existing series of the database `path`, unless the watch `token` saw a write to its devices."""
+
+    path: str
+    block: Block
+    token: str
+
+    @property
+    def unwatched(self) -> BlockPlan:
+        return BlockPlan(self.path, self.block)
+
+
 @value
 class DeleteTimeseriesPlan:
     """Delete all series that match `path`, and their data. With `named`, only those that `named` matches."""
 
     path: str
     named: NamedSeries | None = None
+    watch: str = ""
+    """The token of a watch, if the plan may apply only while that watch has seen no write. `named` is then None."""
 
 
 @value
@@ -330,6 +379,8 @@ Plan = (
     | CreateTimeseriesPlan
     | ChangePropertiesPlan
     | WidenPlan
+    | WatchPlan
+    | WatchedBlockPlan
     | DeleteTimeseriesPlan
     | DeleteStorageGroupPlan
     | SetTtlPlan

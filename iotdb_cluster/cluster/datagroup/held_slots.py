@@ -30,6 +30,8 @@ from iotdb_cluster.types.plans import (
     SetStorageGroupPlan,
     TabletPlan,
     TakeChangesPlan,
+    WatchedBlockPlan,
+    WatchPlan,
     WidenPlan,
 )
 
@@ -104,7 +106,7 @@ class HeldSlots:
                         self._check_owner(block.devices[low], named)
             case BlockPlan() | BlockListPlan() | CreateSeriesPlan():
                 self.check_database(plan.database, named)
-            case SetStorageGroupPlan():
+            case SetStorageGroupPlan() | WatchPlan() | WatchedBlockPlan():
                 self.check_database(plan.path, named)
             case DeleteStorageGroupPlan() | ExpirePlan() | TakeChangesPlan() | CheckReportedPlan():
                 # They concern all that the group has of a database.

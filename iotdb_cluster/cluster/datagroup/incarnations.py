@@ -29,6 +29,8 @@ from iotdb_cluster.types.plans import (
     SetTtlPlan,
     TabletPlan,
     TakeChangesPlan,
+    WatchedBlockPlan,
+    WatchPlan,
     WidenPlan,
 )
 
@@ -72,7 +74,7 @@ def _databases_of(plan: Plan, slots: HeldSlots) -> Iterable[str]:
             return (slots.owner(plan.path) or "",)
         case SetStorageGroupPlan() | DeleteStorageGroupPlan() | SetTtlPlan():
             return (plan.path,)
-        case ExpirePlan() | TakeChangesPlan() | CheckReportedPlan():
+        case ExpirePlan() | TakeChangesPlan() | CheckReportedPlan() | WatchPlan() | WatchedBlockPlan():
             return (plan.path,)
         case _:
             assert_never(plan)

@@ -59,6 +59,8 @@ from iotdb_cluster.types.plans import (
     SetTtlPlan,
     TabletPlan,
     TakeChangesPlan,
+    WatchedBlockPlan,
+    WatchPlan,
     WidenPlan,
 )
 from iotdb_cluster.types.schema import Measurement
@@ -93,6 +95,9 @@ _CHECKS: dict[PlanKind, Callable[[str], object]] = {
     PlanKind.EXPIRE_WITH_EXCEPTIONS: paths.check_database,
     PlanKind.TAKE_CHANGES: paths.check_database,
     PlanKind.CHECK_REPORTED: paths.check_database,
+    PlanKind.WATCH: paths.check_database,
+    PlanKind.WATCHED_BLOCK: paths.check_database,
+    PlanKind.DELETE_WATCHED_TIMESERIES: paths.check_pattern,
     PlanKind.BLOCK: paths.check_database,
     PlanKind.BLOCK_LIST: paths.check_database,
 }
@@ -169,9 +174,9 @@ class Prepared:
                 f"{len(body)} bytes are too many for one entry of the log, which frame_max_mb limits to "
                 f"{self.entry_max_bytes}: send fewer rows at once"
             )
-        # The sender of such a row has seen format 13, even if the meta log lags here.
-        is_of_13 = type(plan) is InsertPlan and plan.prefers_double
-        self.payloads.append(Payload(max(self.plan_kind, EntryKind.PLAN_13) if is_of_13 else self.plan_kind, body))
+        # The sender of such a plan has seen format 13, even if the meta log lags here.
+        kind = max(self.plan_kind, EntryKind.PLAN_13) if _is_of_format_13(plan) else self.plan_kind
+        self.payloads.append(Payload(kind, body))
         self.plans.append(routed(self.slots, self.incarnations, plan))
         return len(self.payloads) - 1
 
@@ -197,7 +202,15 @@ class Prepared:
 
 
 CLOSE_FILE = bytes((PlanKind.CLOSE_FILE,))
-_DELETES = (DeletePlan, DeleteTimeseriesPlan, DeleteStorageGroupPlan, ExpirePlan, TakeChangesPlan, CheckReportedPlan)
+_DELETES = (
+    DeletePlan,
+    DeleteTimeseriesPlan,
+    DeleteStorageGroupPlan,
+    ExpirePlan,
+    TakeChangesPlan,
+    CheckReportedPlan,
+    WatchPlan,
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -224,6 +237,7 @@ class Planner:
     has_widened_series: Callable[[], bool] = lambda: False
     find_series: SeriesLookup = lambda _: None
     aliases_of: AliasLookup = lambda _: {}
+    check_unsealed: Callable[[str], None] = lambda _: None
 
     def prepare(
         self, plans: Iterable[bytes], full: RequestError | None = None, plan_kind: int = PLAN_KINDS[MINIMUM_FORMAT]
@@ -256,7 +270,7 @@ class Planner:
                     prepared.results.append(self._add_row(plan, data, prepared))
                     continue
                 self._add_requirements(plan, prepared)
-                if isinstance(plan, DeletePlan | DeleteTimeseriesPlan):
+                if isinstance(plan, DeletePlan) or (isinstance(plan, DeleteTimeseriesPlan) and not plan.watch):
                     prepared.results.append(prepared.add(_with_named_series(plan)))
                     continue
                 prepared.results.append(prepared.add(plan, data))
@@ -391,7 +405,7 @@ class Planner:
                 creation = CreateSeriesPlan(opened, (device,), (Measurement(name, plan.data_type),))
                 self._budget(prepared).check(creation)
             case CreateSeriesPlan():
-                self._open_database(plan.database, prepared)
+                self._open_database(plan.database, prepared, creates_series=bool(plan.measurements))
                 self._budget(prepared).check(plan)
             case ChangePropertiesPlan() | WidenPlan():
                 pass  # checked when it is applied, because an entry that changes the series may not be applied yet
@@ -405,7 +419,10 @@ class Planner:
             case DeleteStorageGroupPlan():
                 # Checked when it is applied, because an entry that creates the database may not be applied yet.
                 prepared.deletes_database = True
-            case ExpirePlan() | TakeChangesPlan() | CheckReportedPlan():
+            case WatchedBlockPlan():
+                if not self.has_series(plan.unwatched):
+                    raise PathNotFound(f"a series of {plan.block.devices[0]} was deleted, or got another type")
+            case ExpirePlan() | TakeChangesPlan() | CheckReportedPlan() | WatchPlan():
                 if not self.holds_database(plan.path):
                     raise StorageGroupUnknown(f"{plan.path} is not a database of this data group")
             case SetStorageGroupPlan() | SetTtlPlan():
@@ -437,13 +454,15 @@ class Planner:
             prepared.add(creation)
         return checked
 
-    def _open_database(self, path: str, prepared: Prepared) -> str:
+    def _open_database(self, path: str, prepared: Prepared, *, creates_series: bool = True) -> str:
         """Return the database of a path. If this data group does not hold it yet, add the log entry that creates it
         here.
         """
         database = self.database_of(path)
         if database is None:
             raise StorageGroupUnknown(f"no database is a prefix of {path}: create it first")
+        if creates_series:
+            self.check_unsealed(database)
         if database not in prepared.databases and not self.holds_database(database):
             if not self._is_named(database, prepared):
                 raise StorageGroupUnknown(f"the database of {path} was dropped and created again: repeat the request")
@@ -467,11 +486,19 @@ def _with_named_series(plan: DeletePlan | DeleteTimeseriesPlan) -> Plan:
     return replace(plan, named=NamedSeries(plan.path, matches_below=True, by_alias=False))
 
 
+def _is_of_format_13(plan: Plan) -> bool:
+    if type(plan) is InsertPlan:
+        return plan.prefers_double
+    if type(plan) is DeleteTimeseriesPlan:
+        return bool(plan.watch)
+    return type(plan) in (WatchPlan, WatchedBlockPlan)
+
+
 def _needs_room(plan: Plan) -> bool:
     """Return True if a plan needs disk space, so that a full disk refuses it.
 
-    Plans that free space do not. Nor do those that expiry depends on: the bookkeeping of reported changes, and the plan
-    without series that creates an empty database in a group.
+    Plans that free space do not. Nor do those that they depend on: watches, the bookkeeping of reported changes, and
+    the plan without series that creates an empty database in a group.
     """
     if isinstance(plan, CreateSeriesPlan):
         return bool(plan.measurements)

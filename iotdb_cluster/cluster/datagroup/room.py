@@ -56,6 +56,7 @@ _INSERTS = frozenset(
         PlanKind.BATCHINSERT,
         PlanKind.BLOCK,
         PlanKind.BLOCK_LIST,
+        PlanKind.WATCHED_BLOCK,
     )
 )
 _DELETIONS = frozenset(bytes((kind,)) for kind in PlanKind if kind.name.startswith(("DELETE", "EXPIRE")))

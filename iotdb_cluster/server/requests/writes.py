@@ -58,6 +58,7 @@ _INSERTS = frozenset({PlanKind.INSERT, PlanKind.INSERT_PREFERRING_DOUBLE, PlanKi
 _SERIES_KINDS = frozenset({PlanKind.CREATE_TIMESERIES, PlanKind.CHANGE_PROPERTIES})
 _PATTERN_KINDS = frozenset({PlanKind.DELETE, PlanKind.DELETE_BETWEEN, PlanKind.DELETE_TIMESERIES})
 _NAMED_KINDS = frozenset({PlanKind.DELETE_NAMED, PlanKind.DELETE_NAMED_TIMESERIES})
+_WATCH_KINDS = frozenset({PlanKind.WATCH, PlanKind.WATCHED_BLOCK, PlanKind.DELETE_WATCHED_TIMESERIES})
 
 
 class Writes:
@@ -102,6 +103,8 @@ class Writes:
             await self._delete([cast(_Delete, decode_plan(plan))], deadline)
         elif kind == PlanKind.WIDEN:
             raise Unsupported("a plan WIDEN skips the check of the stored points: use ALTER TIMESERIES")
+        elif kind in _WATCH_KINDS:
+            raise Unsupported(f"only a statement makes a plan {PlanKind(kind).name}")
         elif kind in _NAMED_KINDS:
             raise Unsupported(f"only a statement makes a plan {PlanKind(kind).name}: use DELETE")
         elif kind in _SERIES_KINDS:

@@ -42,6 +42,11 @@ class StoreSchema:
     def has_database(self, path: str) -> bool:
         return path in self._state.databases
 
+    def check_unsealed(self, database: str) -> None:
+        """Raise `ChangeRunning` if a database takes no new series, because it is about to be dropped."""
+        if (found := self._state.databases.get(database)) is not None:
+            found.watches.check_unsealed(database)
+
     def incarnation_of(self, database: str) -> Incarnation | None:
         """Return the number that tells a database from earlier ones with its path. None if the database is not here."""
         found = self._state.databases.get(database)

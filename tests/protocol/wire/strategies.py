@@ -25,6 +25,8 @@ from iotdb_cluster.types.plans import (
     SetStorageGroupPlan,
     SetTtlPlan,
     TabletPlan,
+    WatchPlan,
+    WatchStep,
     WidenPlan,
     WidenStep,
 )
@@ -133,7 +135,9 @@ plans = st.one_of(
     ),
     st.builds(ChangePropertiesPlan, texts, properties, properties),
     st.builds(WidenPlan, texts, st.sampled_from(DataType), st.sampled_from(WidenStep), texts),
+    st.builds(WatchPlan, texts, st.sampled_from(WatchStep), texts, st.lists(texts, max_size=3).map(tuple), i64s, i64s),
     st.builds(DeleteTimeseriesPlan, texts),
+    st.builds(DeleteTimeseriesPlan, texts, st.none(), texts),
     st.builds(DeleteStorageGroupPlan, texts),
     st.builds(SetTtlPlan, texts, st.one_of(st.none(), st.integers(0, 2**63 - 1))),
     st.builds(ExpirePlan, texts, i64s),

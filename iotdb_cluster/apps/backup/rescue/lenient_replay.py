@@ -26,6 +26,7 @@ from iotdb_cluster.storage.columns.blocks import DeviceRows, block_of, rows_of
 from iotdb_cluster.storage.columns.frames import Column
 from iotdb_cluster.storage.columns.tablets import block_of_tablet, names_of
 from iotdb_cluster.storage.columns.widening import WideKeys, WidenedSeries, are_rounded
+from iotdb_cluster.storage.timeseries.watches import WatchEnded, WrittenMeanwhile
 from iotdb_cluster.topology.moves import Adoption, MoveStep
 from iotdb_cluster.types.block import Block, database_runs
 from iotdb_cluster.types.buckets import Buckets, bucket_of
@@ -46,6 +47,7 @@ from iotdb_cluster.types.plans import (
     Plan,
     SetStorageGroupPlan,
     TabletPlan,
+    WatchedBlockPlan,
     WidenPlan,
     WidenStep,
 )
@@ -94,6 +96,13 @@ class LenientReplay:
                 self._write(plan)
             except RequestError as refusal:
                 self.refusals.append(refusal.message)
+        elif isinstance(plan, WatchedBlockPlan):
+            try:
+                self._run(plan)
+            except RequestError as refusal:
+                # The entry that began the watch, or one that created the series, may be lost.
+                if isinstance(refusal, WatchEnded) or not isinstance(refusal, WrittenMeanwhile):
+                    self._apply_plan(plan.unwatched, incarnation)
         else:
             # Such a plan holds no points. It fails if its effect is there already, or if its series is unknown.
             with suppress(RequestError):

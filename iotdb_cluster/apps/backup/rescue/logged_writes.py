@@ -12,7 +12,15 @@ from iotdb_cluster.storage.columns.values import CONVERTERS
 from iotdb_cluster.types.block import Block, BlockColumn
 from iotdb_cluster.types.entries import Entry
 from iotdb_cluster.types.paths import split_series
-from iotdb_cluster.types.plans import BlockListPlan, BlockPlan, InsertPlan, TabletPlan, WidenPlan, WidenStep
+from iotdb_cluster.types.plans import (
+    BlockListPlan,
+    BlockPlan,
+    InsertPlan,
+    TabletPlan,
+    WatchedBlockPlan,
+    WidenPlan,
+    WidenStep,
+)
 from iotdb_cluster.types.schema import DataType
 from iotdb_cluster.types.widening import wider_types
 
@@ -23,9 +31,13 @@ SeriesKey = tuple[str | None, str | None]
 
 
 def plan_in(entry: Entry) -> Change:
-    """Decode the change in a log entry, without the slots and database incarnations that were added for routing."""
+    """Decode the change in a log entry, without the slots and database incarnations that were added for routing.
+
+    A block that names a watch is returned as a plain block.
+    """
     change = decode_entry(entry)
-    return change.plan if isinstance(change, RoutedPlan) else change
+    plan = change.plan if isinstance(change, RoutedPlan) else change
+    return plan.unwatched if isinstance(plan, WatchedBlockPlan) else plan
 
 
 def tables_in(plan: BlockPlan | BlockListPlan) -> list[Block]:

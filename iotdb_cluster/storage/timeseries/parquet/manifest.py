@@ -26,6 +26,7 @@ from iotdb_cluster.storage.timeseries.parquet.file_facts import FileFacts
 from iotdb_cluster.storage.timeseries.parquet.series_range import SeriesRange, series_range
 from iotdb_cluster.storage.timeseries.schema.file import SCHEMA_PREFIX, SchemaMark, decoded_runs, runs_of, series_change
 from iotdb_cluster.storage.timeseries.schema.tree import Series, SeriesRun, schema_of
+from iotdb_cluster.storage.timeseries.watches import Watch, WatchedSeries, Watches
 from iotdb_cluster.types.backlog import Backlog
 from iotdb_cluster.types.disk import Disk
 from iotdb_cluster.types.format_1 import old_split, respelled
@@ -127,6 +128,7 @@ class DatabaseContent:
     changes: ChangedRanges = field(default_factory=ChangedRanges)
     incarnation: Incarnation = OLD_INCARNATION
     losses: tuple[FileLoss, ...] = ()
+    watches: Watches = field(default_factory=Watches)
 
     def lost_since(self, other: "DatabaseContent") -> list[MarkedSpan]:
         """Return the time ranges of the file losses that this content records, and `other` does not."""
@@ -328,7 +330,15 @@ def _database_json(database: DatabaseContent, version: int) -> dict[str, Any]:
         found[_INCARNATION_KEY] = database.incarnation
     if database.losses:
         found["lost"] = [[loss.id.hex(), [[span.first, span.last] for span in loss.spans]] for loss in database.losses]
+    if database.watches.running:
+        found["watches"] = list(map(_watch_json, database.watches.running))
+    if database.watches.sealed_by:
+        found["sealed_by"] = database.watches.sealed_by
     return found
+
+
+def _watch_json(watch: Watch) -> list[Any]:
+    return [watch.token, watch.series.paths, watch.first, watch.last, sorted(watch.written)]
 
 
 def manifest_from_json(found: dict[str, Any], version: int) -> Manifest:
@@ -368,7 +378,13 @@ def _database(found: dict[str, Any], version: int) -> DatabaseContent:
     expired = whole_number(found.get("expired", NOTHING_DELETED))
     incarnation = whole_number(found.get(_INCARNATION_KEY, OLD_INCARNATION))
     losses = tuple(_loss(*entry) for entry in found.get("lost", ()))
-    return DatabaseContent(path, runs, files, expired, device_expiry, changes, incarnation, losses)
+    watches = Watches(tuple(_watch(*entry) for entry in found.get("watches", ())), _text(found.get("sealed_by", "")))
+    return DatabaseContent(path, runs, files, expired, device_expiry, changes, incarnation, losses, watches)
+
+
+def _watch(token: Any, paths: Any, first: Any, last: Any, written: Any) -> Watch:
+    series = WatchedSeries(tuple(map(_text, paths)))
+    return Watch(_text(token), series, whole_number(first), whole_number(last), frozenset(map(_text, written)))
 
 
 def _epoch(entry: list[Any]) -> Epoch:
