@@ -4,6 +4,7 @@ A setting's type decides how its value is read. So `password: 0123` and `time_zo
 """
 
 import re
+from collections import Counter
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, ClassVar
@@ -31,6 +32,11 @@ WITHOUT_EFFECT = frozenset(
 """Settings of IoTDB 0.10 or of an earlier release, in lower case, that are accepted but have no effect."""
 
 QUOTES_HINT = "put a value with special characters in quotes"
+
+_MAX_DEPTH = 10
+"""How deeply the values of a YAML file may be nested. The library recurses this deep, and no setting needs it."""
+_MAX_ALIASES = 100
+"""How often a YAML file may repeat a value by an alias (`*name`), which costs few bytes however long the value is."""
 
 
 def is_properties(file: Path) -> bool:
@@ -138,17 +144,39 @@ def _plain(name: str, value: str) -> str:
 
 
 class _StringLoader(yaml.SafeLoader):
-    """Reads untagged scalars but null as strings, and rejects a duplicate key, which YAML libraries silently drop."""
+    """Reads untagged scalars but null as strings, and rejects a duplicate key, which YAML libraries silently drop.
+
+    It also rejects the nesting and the aliases with which a small file would take much time or memory.
+    """
 
     yaml_implicit_resolvers: ClassVar[dict[str, list[tuple[str, re.Pattern[str]]]]] = {  # type: ignore[misc]
         first: [(tag, pattern) for tag, pattern in resolvers if tag.endswith(":null")]
         for first, resolvers in yaml.SafeLoader.yaml_implicit_resolvers.items()
     }
 
+    _depth = 0
+    _alias_count = 0
+
+    def compose_node(self, parent: yaml.Node | None, index: int) -> yaml.Node | None:
+        event = self.peek_event()  # type: ignore[no-untyped-call]
+        line = event.start_mark.line + 1
+        if self._depth > _MAX_DEPTH:
+            raise StartRefused(f"line {line} is nested more than {_MAX_DEPTH} levels deep; write 'setting: value'")
+        self._depth += 1
+        node = super().compose_node(parent, index)
+        self._depth -= 1
+        if isinstance(event, yaml.AliasEvent):
+            self._alias_count += 1
+            if not isinstance(node, yaml.ScalarNode):
+                raise StartRefused(f"line {line} has an alias of a list or mapping; an alias may only repeat one value")
+            if self._alias_count > _MAX_ALIASES:
+                raise StartRefused(f"line {line}: the file has more than {_MAX_ALIASES} aliases; write the values out")
+        return node
+
     def construct_mapping(self, node: yaml.MappingNode, deep: bool = False) -> dict[object, object]:
-        keys = [self.construct_object(key, deep=True) for key, _ in node.value]
-        for key in keys:
-            if keys.count(key) > 1:
+        keys = Counter(str(self.construct_object(key, deep=True)) for key, _ in node.value)
+        for key, count in keys.items():
+            if count > 1:
                 raise StartRefused(f"{key}: is set twice")
         return super().construct_mapping(node, deep=deep)
 
