@@ -1,6 +1,6 @@
 """Recognises clients that are set up for another kind of server or another port, and words the advice for them."""
 
-from iotdb_cluster.protocol.wire.header import Protocol
+from iotdb_cluster.protocol.wire.header import Protocol, has_old_header
 from iotdb_cluster.protocol.wire.idl import SERVICES
 
 _HTTP_METHODS = (b"GET ", b"POST", b"HEAD", b"PUT ")
@@ -20,7 +20,7 @@ HTTP_REFUSAL = (
     f"\r\n{NOT_HTTP}\n"
 ).encode()
 
-_WHAT_WORKS = "use the strict binary or the compact protocol, with the framed or the buffered transport"
+_WHAT_WORKS = "use the binary or the compact protocol, with the framed or the buffered transport"
 
 _THEADER_MAGIC = b"\x0f\xff"
 _THEADER_SIZE = slice(8, 10)
@@ -52,7 +52,7 @@ def with_protocol_advice(refusal: str, message: bytes) -> str:
     """
     if message.startswith(_THEADER_MAGIC):
         return f"THeader is not supported; {_WHAT_WORKS}"
-    if message and message[0] not in (Protocol.BINARY, Protocol.COMPACT):
+    if message and message[0] not in (Protocol.BINARY, Protocol.COMPACT) and not has_old_header(message):
         return f"{refusal}; {_WHAT_WORKS}"
     return refusal
 

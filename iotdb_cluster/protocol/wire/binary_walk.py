@@ -1,4 +1,4 @@
-"""Reads any message of the strict binary protocol, and reports exactly what is wrong with it.
+"""Reads any message of the binary protocol, and reports exactly what is wrong with it.
 
 The `binary_readers` are faster, but read only what generated clients write.
 """
@@ -6,7 +6,7 @@ The `binary_readers` are faster, but read only what generated clients write.
 import struct
 
 from iotdb_cluster.errors import MalformedInput
-from iotdb_cluster.protocol.wire.header import Header, Protocol, kind_of_message
+from iotdb_cluster.protocol.wire.header import OLD_HEADER_START, Header, Protocol, kind_of_message
 from iotdb_cluster.protocol.wire.idl import Field, Kind
 from iotdb_cluster.protocol.wire.walk import METHOD_NAME_BYTES, Walk
 
@@ -28,7 +28,7 @@ def field_head(field: Field) -> bytes:
 
 
 class BinaryWalk(Walk):
-    """A reader for the strict binary protocol, in which numbers are big-endian, and sizes and lengths are i32."""
+    """A reader for the binary protocol, in which numbers are big-endian, and sizes and lengths are i32."""
 
     least_bytes = LEAST_BYTES
     fixed_bytes = FIXED_BYTES
@@ -37,6 +37,10 @@ class BinaryWalk(Walk):
 
     def message_header(self) -> Header:
         version = self.take(3)
+        if version == OLD_HEADER_START:
+            self.at -= len(version)
+            method = self.text(METHOD_NAME_BYTES)
+            return Header(Protocol.BINARY, kind_of_message(self.byte()), method, self.integer(Kind.I32))
         if version != VERSION:
             raise MalformedInput(f"unknown version {version.hex()} of the binary protocol")
         kind = kind_of_message(self.byte())

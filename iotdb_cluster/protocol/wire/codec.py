@@ -9,7 +9,7 @@ from iotdb_cluster.protocol.wire import compact
 from iotdb_cluster.protocol.wire.binary_readers import GAVE_UP, NotCanonical, Reader, read_head, reader_of
 from iotdb_cluster.protocol.wire.binary_walk import BinaryWalk
 from iotdb_cluster.protocol.wire.binary_writers import write_head, writer_of
-from iotdb_cluster.protocol.wire.header import Header, MessageKind, Protocol
+from iotdb_cluster.protocol.wire.header import OLD_HEADER_START, Header, MessageKind, Protocol
 from iotdb_cluster.protocol.wire.idl import MIRRORED, Field, FieldType, Interface, Kind, Struct
 from iotdb_cluster.protocol.wire.limits import Limits
 from iotdb_cluster.protocol.wire.walk import Budget, Walk
@@ -63,9 +63,9 @@ def walk_of(data: bytes | bytearray, limits: Limits) -> Walk:
     """Create the message reader for the protocol that the first byte names."""
     if not data:
         raise MalformedInput("an empty message")
-    if data[0] not in (Protocol.BINARY, Protocol.COMPACT):
-        raise MalformedInput(f"neither strict binary nor compact protocol: first byte {data[0]:#04x}")
-    return (BinaryWalk if data[0] == Protocol.BINARY else compact.CompactWalk)(data, 0, limits)
+    if data[0] not in (Protocol.BINARY, Protocol.COMPACT, OLD_HEADER_START[0]):
+        raise MalformedInput(f"neither binary nor compact protocol: first byte {data[0]:#04x}")
+    return (compact.CompactWalk if data[0] == Protocol.COMPACT else BinaryWalk)(data, 0, limits)
 
 
 class Codec:

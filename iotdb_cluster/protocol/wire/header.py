@@ -31,6 +31,23 @@ class Header(NamedTuple):
     seqid: int
 
 
+OLD_HEADER_START = bytes(3)
+"""The first bytes of the binary protocol's old header, which has no version and begins with the length of the method.
+
+Clients with `strictWrite=False` send it. They all read the usual header, so responses never have the old one.
+"""
+OLD_HEADER_PROOF_BYTES = 5
+"""How many bytes `has_old_header` needs."""
+
+
+def has_old_header(message: bytes | bytearray) -> bool:
+    """Tell whether a message begins with the old header of the binary protocol.
+
+    A short frame begins with such a length, too. But a method's name begins with a letter, and no message does.
+    """
+    return message.startswith(OLD_HEADER_START) and message[3:4] != b"\0" and message[4:5].isalpha()
+
+
 def kind_of_message(code: int) -> MessageKind:
     try:
         return MessageKind(code)

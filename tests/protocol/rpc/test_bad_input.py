@@ -121,7 +121,7 @@ def test_silence_between_frames_is_no_stall(server: ThriftServer) -> None:
     ("data", "why"),
     [
         (b"SSH-2.0-OpenSSH_9.2\r\n", "a frame of 1397966893 bytes"),
-        (framed(b"\x81\x01\x00\x01whatever"), "neither strict binary nor compact"),
+        (framed(b"\x81\x01\x00\x01whatever"), "neither binary nor compact"),
         (framed(b"\x80\x01\x00\x01" + b"\xff" * 40), "-1|neg|size|length"),
     ],
 )

@@ -3,6 +3,7 @@
 import http.client
 import socket
 import struct
+import time
 
 import pytest
 from structlog.testing import capture_logs
@@ -10,9 +11,9 @@ from structlog.testing import capture_logs
 from iotdb_cluster.errors import MalformedInput, RemoteError
 from iotdb_cluster.protocol.wire.codec import ApplicationError
 from tests.protocol.rpc.rig import CODEC, ECHO, SERVICE, RawCaller, echo, echo_call, framed, serving
-from tests.protocol.wire.by_hand import CALL, ONEWAY, STOP, i32, message, string
+from tests.protocol.wire.by_hand import CALL, ONEWAY, i32, message, string
 
-WHAT_WORKS = "use the strict binary or the compact protocol"
+WHAT_WORKS = "use the binary or the compact protocol"
 
 
 @pytest.mark.parametrize("method", ["GET", "POST"])
@@ -39,7 +40,6 @@ def test_a_call_in_the_header_transport_is_refused_under_its_own_name_and_number
 OTHER_PROTOCOLS = {
     "JSON": b'[1,"getProperties",1,0,{}]',
     "JSON in a frame": framed(b'[1,"getProperties",1,0,{}]'),
-    "binary without a version": string("getProperties") + bytes([CALL]) + i32(0) + STOP,
 }
 
 
@@ -73,6 +73,27 @@ def test_a_method_of_another_port_or_of_a_multiplexed_service_is_refused_with_ad
         assert ApplicationError.UNKNOWN_METHOD == caught.value.type
         assert method.removeprefix("TSIService:") == CODEC.header_of(response).method
         assert 3 == caller.call(3)
+
+
+def with_old_header(call):
+    """A call as a client with `strictWrite=False` writes it."""
+    return string(ECHO) + bytes([CALL]) + call[len(i32(0) + string(ECHO)) :]
+
+
+@pytest.mark.parametrize("first_bytes", [1, 3, 4, 5, 1_000])
+@pytest.mark.parametrize("wrap", [bytes, framed], ids=["buffered", "framed"])
+def test_the_old_header_is_served_however_the_first_bytes_arrive(wrap, first_bytes):
+    with serving() as server, RawCaller(server) as caller:
+        caller.send(framed(echo_call(5)))
+        expected = wrap(caller.receive())
+        with socket.create_connection(server.address, timeout=10) as old, old.makefile("rb") as responses:
+            old.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            call = wrap(with_old_header(echo_call(5)))
+            for _ in range(2):
+                old.sendall(call[:first_bytes])
+                time.sleep(0.02)
+                old.sendall(call[first_bytes:])
+                assert expected == responses.read(len(expected))
 
 
 def refuse(connection):

@@ -58,8 +58,8 @@ def with_unknown(kind: int, value: bytes) -> bytes:
 
 BAD: dict[str, tuple[bytes, str]] = {
     "no bytes": (b"", "an empty message"),
-    "not Thrift": (b"GET / HTTP/1.1\r\n", "neither strict binary nor compact"),
-    "the old binary protocol without a version": (string("insert") + b"\1" + i32(0) + STOP, "neither strict binary"),
+    "not Thrift": (b"GET / HTTP/1.1\r\n", "neither binary nor compact"),
+    "an unknown kind in the old header": (string("insert") + b"\7" + i32(0) + STOP, "unknown kind of message"),
     "another version": (message("insert", version=b"\x80\x02\x00"), "version 800200"),
     "an unknown kind of message": (message("insert", kind=9), "unknown kind of message 9"),
     "a reply where a call should be": (message("insert", kind=REPLY), "REPLY 'insert' where a call should be"),

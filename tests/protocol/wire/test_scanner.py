@@ -68,7 +68,7 @@ def test_a_long_message_in_small_pieces_costs_one_walk(protocol: Protocol) -> No
 @pytest.mark.parametrize(
     ("data", "why"),
     [
-        (b"\x00", "neither strict binary nor compact"),
+        (b"\x01", "neither binary nor compact"),
         (b"\x80\x01\x01\x01", "version"),
         (b"\x80\x01\x00\x09", "unknown kind of message"),
         (b"\x80\x01\x00\x01" + i32(1 << 30), "string of"),
