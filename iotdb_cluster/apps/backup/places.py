@@ -5,12 +5,11 @@ import shutil
 from collections.abc import Collection, Iterator
 from contextlib import closing, contextmanager, suppress
 from pathlib import Path
-from typing import Any
-from urllib.parse import unquote
 from uuid import uuid4
 
+from iotdb_cluster.apps.backup import s3
 from iotdb_cluster.errors import CommandRefused, StartRefused
-from iotdb_cluster.storage.logstore.disk import LOCK_FILE, RealDisk
+from iotdb_cluster.storage.logstore.disk import LOCK_FILE, RealDisk, ShareDisk
 from iotdb_cluster.system.temporary_files import temporary_directory
 
 _COPY_BYTES = 8 << 20
@@ -27,9 +26,6 @@ _FOREIGN_NAME = re.compile(
     re.IGNORECASE,
 )
 """Matches the names that file systems, file servers and desktops put into a directory that its user thinks is empty."""
-
-_KEYS = re.compile(r"(?<=://)([^/]*:.*|[^/]*)@", re.DOTALL)
-"""Matches the `KEY:SECRET@` of an address. A secret may have any character, even one that makes the address invalid."""
 
 
 class Place:
@@ -112,11 +108,11 @@ class Bucket(Place):
     def __init__(self, uri: str, disk: RealDisk) -> None:
         from pyarrow import fs  # loading its S3 client takes a while
 
-        super().__init__(_without_keys(uri), disk)
+        super().__init__(s3.without_keys(uri), disk)
         self._fs = fs
         self._uri = uri
         with self._errors():
-            self._remote, root = _connect(uri)
+            self._remote, root = s3.connect(uri)
         self._root: str = root.rstrip("/")
 
     def sizes(self, directory: str) -> dict[str, int]:
@@ -177,6 +173,12 @@ class Bucket(Place):
             self._remote.delete_file(f"{self._root}/{path}")
         self.release(path)
 
+    def remove_unfinished_uploads(self) -> None:
+        """Remove the temporary objects of runs that were killed, or lost their connection, during `store`."""
+        for name in self.sizes(""):
+            if name.startswith(_UPLOAD_PREFIX):
+                self.remove(name)
+
     def remove_directory(self, path: str) -> None:
         with self._errors():
             self._remote.delete_dir(f"{self._root}/{path}")
@@ -194,33 +196,7 @@ class Bucket(Place):
         try:
             yield
         except (OSError, ValueError) as error:
-            raise CommandRefused(
-                f"{self.name}: {_hide_keys(str(error), self._uri)}. The bucket must exist; AWS_ENDPOINT_URL, "
-                "AWS_DEFAULT_REGION, AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY say how to reach it"
-            ) from None
-
-
-def _connect(uri: str) -> tuple[Any, str]:
-    """Return the S3 client for an address, and the path within the object store."""
-    from pyarrow import fs
-
-    found: tuple[Any, str] = fs.FileSystem.from_uri(uri)
-    return found
-
-
-def _without_keys(address: str) -> str:
-    return _KEYS.sub("", address, count=1).partition("?")[0]
-
-
-def _hide_keys(text: str, address: str) -> str:
-    """Remove an address's key and secret from a message of the S3 client."""
-    text, keys = text.replace(address, _without_keys(address)), _KEYS.search(address)
-    if keys is None:
-        return text
-    key, _, secret = keys[1].partition(":")
-    for hidden in filter(None, (secret, unquote(secret), key, unquote(key))):
-        text = text.replace(hidden, "***")
-    return text
+            raise CommandRefused(f"{self.name}: {s3.explain(error, self._uri)}") from None
 
 
 def _keep_from_others(path: Path) -> None:
@@ -252,17 +228,19 @@ def open_place(
         with scratch_disk() as disk:
             bucket = Bucket(name, disk)
             _check_content(bucket, what, marks)
+            if to_write:
+                bucket.remove_unfinished_uploads()
             yield bucket
         return
     if "://" in name:
-        raise CommandRefused(f"{_without_keys(name)} is neither a directory nor an address that begins with s3://")
+        raise CommandRefused(f"{s3.without_keys(name)} is neither a directory nor an address that begins with s3://")
     root = Path(name)
     is_new = not root.exists()
     if not (root.is_dir() or (is_new and to_write)):
         raise CommandRefused(f"{name} is not a directory")
     _check_content(Place(name, RealDisk(root, read_only=True)), what, marks)
     try:
-        disk = RealDisk(root, read_only=not to_write, foreign=_FOREIGN_NAME)
+        disk = ShareDisk(root, read_only=not to_write, foreign=_FOREIGN_NAME)
     except StartRefused as error:
         raise CommandRefused(f"{error}: wait until it has finished") from error
     with closing(disk):

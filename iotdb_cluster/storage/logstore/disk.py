@@ -19,6 +19,7 @@ from iotdb_cluster.errors import StartRefused, StorageFailure
 from iotdb_cluster.storage.logstore.paths import TEMPORARY_SUFFIX, checked_path
 from iotdb_cluster.system.ballast import SLACK_BYTES, Ballast
 from iotdb_cluster.system.free_space import NO_SPACE
+from iotdb_cluster.system.new_files import sync_directory
 from iotdb_cluster.types.disk import Bytes, DirectorySize
 
 LOCK_FILE = "lock"
@@ -190,12 +191,15 @@ class RealAppendFile:
 
 
 def is_in_use(lock: Path) -> bool:
-    """True while a process holds the lock of a node's directory."""
+    """True while a process holds the lock of a node's directory.
+
+    The test takes a shared lock, because NFS grants an exclusive one only for a file that is open for writing.
+    """
     if _status_of(lock) is None:
         return False
     with lock.open("rb") as file:
         try:
-            fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            fcntl.flock(file, fcntl.LOCK_SH | fcntl.LOCK_NB)
         except BlockingIOError:
             return True
     return False
@@ -448,8 +452,7 @@ class RealDisk:
                         _sync_path(path, os.O_RDONLY)
             self._sync_directory(Path(directory))
 
-    @staticmethod
-    def _sync_directory(directory: Path) -> None:
+    def _sync_directory(self, directory: Path) -> None:
         _sync_path(directory, os.O_RDONLY | os.O_DIRECTORY)
 
     def _locked(self) -> int:
@@ -477,3 +480,13 @@ class RealDisk:
         except OSError as error:
             if error.errno not in NO_SPACE:
                 raise
+
+
+class ShareDisk(RealDisk):
+    """A directory for backups and copies, which may lie on a network share that cannot sync a directory.
+
+    A node must not use it for its own data, because it acknowledges a write only if the names of its files are durable.
+    """
+
+    def _sync_directory(self, directory: Path) -> None:
+        sync_directory(directory)
