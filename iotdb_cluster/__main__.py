@@ -31,6 +31,7 @@ from iotdb_cluster.server.node.configuration.memory_defaults import lowered_defa
 from iotdb_cluster.server.node.host.logging import set_up_logging
 from iotdb_cluster.server.node.host.missing_address import remedy_for_missing_address
 from iotdb_cluster.settings import Settings
+from iotdb_cluster.system.hangups import outlive_hangups
 from iotdb_cluster.system.interruptions import explain_interruption
 from iotdb_cluster.system.journald import print_error
 from iotdb_cluster.system.lasting_objects import lasting_objects
@@ -128,6 +129,7 @@ def start(conf: Path, options: StartOptions, *, show_address: bool, seed_nodes: 
 
     Returns its exit status, or None if it must start again.
     """
+    outlive_hangups()
     # A wrong setting is told before the node's libraries are loaded, which takes a second.
     configuration = load(conf)
     if seed_nodes is not None:

@@ -12,6 +12,7 @@ import typer
 
 from iotdb_cluster.cli.options import NodeOption, PasswordOption, UserOption, ZoneOption, say, zone_named
 from iotdb_cluster.errors import CommandRefused
+from iotdb_cluster.system.hangups import outlive_hangups
 from iotdb_cluster.system.secret_files import secret_in_environment
 from iotdb_cluster.types.dates.time_zones import zone_of
 from iotdb_cluster.types.paths import ROOT, check_device, stored_path
@@ -168,6 +169,7 @@ def _subscribe(
     from iotdb_cluster.settings import Settings
 
     set_up_logging(Settings(log_file=""))
+    outlive_hangups()
     stop = threading.Event()
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, lambda *_: stop.set())

@@ -12,6 +12,7 @@ import typer
 
 from iotdb_cluster.cli.options import NodeOption, PasswordOption, UserOption, complain, or_from_file, say
 from iotdb_cluster.errors import ClusterError, CommandRefused, RequestError
+from iotdb_cluster.system.hangups import outlive_hangups
 from iotdb_cluster.types.helpers.sizes import KIB
 from iotdb_cluster.types.messages.wording import counted, plural
 from iotdb_cluster.types.paths import check_database, stored_path
@@ -196,6 +197,7 @@ def _send(centre: "PipeClient", sender: "PipeSender") -> None:
         _on_signals(signal.SIG_DFL)  # A second one ends the process at once.
         raise _Stopped
 
+    outlive_hangups()
     try:
         try:
             _on_signals(stop)

@@ -104,6 +104,19 @@ def test_a_node_ends_in_good_order_when_told(cluster_of, stop_signal):
     assert not (node.directory / "node.pid").exists()
 
 
+def test_a_node_without_a_terminal_outlives_sighup(cluster_of):
+    cluster = cluster_of(1)
+    cluster.stop()
+    command = [sys.executable, "-m", "iotdb_cluster", "-s", "-c", cluster.nodes[0].directory / "conf"]
+    with subprocess.Popen(command, cwd=cluster.nodes[0].directory, start_new_session=True) as process:
+        try:
+            wait_for((cluster.nodes[0].directory / "node.pid").exists, "the node has started")
+            process.send_signal(signal.SIGHUP)
+        finally:
+            process.terminate()
+    assert 0 == process.returncode
+
+
 def test_a_damaged_log_stops_the_start_with_file_and_offset(cluster_of, run_command):
     cluster = cluster_of(1)
     node = cluster.nodes[0]

@@ -12,6 +12,7 @@ import typer
 
 from iotdb_cluster.client.connections.tls_flags import with_tls_flags
 from iotdb_cluster.errors import ClusterError, StartRefused
+from iotdb_cluster.system.hangups import outlive_hangups
 from iotdb_cluster.system.journald import LogHandler, is_journal, print_error, with_priority
 from iotdb_cluster.system.machine_memory import read_memory
 from iotdb_cluster.types.dates.time_zones import normalised
@@ -74,6 +75,7 @@ def gateway(
     from iotdb_cluster.client.connections.failover import parse_address, parse_addresses
     from iotdb_cluster.tls import Certificates, CheckedCertificates, Tls
 
+    outlive_hangups()
     _set_up_log()
     try:
         if (tls_cert is None) != (tls_key is None):
