@@ -10,12 +10,18 @@ from typing import NamedTuple
 from paho.mqtt.client import Client
 from paho.mqtt.enums import MQTTErrorCode, MQTTProtocolVersion
 
+from iotdb_cluster.apps.mqtt.message import PAYLOAD_MAX_BYTES
+
 _SUBSCRIPTION_IDENTIFIER, _USER_PROPERTY = 0x0B, 0x26
 _BYTES_OF_PROPERTY = {0x01: 1, 0x02: 4, 0x23: 2}
 """The sizes of the fixed-size properties of a PUBLISH packet, by property id.
 
 Strings and binary data begin with their length.
 """
+
+_KEPT_BYTES = 2 * PAYLOAD_MAX_BYTES
+"""How much of a packet is kept in memory. Beside the largest payload, half is left for topic and properties."""
+_READ_BYTES = 256 * 1024
 
 
 class Publish(NamedTuple):
@@ -32,13 +38,21 @@ class Publish(NamedTuple):
 class SubscribingClient(Client):
     """A paho client that passes messages to `on_packet` instead of `on_message`.
 
-    It supports subscriptions up to QoS 1.
+    It supports subscriptions up to QoS 1. Of an oversized packet, which may have 256 MB, it keeps only the beginning.
+    The payload is then still larger than `PAYLOAD_MAX_BYTES`, so the message is refused and acknowledged as usual. MQTT
+    5 could tell the broker a size limit instead, but the broker would then drop such messages without a trace.
     """
 
     on_packet: Callable[[Publish], None]
 
+    def _sock_recv(self, bufsize: int) -> bytes:
+        del self._in_packet["packet"][_KEPT_BYTES:]
+        return super()._sock_recv(min(bufsize, _READ_BYTES))
+
     def _handle_publish(self) -> MQTTErrorCode:
-        has_properties = self.protocol == MQTTProtocolVersion.MQTTv5
+        # The properties of an oversized packet may be cut off, so they count as a part of its payload.
+        is_whole = self._in_packet["remaining_length"] <= _KEPT_BYTES
+        has_properties = is_whole and self.protocol == MQTTProtocolVersion.MQTTv5
         try:
             packet = parse_publish(self._in_packet["command"], self._in_packet["packet"], has_properties=has_properties)
         except IndexError:
