@@ -28,7 +28,7 @@ class RowBuilder:
 
     def __init__(self) -> None:
         self.shapes: list[Shape] = []
-        self._texts: list[bytes] = []
+        self.texts: list[bytes] = []
         self._devices: list[str] = []
         self._rows: list[PackedRow] = []
 
@@ -42,8 +42,8 @@ class RowBuilder:
 
     def add_text(self, text: str) -> int:
         """Store a string, and return the number that stands for it in a row."""
-        self._texts.append(text.encode())
-        return len(self._texts) - 1
+        self.texts.append(text.encode())
+        return len(self.texts) - 1
 
     def add_row(self, device: str, row: PackedRow) -> None:
         """Append a row of a device. `device` is a path in stored form."""
@@ -60,4 +60,4 @@ class RowBuilder:
         shapes = shapes.with_last_of_each([field.name for field in shapes.fields])
         widths = shapes.lengths[shape_of]
         numbers = np.frombuffer(b"".join([row.packed for row in self._rows]), np.int64)
-        return MixedRows(self._devices, times, shapes, shape_of, np.cumsum(widths) - widths, numbers, self._texts)
+        return MixedRows(self._devices, times, shapes, shape_of, np.cumsum(widths) - widths, numbers, self.texts)

@@ -15,7 +15,7 @@ def query_of(call: Call, kind: type[Any] = dict) -> Any:
 
     `insertTablet` and `insertRecords` do not need this, because they have a session before they read the body.
     """
-    with call.session(for_user_sql=True):
+    with call.session(for_user_sql=True), call.converting():
         return json_of(call, kind)
 
 

@@ -23,6 +23,7 @@ from iotdb_cluster.client.base_session import first_words
 from iotdb_cluster.client.connections.statuses import is_transient
 from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.client.result import Result
+from iotdb_cluster.client.tables.mixed_rows import MixedRows
 from iotdb_cluster.errors import (
     DefaultPasswordRefused,
     MalformedInput,
@@ -33,6 +34,7 @@ from iotdb_cluster.errors import (
 )
 from iotdb_cluster.types.messages.remedies import NO_TABLE_MODEL
 from iotdb_cluster.types.paths import stored_node
+from iotdb_cluster.types.write_limits import check_field_count
 
 ROW_LIMIT = 10_000
 SUCCESS = {"code": 200, "message": "SUCCESS_STATUS"}
@@ -141,24 +143,24 @@ class Rest:
 
         An invalid tablet is refused as a whole.
         """
-        with call.session_for_rows() as session:
-            body = json_of(call)
-            device = field_of(body, self._key("device"), str)
-            names, kinds = list_of(body, "measurements", str), list_of(body, self._key("data_types"), str)
-            times, columns = list_of(body, "timestamps", int), list_of(body, "values", list)
-            if not len(names) == len(kinds) == len(columns):
-                raise MalformedInput(f"{len(names)} measurements, {len(kinds)} types and {len(columns)} columns")
-            if not names or len(set(map(stored_node, names))) < len(names):
-                raise MalformedInput("a tablet has at least one measurement, and each of them once")
-            for name, kind, column in zip(names, kinds, columns, strict=True):
-                kind_of(name, kind)
-                if len(column) != len(times):
-                    raise MalformedInput(f"{name} has {len(column)} values for {len(times)} timestamps")
-            rows = self._no_rows(session, body)
-            for time, *values in zip(times, *columns, strict=True):
-                rows.add(device, time, names, kinds, values)
-            _insert(session, rows)
+        with call.session_for_rows() as session, call.converting():
+            _insert(session, self._tablet_rows(session, json_of(call)))
         return JSONResponse(SUCCESS)
+
+    def _tablet_rows(self, session: InternalSession, body: Mapping[str, Any]) -> MixedRows:
+        device, names = field_of(body, self._key("device"), str), field_of(body, "measurements", list)
+        check_field_count(len(names))
+        names, kinds = list_of(body, "measurements", str), list_of(body, self._key("data_types"), str)
+        times, columns = list_of(body, "timestamps", int), list_of(body, "values", list)
+        if not len(names) == len(kinds) == len(columns):
+            raise MalformedInput(f"{len(names)} measurements, {len(kinds)} types and {len(columns)} columns")
+        if not names or len(set(map(stored_node, names))) < len(names):
+            raise MalformedInput("a tablet has at least one measurement, and each of them once")
+        for name, kind, column in zip(names, kinds, columns, strict=True):
+            kind_of(name, kind)
+            if len(column) != len(times):
+                raise MalformedInput(f"{name} has {len(column)} values for {len(times)} timestamps")
+        return self._no_rows(session, body).of_tablet(device, times, names, kinds, columns)
 
     def insert_records(self, call: Call) -> Response:
         """Handle POST `insertRecords`, which writes rows of many devices. A refused row does not stop the others.
@@ -167,7 +169,7 @@ class Rest:
 
         Rows without a value are left out. EMQX sends them for messages that lack all fields of its template.
         """
-        with call.session_for_rows() as session:
+        with call.session_for_rows() as session, call.converting():
             body = json_of(call)
             rows, refusals = self._no_rows(session, body), []
             for device, time, names, kinds, values in self._records(body):
@@ -182,7 +184,8 @@ class Rest:
                     refusals.append(error)
             if not rows and not refusals:
                 raise MalformedInput("no record has a value")
-            _insert(session, rows)
+            if rows:
+                _insert(session, rows.rows())
             if refusals:
                 text = f"{len(refusals)} records can't be written, all others were: {refusals[0].message}"
                 raise RequestError(text, code=refusals[0].code)
@@ -229,9 +232,9 @@ class Rest:
         return "{" + ",".join(f'"{name}":{text}' for name, text in parts.items()) + "}"
 
 
-def _insert(session: InternalSession, rows: JsonRows) -> None:
+def _insert(session: InternalSession, rows: MixedRows) -> None:
     try:
-        session.insert_columns(rows.rows() if rows else ())
+        session.insert_columns(rows)
     except RowsRefused as error:
         # If any row can be written later, answer with its error. Then the client sends all rows again.
         raise next(filter(is_transient, error.errors.values()), error) from error

@@ -2,6 +2,7 @@
 
 import json
 import struct
+from array import array
 from collections.abc import Callable, Sequence
 from typing import Any, NamedTuple
 
@@ -10,10 +11,12 @@ import numpy as np
 from iotdb_cluster.client.tables.mixed_rows import Field, MixedRows
 from iotdb_cluster.client.tables.row_builder import PackedRow, RowBuilder, struct_format
 from iotdb_cluster.errors import MalformedInput
+from iotdb_cluster.storage.columns.shapes import Shapes
 from iotdb_cluster.types.dates.datetimes import date_number, date_text
 from iotdb_cluster.types.paths import check_device, stored_node, stored_path
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.schema import DataType, LogicalType, properties_of
+from iotdb_cluster.types.write_limits import check_field_count
 
 _KINDS: dict[str, DataType | LogicalType] = {**DataType.__members__, **LogicalType.__members__}
 
@@ -54,6 +57,7 @@ class JsonRows:
 
     def add(self, device: str, time: int, names: Sequence[str], kinds: Sequence[str], values: Sequence[Any]) -> None:
         """Add a row, unless all its values are null. For an invalid row, raise `RequestError` and add nothing."""
+        check_field_count(len(names))
         if None in values or not values:
             cells = [cell for cell in zip(names, kinds, values, strict=True) if cell[2] is not None]
             if not cells:
@@ -69,12 +73,40 @@ class JsonRows:
                 numbers.append(convert(value))
         except (ValueError, OverflowError):
             at = len(numbers)
-            raise MalformedInput(f"{names[at]}: {str(values[at])[:80]!r} is not a value of type {kinds[at]}") from None
+            raise _misfit(names[at], kinds[at], values[at]) from None
         self._builder.add_row(device, PackedRow(form.number, form.pack(*numbers)))
         self._times.append(time)
 
     def rows(self) -> MixedRows:
         return self._builder.rows_at(np.array(self._times, np.int64))
+
+    def of_tablet(
+        self, device: str, times: Sequence[int], names: Sequence[str], kinds: Sequence[str], values: Sequence[list[Any]]
+    ) -> MixedRows:
+        """Convert a tablet, which has a list of `values` for each measurement. Rows that have only nulls are left out.
+
+        Unlike `add`, this keeps no object for a row or for its pattern of nulls. Raises `RequestError`.
+        """
+        columns = list(map(self._new_column, names, kinds))
+        is_given = bytes([value is not None for own in values for value in own])
+        has_value = np.frombuffer(is_given, np.bool_).reshape(len(names), len(times))
+        kept = np.flatnonzero(has_value.any(axis=0))
+        if not len(kept):
+            return self.rows()
+        check_device(device := stored_path(device))
+        kept_times = times if len(kept) == len(times) else [times[row] for row in kept.tolist()]
+        for time in kept_times:
+            self._precision.check(time)
+        table = np.empty(has_value.shape, np.int64)
+        table[has_value] = np.frombuffer(b"".join(map(_packed_column, columns, names, kinds, values)), np.int64)
+        fields, widths = [column.field for column in columns], has_value.sum(axis=0)[kept]
+        bounds = np.append(0, widths.cumsum())
+        if (widths == len(fields)).all():
+            shapes, shape_of = Shapes.of([fields]), np.zeros(len(kept), np.intp)
+        else:
+            shapes, shape_of = Shapes(fields, np.flatnonzero(has_value.T) % len(fields), bounds), np.arange(len(kept))
+        devices, numbers, texts = [device] * len(kept), table.T[has_value.T], self._builder.texts
+        return MixedRows(devices, np.array(kept_times, np.int64), shapes, shape_of, bounds[:-1], numbers, texts)
 
     def _form(self, names: Sequence[str], kinds: Sequence[str]) -> _Form:
         columns = [self._columns.get(pair) or self._new_column(*pair) for pair in zip(names, kinds, strict=True)]
@@ -98,6 +130,22 @@ class JsonRows:
         if isinstance(value, list | dict):
             raise ValueError(value)  # noqa: TRY004 - all converters raise this
         return self._builder.add_text(value if isinstance(value, str) else json.dumps(value))
+
+
+def _packed_column(column: _Column, name: str, kind: str, values: Sequence[Any]) -> bytes:
+    """Convert the values of a tablet's column, without its nulls, to the 8 bytes that `MixedRows` has for each."""
+    numbers, convert = array(column.code), column.convert
+    for value in values:
+        if value is not None:
+            try:
+                numbers.append(convert(value))
+            except (ValueError, OverflowError):
+                raise _misfit(name, kind, value) from None
+    return numbers.tobytes()
+
+
+def _misfit(name: str, kind: str, value: Any) -> MalformedInput:
+    return MalformedInput(f"{name}: {str(value)[:80]!r} is not a value of type {kind}")
 
 
 def kind_of(name: str, kind: str) -> DataType | LogicalType:
