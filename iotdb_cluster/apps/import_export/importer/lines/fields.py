@@ -14,6 +14,7 @@ from iotdb_cluster.apps.line_protocol.parser import head_of
 from iotdb_cluster.client.tables.mixed_rows import Field, MixedRows
 from iotdb_cluster.storage.columns.blocks import Positions
 from iotdb_cluster.storage.columns.frames import Column
+from iotdb_cluster.storage.columns.numbering import Coded
 from iotdb_cluster.storage.columns.widening import are_rounded
 from iotdb_cluster.types.paths import name_of, series_path
 from iotdb_cluster.types.schema import DataType, LogicalType, properties_of
@@ -56,11 +57,10 @@ class LineFields:
         """
         forms = rows.shapes.fields
         row_of, form_of, positions = rows.shapes.cells(rows.shape_of, rows.starts)
-        heads = pa.array(rows.devices, pa.string()).dictionary_encode()
-        head_texts = heads.dictionary.to_pylist()
-        pairs = pa.array(heads.indices.to_numpy().astype(np.int64)[row_of] * len(forms) + form_of).dictionary_encode()
+        heads = Coded.of(rows.devices)
+        pairs = pa.array(heads.codes[row_of] * len(forms) + form_of).dictionary_encode()
         distinct = [
-            self._number_of(database, head_texts[pair // len(forms)], forms[pair % len(forms)])
+            self._number_of(database, heads.values[pair // len(forms)], forms[pair % len(forms)])
             for pair in pairs.dictionary.to_numpy().tolist()
         ]
         fields = np.array(distinct, np.int64)[pairs.indices.to_numpy()]
