@@ -64,6 +64,8 @@ def _parser() -> argparse.ArgumentParser:
     parser.add_argument("--seconds", type=float, default=4.0, help="length of each burst of writes (default: 4)")
     parser.add_argument("--runs", type=int, default=1, help="repeats each workload, and shows where the runs differ")
     parser.add_argument("--only", default="", help="of the rates and queries, only those whose names contain this")
+    parser.add_argument("--seed", type=int, default=1, help="the first seed of limits and extremes (default: 1)")
+    parser.add_argument("--minutes", type=float, default=0, help="extremes continues with new seeds for so long")
     parser.add_argument("--dir", type=Path, help="directory for the data; its disk is measured (default: temporary)")
     parser.add_argument("--page", action="store_true", help="write bench/results/, and the table in docs/")
     return parser
@@ -74,7 +76,7 @@ def _measure(name: str, options: argparse.Namespace, directory: Path) -> Result:
     systems = [Cluster(directory / f"nodes{count}", count) for count in options.nodes or workload.nodes]
     for number, other in enumerate(options.beside):
         systems.append(system_of(other, directory / f"other{number}", workload.release_nodes))
-    run = Run(systems, options.scale, options.seconds, options.only)
+    run = Run(systems, options.scale, options.seconds, options.only, options.seed, options.minutes)
     with ExitStack() as running:
         for system in systems:
             running.callback(system.stop)

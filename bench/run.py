@@ -24,6 +24,9 @@ class Run:
     scale: float
     seconds: float
     only: str
+    seed: int = 1
+    minutes: float = 0
+    """How long a search continues with new seeds. If it is 0, the search has one seed."""
     figures: dict[str, dict[str, float | None]] = field(default_factory=dict)
     """By case, whose name includes the unit, and by system. None means that the system refused the request."""
 

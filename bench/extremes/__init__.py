@@ -1,0 +1,1 @@
+"""Measures what extreme requests cost a node on a machine with 2 GB."""

@@ -1,0 +1,1 @@
+"""Legal requests that are extreme in one dimension."""

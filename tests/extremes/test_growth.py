@@ -1,0 +1,95 @@
+"""Ten times the size of a request takes at most about ten times the memory, and a query stays near its limit.
+
+The node, the gateway and the SQL port run in this process, so that their allocations can be counted. The count has the
+bytes of Python, NumPy and Arrow, but not those of DuckDB. `python -m bench extremes` measures real processes.
+"""
+
+import itertools
+import tracemalloc
+from contextlib import contextmanager
+from urllib.parse import urlsplit
+
+import pyarrow as pa
+import pytest
+from typer.testing import CliRunner
+
+from iotdb_cluster.cli.main import app
+from iotdb_cluster.errors import ClusterError
+from iotdb_cluster.types.helpers.sizes import MIB
+from tests.apps.gateway.rig import gateway
+from tests.apps.standard_sql.port.rig import sql_port
+from tests.extremes.cases import CASES, FACTOR
+from tests.extremes.clients import FINISHED, LOOPBACK, Ending, Target, outcome_of, thrift_statement
+from tests.nodes.rig import one_node
+
+SIZE_DIVISOR = 50
+"""Counting is slow, so the sizes are this much smaller than the usual ones."""
+GROWTH_MAX = 1.5 * FACTOR
+SLACK_BYTES = 2 * MIB
+"""What the node's other threads may allocate meanwhile."""
+
+_numbers = itertools.count()
+_pools = []
+"""Arrow's buffers must not outlive the pool that has counted them."""
+
+
+def run_in_this_process(arguments):
+    result = CliRunner().invoke(app, arguments)
+    if isinstance(result.exception, ClusterError):
+        return 1, result.exception.message
+    assert result.exception is None or isinstance(result.exception, SystemExit), result.exception
+    return result.exit_code, result.stderr
+
+
+@pytest.fixture(scope="module")
+def target(tmp_path_factory):
+    with (
+        one_node(tmp_path_factory.mktemp("node")) as node,
+        sql_port(node) as port,
+        gateway(
+            [node.client_address], key=node.gateway_key, pg_address=(LOOPBACK, port.number), write_timeout_ms=60_000
+        ) as http,
+    ):
+        files = tmp_path_factory.mktemp("files")
+        yield Target(node.client_address[1], urlsplit(http.url).port, port.number, files, run_in_this_process)
+
+
+@contextmanager
+def counted_bytes():
+    """Yield a function that returns the peak of the bytes that were allocated in the context."""
+    usual_pool = pa.default_memory_pool()
+    _pools.append(pool := pa.proxy_memory_pool(usual_pool))
+    pa.set_memory_pool(pool)
+    tracemalloc.start()
+    try:
+        yield lambda: tracemalloc.get_traced_memory()[1] + pool.max_memory()
+    finally:
+        tracemalloc.stop()
+        pa.set_memory_pool(usual_pool)
+
+
+def send(target, case, size, seed):
+    """Return the outcome of a request, and its peak of bytes."""
+    database = f"db{next(_numbers)}"
+    request = case.prepare(target, size, database, seed)
+    with counted_bytes() as peak_bytes:
+        return outcome_of(request, target), peak_bytes()
+
+
+def check_growth(target, case, seed):
+    size = max(1, case.usual // SIZE_DIVISOR)
+    # The first request of a kind imports modules and fills caches.
+    assert FINISHED == outcome_of(case.prepare(target, size, f"db{next(_numbers)}", seed), target)
+    outcome, usual_bytes = send(target, case, size, seed)
+    assert FINISHED == outcome
+    outcome, tenfold_bytes = send(target, case, FACTOR * size, seed)
+    assert outcome.ending in (Ending.FINISHED, Ending.REFUSED), outcome.message
+    assert tenfold_bytes <= GROWTH_MAX * usual_bytes + SLACK_BYTES
+    assert FINISHED == outcome_of(thrift_statement("DROP DATABASE root.**"), target)
+
+
+@pytest.mark.long
+@pytest.mark.search
+@pytest.mark.parametrize("name", CASES)
+def test_no_request_grows_faster_than_its_job(target, pytestconfig, name):
+    check_growth(target, CASES[name], pytestconfig.getoption("shuffle") or 2)
