@@ -31,7 +31,7 @@ def _columns(context: Context) -> Iterator[Row]:
                 "table_name": table.name,
                 "column_name": field.name,
                 "ordinal_position": number,
-                "is_nullable": "NO" if number == 1 else "YES",  # The first column is the time.
+                "is_nullable": "NO" if number == 1 else "YES",  # That is the time, or the device of a series.
                 "data_type": kind.sql_name,
                 "numeric_precision": _PRECISION_BITS.get(kind),
                 "numeric_precision_radix": 2 if kind in _PRECISION_BITS else None,

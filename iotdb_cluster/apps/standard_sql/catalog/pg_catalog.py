@@ -68,7 +68,7 @@ def _attributes(context: Context) -> Iterator[Row]:
                 "attnum": number,
                 "atttypid": kind.oid,
                 "attlen": kind.size,
-                "attnotnull": number == 1,  # The first column is the time.
+                "attnotnull": number == 1,  # The first column is the time, or the device of a series.
             }
 
 

@@ -23,7 +23,8 @@ from iotdb_cluster.apps.standard_sql.engine.reader import NodeReader
 from iotdb_cluster.apps.standard_sql.engine.resolution.resolver import resolve_names
 from iotdb_cluster.apps.standard_sql.engine.resolution.scopes import written_name
 from iotdb_cluster.apps.standard_sql.engine.resolution.using import drop_needless_widening
-from iotdb_cluster.apps.standard_sql.engine.schemas import Schemas
+from iotdb_cluster.apps.standard_sql.engine.schemas import Schemas, UserTable
+from iotdb_cluster.apps.standard_sql.engine.series_table import SeriesTable
 from iotdb_cluster.apps.standard_sql.engine.statement import Statement
 from iotdb_cluster.apps.standard_sql.engine.tables import Table
 from iotdb_cluster.apps.standard_sql.engine.workspaces import Workspaces
@@ -138,7 +139,7 @@ class Engine:
         self._reader = NodeReader(session, self._interruption)
         self._list_tables = partial((listings or ListingCache()).tables, user)
         self._schemas = Schemas(self._reader, self._list_tables)
-        self._resolved: dict[tuple[Written | None, Written], Table | pa.Table] = {}
+        self._resolved: dict[tuple[Written | None, Written], UserTable | pa.Table] = {}
         self._user = user
         self._workspaces = workspaces or Workspaces(limits or Limits(), idle_max_count=0)
         self._workspace = self._workspaces.take(user)
@@ -167,11 +168,11 @@ class Engine:
         with self._call():
             return list(self._schemas.databases())
 
-    def tables(self, schema: str) -> Mapping[str, Table]:
+    def tables(self, schema: str) -> Mapping[str, UserTable]:
         with self._call():
             return self._schemas.tables(schema)
 
-    def find_table(self, schema: str | None, name: str) -> Table:
+    def find_table(self, schema: str | None, name: str) -> UserTable:
         """Find a table in a schema, or in the search path if `schema` is None. The names are treated as quoted."""
         return self._find_table(Written(schema, is_quoted=True) if schema else None, Written(name, is_quoted=True))
 
@@ -247,7 +248,11 @@ class Engine:
         return _Prepared(tree, is_resolved)
 
     def _new_binder(self, statement: Statement) -> QueryBinder:
-        return QueryBinder(statement, self._resolve, self._new_statement, self._interruption)
+        return QueryBinder(statement, self._source_of, self._new_statement, self._interruption)
+
+    def _source_of(self, node: exp.Table) -> Table | pa.Table:
+        found = self._resolve(node)
+        return found.rows if isinstance(found, SeriesTable) else found
 
     def _bind_to_run(self, statement: Statement, query: Query, parameters: Sequence[Parameter]) -> pa.Schema:
         tree, is_resolved = self._prepared(statement, query, parameters)
@@ -262,14 +267,14 @@ class Engine:
                 self._new_binder(plain).bind_plain(self._prepared(plain, query, parameters).tree)
             raise
 
-    def _resolve(self, node: exp.Table) -> Table | pa.Table:
+    def _resolve(self, node: exp.Table) -> UserTable | pa.Table:
         key = written_name(node.args["db"]) if node.db else None, written_name(node.this)
         if key not in self._resolved:
             rows = None if self.extension is None else self.extension.table(node.db or None, node.name)
             self._resolved[key] = self._find_table(*key) if rows is None else rows
         return self._resolved[key]
 
-    def _find_table(self, schema: Written | None, name: Written) -> Table:
+    def _find_table(self, schema: Written | None, name: Written) -> UserTable:
         with self._call():
             return self._schemas.find(schema, name, self.search_path, has_order=self.has_chosen_path)
 
@@ -284,7 +289,7 @@ class Engine:
     def _columns_of(self, node: exp.Table) -> pa.Schema | None:
         return None if (found := self._resolve_known(node)) is None else found.schema
 
-    def _resolve_known(self, node: exp.Table) -> Table | pa.Table | None:
+    def _resolve_known(self, node: exp.Table) -> UserTable | pa.Table | None:
         """Look up a table, and return None if it does not exist.
 
         That is not yet an error, because the extension may still remove the table from the query."""

@@ -4,10 +4,13 @@ import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
 
+import pyarrow as pa
+
 from iotdb_cluster.apps.standard_sql.engine.device_list import DeviceList
 from iotdb_cluster.apps.standard_sql.engine.interruption import Interruption
 from iotdb_cluster.client.calls.device_calls import DeviceBlock
 from iotdb_cluster.client.internal_session import InternalSession
+from iotdb_cluster.sql.names import current_path_text
 from iotdb_cluster.types.devices import DeviceScan
 from iotdb_cluster.types.paths import stored_path
 from iotdb_cluster.types.precision import Precision
@@ -49,6 +52,11 @@ class NodeReader:
         with self._request():
             found = self._session.devices(f"{database}.**")
         return DeviceList.of(found)
+
+    def series(self, database: str) -> pa.Table:
+        """Return the result of SHOW TIMESERIES for a whole database."""
+        with self._request():
+            return self._session.query(f"SHOW TIMESERIES {current_path_text(database)}.**").to_arrow()
 
     def rows(self, request: DeviceScan) -> Iterator[DeviceBlock]:
         if not request.devices or request.first > request.last:

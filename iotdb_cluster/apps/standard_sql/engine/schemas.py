@@ -6,9 +6,13 @@ from typing import NamedTuple
 
 from iotdb_cluster.apps.standard_sql.engine.names import Named, Names, Written, ambiguous
 from iotdb_cluster.apps.standard_sql.engine.reader import NodeReader
-from iotdb_cluster.apps.standard_sql.engine.tables import Table, Tables
+from iotdb_cluster.apps.standard_sql.engine.series_table import SeriesTable
+from iotdb_cluster.apps.standard_sql.engine.tables import ALL_DEVICES, ALL_SERIES, Table, Tables
 from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState
 from iotdb_cluster.types.paths import name_of, nodes_of
+
+UserTable = Table | SeriesTable
+"""A table in the schema of a database, as opposed to one of the catalog."""
 
 ListTables = Callable[[str, str, NodeReader], Tables]
 """A function that returns the tables of a schema, given the schema's name, its database path and a reader."""
@@ -26,32 +30,37 @@ class Schemas:
         self._list_tables = list_tables
         self._databases: _Databases | None = None
         self._tables: dict[str, Tables] = {}
+        self._by_name: dict[str, Mapping[str, UserTable]] = {}
 
     def expire(self) -> None:
         """Forget the cached schemas and tables. Between two such calls, a statement always sees the same tables."""
         self._databases = None
         self._tables.clear()
+        self._by_name.clear()
 
     def databases(self) -> Mapping[str, str]:
         """Return the database path of each schema."""
         return self._known().paths
 
-    def tables(self, schema: str) -> Mapping[str, Table]:
+    def tables(self, schema: str) -> Mapping[str, UserTable]:
         """Return the tables of a schema, given by the exact name that the catalog shows for it. An unknown schema has
         no tables."""
-        return self._tables_of(schema).by_name if schema in self.databases() else {}
+        if schema not in self._by_name and schema in self.databases():
+            of_points = self._tables_of(schema).by_name
+            self._by_name[schema] = {**of_points, ALL_SERIES: SeriesTable(of_points[ALL_DEVICES], self._reader)}
+        return self._by_name.get(schema, {})
 
-    def find(self, schema: Written | None, name: Written, search_path: Sequence[str], *, has_order: bool) -> Table:
+    def find(self, schema: Written | None, name: Written, search_path: Sequence[str], *, has_order: bool) -> UserTable:
         """Find the table that a query names. Raises `PgError` if the name is unknown or ambiguous.
 
         If the user has chosen the search path (`has_order`), the first schema with such a table wins, as in PostgreSQL.
         Otherwise all schemas count, because a new database could take any position.
         """
-        found: list[tuple[int, Table]] = []
+        found: list[tuple[int, UserTable]] = []
         for written in [schema] if schema else [Written(each, is_quoted=True) for each in search_path]:
             if (listed := self._schema_named(written)) is not None:
-                tables = self._tables_of(listed)
-                found += [(at, tables.by_name[tables.names.listed[at]]) for at in tables.names.meanings(name)]
+                names, tables = self._tables_of(listed).names, self.tables(listed)
+                found += [(at, tables[names.listed[at]]) for at in names.meanings(name)]
             if found and has_order:
                 break
         if name.is_quoted:

@@ -32,6 +32,7 @@ TIME = "time"
 TIME_NS = "time_ns"
 DEVICE = "device"
 ALL_DEVICES = "all_devices"
+ALL_SERIES = "all_series"
 
 _GROUPINGS_MAX_COUNT = 16
 
@@ -68,7 +69,9 @@ class ListedDatabase(NamedTuple):
 class Table:
     """An SQL table over a set of devices, with one row per device and timestamp.
 
-    The columns are the time, then the `keys` (tags and `device`), then the `fields` (measurements)."""
+    The columns are the time, the `keys` (tags and `device`) and the `fields` (measurements). If the table
+    `needs_device` because its tags do not tell all devices apart, `device` follows the tags. Otherwise it comes last,
+    and is left out if a tag or field has that name."""
 
     def __init__(
         self,
@@ -79,7 +82,7 @@ class Table:
         precision: Precision,
         *,
         has_tags: bool,
-        has_device: bool,
+        needs_device: bool,
     ) -> None:
         self.schema_name = schema_name
         self.database = database
@@ -90,31 +93,32 @@ class Table:
         """A token that represents this listing of the table in cache keys, without keeping the table alive."""
         self._groupings: BoundedCache[tuple[str, ...], Positions] = BoundedCache(_GROUPINGS_MAX_COUNT)
         self._has_tags = has_tags
-        self._has_device = has_device
+        self._needs_device = needs_device
 
     @cached_property
     def names(self) -> Names:
         """The names of the columns, in their order."""
         times = [Named(name, "time", is_permanent=True) for name in self._time_columns]
         tags = [Named(key, "tag") for key in self._tag_keys]
-        device = [Named(DEVICE, "path", is_permanent=not self._has_tags)] if self._has_device else []
+        device = Named(DEVICE, "path", is_permanent=not self._has_tags)
         fields = [Named(name_of(measurement), FAMILY_NAMES[family]) for measurement, family in self._series_types]
-        return Names([*times, *tags, *device, *fields], fold=str.lower)
+        if self._needs_device:
+            return Names([*times, *tags, device, *fields], fold=str.lower)
+        is_taken = any(entry.spelling.lower() == DEVICE for entry in (*tags, *fields))
+        return Names([*times, *tags, *fields, *([] if is_taken else [device])], fold=str.lower)
 
     @cached_property
     def keys(self) -> dict[str, pa.Array]:
         """The columns that depend only on the device: tags and `device`. Each has a value for each of `devices`."""
-        columns = list(map(self.devices.tag, self._tag_keys))
-        if self._has_device:
-            columns.append(self.devices.paths)
-        return dict(zip(self.names.listed[len(self._time_columns) :], columns, strict=False))
+        names = [name for name in self.names.listed[len(self._time_columns) :] if name not in self.fields]
+        return dict(zip(names, [*map(self.devices.tag, self._tag_keys), self.devices.paths], strict=False))
 
     @cached_property
     def fields(self) -> dict[str, Field]:
-        names = self.names.listed[len(self.names.listed) - len(self._series_types) :]
+        names = self.names.listed[len(self._time_columns) + len(self._tag_keys) + self._needs_device :]
         return {
             name: Field(name, measurement, frozenset(series_types), column_type(series_types))
-            for name, ((measurement, _), series_types) in zip(names, self._series_types.items(), strict=True)
+            for name, ((measurement, _), series_types) in zip(names, self._series_types.items(), strict=False)
         }
 
     @cached_property
@@ -148,9 +152,9 @@ class Table:
 
     @cached_property
     def schema(self) -> pa.Schema:
-        keys = [(name, pa.string()) for name in self.keys]
-        fields = [(field.name, field.type) for field in self.fields.values()]
-        return pa.schema([*self._time_columns.items(), *keys, *fields])
+        types = self._time_columns | dict.fromkeys(self.keys, pa.string())
+        types |= {name: field.type for name, field in self.fields.items()}
+        return pa.schema([(name, types[name]) for name in self.names.listed])
 
     @cached_property
     def named_columns(self) -> NamedColumns:
@@ -193,7 +197,7 @@ class Tables(NamedTuple):
 
     names: Names
     by_name: Mapping[str, Table]
-    """The tables by the names that the catalog shows for them."""
+    """The tables of points by the names that the catalog shows for them. `names` also has `all_series`."""
 
 
 def tables_of(schema_name: str, database: ListedDatabase, devices: DeviceList, precision: Precision) -> Tables:
@@ -217,14 +221,13 @@ def tables_of(schema_name: str, database: ListedDatabase, devices: DeviceList, p
     table_names, table_numbers = numbered(table_of_sample)
     members = {table_names[number]: positions for number, positions in equal_numbers(table_numbers[sample_of])}
 
-    all_devices = Table(schema_name, database, ALL_DEVICES, devices, precision, has_tags=False, has_device=True)
+    all_devices = Table(schema_name, database, ALL_DEVICES, devices, precision, has_tags=False, needs_device=True)
     tables = {ALL_DEVICES: all_devices}
     spellings = sorted(kinds_by_table)
-    names = Names(
-        [Named(ALL_DEVICES, "all", is_permanent=True), *(Named(each, "table") for each in spellings)], fold=str
-    )
-    for name, spelling in zip(names.listed[1:], spellings, strict=True):
-        positions, has_device = members[spelling], spelling in needs_device
+    permanent = [Named(name, "all", is_permanent=True) for name in (ALL_DEVICES, ALL_SERIES)]
+    names = Names([*permanent, *(Named(each, "table") for each in spellings)], fold=str)
+    for name, spelling in zip(names.listed[len(permanent) :], spellings, strict=True):
+        positions, is_needed = members[spelling], spelling in needs_device
         own = devices.take(positions, kinds_by_table[spelling], kind_of_sample[sample_of[positions]])
-        tables[name] = Table(schema_name, database, name, own, precision, has_tags=True, has_device=has_device)
+        tables[name] = Table(schema_name, database, name, own, precision, has_tags=True, needs_device=is_needed)
     return Tables(names, tables)

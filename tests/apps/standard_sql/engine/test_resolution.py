@@ -80,7 +80,7 @@ def test_an_alias_counts_only_where_postgresql_lets_it(hall, sql, rows):
         (f"SELECT fill > 0 AS fill {OF_A} GROUP BY fill ORDER BY 1", [(False,), (True,), (True,)]),
         ("SELECT q.twice FROM alarm a, (SELECT 2 * code AS twice) q", [(14,)]),
         ("SELECT id, id_1 FROM (SELECT * FROM alarm a JOIN oven o ON o.t = 95) q", [("a", "c")]),
-        ("SELECT * EXCLUDE (time) REPLACE (code + 1 AS code) RENAME (id AS name) FROM alarm", [("a", 8)]),
+        ("SELECT * EXCLUDE (time, device) REPLACE (code + 1 AS code) RENAME (id AS name) FROM alarm", [("a", 8)]),
         ("SELECT code FROM (SELECT 1 AS n UNION BY NAME SELECT 7 AS code) q JOIN alarm USING (code)", [(7,)]),
         ("SELECT p.x, t.round(-1) FROM (SELECT struct_pack(x := t) AS p, t FROM oven) q WHERE t = 22", [(22, 20)]),
         ("SELECT list_transform(ARRAY[1], t -> t + code) FROM alarm", [([8],)]),
@@ -153,7 +153,7 @@ def test_a_subquery_can_use_a_grouped_name_that_stands_for_an_expression(hall, s
         (f"SELECT count(a) AS a FROM {WITH_ALARMS} HAVING count(a) = 1", [(1,)]),
         (
             f"SELECT a, (a).code FROM {WITH_ALARMS} ORDER BY id LIMIT 2",
-            [('("2024-03-05 23:00:00+01",a,7)', 7), (None, None)],
+            [('("2024-03-05 23:00:00+01",a,7,root.hall.alarm.a)', 7), (None, None)],
         ),
         ("SELECT count(q.*) FROM oven LEFT JOIN LATERAL (SELECT NULL::int WHERE t > 80) q ON true", [(2,)]),
         ("SELECT to_json(q) FROM (SELECT code FROM alarm) q", [('{"code":7}',)]),
@@ -205,15 +205,15 @@ def test_rows_are_compared_pair_by_pair(hall, test, truth):
         ("SELECT t FROM (SELECT DISTINCT ON (2) * FROM oven ORDER BY 2, 4) q WHERE t < 0", [(-999,)], "id, t"),
         ("SELECT t FROM (SELECT * FROM (SELECT * FROM oven) a ORDER BY t LIMIT 1) q", [(-999,)], "t"),
         ("SELECT count(*) FROM (SELECT * FROM oven LIMIT 4) q", [(4,)], "time"),
-        ("SELECT count(*) FROM (SELECT DISTINCT * FROM oven) q", [(9,)], "time, id, Fill, t"),
-        ("SELECT d FROM (SELECT * FROM oven ORDER BY t LIMIT 1) q(a, b, c, d)", [(-999,)], "time, id, Fill, t"),
+        ("SELECT count(*) FROM (SELECT DISTINCT * FROM oven) q", [(9,)], "time, id, Fill, t, device"),
+        ("SELECT d FROM (SELECT * FROM oven ORDER BY t LIMIT 1) q(a, b, c, d)", [(-999,)], "time, id, Fill, t, device"),
         (
             "WITH w AS (SELECT * FROM oven ORDER BY t LIMIT 1) SELECT a.id, b.t FROM w a, w b",
             [("b", -999)],
             "id, t",
         ),
         ("SELECT count(t) FROM (SELECT * FROM oven UNION ALL SELECT * FROM oven) q", [(18,)], "t"),
-        ("SELECT count(id) FROM (SELECT * FROM oven UNION SELECT * FROM oven) q", [(9,)], "time, id, Fill, t"),
+        ("SELECT count(id) FROM (SELECT * FROM oven UNION SELECT * FROM oven) q", [(9,)], "time, id, Fill, t, device"),
     ],
 )
 def test_a_star_in_a_subquery_has_only_the_columns_that_count(hall, sql, rows, columns):
@@ -227,7 +227,9 @@ def test_an_unused_column_must_still_be_grouped(hall, query):
 
 
 def test_the_columns_of_using_come_first_and_have_the_common_type(hall):
-    assert ["id", "time", "Fill", "t", "code"] == names_of(hall, "SELECT * FROM oven JOIN alarm USING (id, time)")
+    assert ["id", "time", "Fill", "t", "device", "code", "device"] == names_of(
+        hall, "SELECT * FROM oven JOIN alarm USING (id, time)"
+    )
     assert [(3.5,)] == hall.rows("SELECT code / 2 FROM alarm JOIN (SELECT 7.0 AS code) q USING (code)")
     same_type = "alarm JOIN (SELECT 6 + 1 AS code) q USING (code)"
     assert [(3,)] == hall.rows(f"SELECT code / 2 FROM {same_type} GROUP BY alarm.code")

@@ -39,13 +39,13 @@ def test_other_devices_times_and_thresholds_need_no_new_translation(pumps, trans
 
 def test_a_repeated_query_sees_new_points_devices_and_fields(pumps):
     sql = "SELECT * FROM m WHERE id LIKE 'b%' ORDER BY time DESC LIMIT 1"
-    assert [("b", 20.5)] == [row[1:] for row in pumps.rows(sql)]
+    assert [("b", 20.5)] == [row[1:-1] for row in pumps.rows(sql)]
     pumps.execute("INSERT INTO $.m.b(time, v) VALUES (3000, 3.5)")
-    assert [("b", 3.5)] == [row[1:] for row in pumps.rows(sql)]
+    assert [("b", 3.5)] == [row[1:-1] for row in pumps.rows(sql)]
     pumps.execute("INSERT INTO $.m.b2(time, v) VALUES (4000, 4.5)")
-    assert [("b2", 4.5)] == [row[1:] for row in pumps.rows(sql)]
+    assert [("b2", 4.5)] == [row[1:-1] for row in pumps.rows(sql)]
     pumps.execute("INSERT INTO $.m.b2(time, w) VALUES (4000, true)")
-    assert [("b2", 4.5, True)] == [row[1:] for row in pumps.rows(sql)]
+    assert [("b2", 4.5, True)] == [row[1:-1] for row in pumps.rows(sql)]
 
 
 def test_a_repeated_query_follows_the_time_zone(pumps):

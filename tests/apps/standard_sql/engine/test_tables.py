@@ -18,10 +18,10 @@ def test_a_table_has_the_time_the_tags_and_the_fields(database):
         "INSERT INTO $.press.a.ulm(time, force, ok) VALUES (1000, 1.5, true)",
         "INSERT INTO $.press.b.ulm(time, force) VALUES (2000, 2.5)",
     )
-    assert ["time", "line", "site", "force", "ok"] == list(database.columns("press"))
+    assert ["time", "line", "site", "force", "ok", "device"] == list(database.columns("press"))
     assert [
-        (at("1970-01-01 00:00:01"), "a", "ulm", 1.5, True),
-        (at("1970-01-01 00:00:02"), "b", "ulm", 2.5, None),
+        (at("1970-01-01 00:00:01"), "a", "ulm", 1.5, True, f"root.{database.name}.press.a.ulm"),
+        (at("1970-01-01 00:00:02"), "b", "ulm", 2.5, None, f"root.{database.name}.press.b.ulm"),
     ] == database.rows("SELECT * FROM press ORDER BY time")
 
 
@@ -32,7 +32,7 @@ def test_names_with_keys_belong_to_the_table_of_their_measurement(database):
         "INSERT INTO $.`press,machine`.m1(time, force) VALUES (2, 2)",
         "INSERT INTO $.`press\\`(time, force) VALUES (3, 3)",
     )
-    assert ["all_devices", "press"] == list(database.engine.tables(database.name))
+    assert ["all_devices", "press", "all_series"] == list(database.engine.tables(database.name))
     expected = [("a", None, 1), (None, "m1", 2), (None, None, 3)]
     assert expected == database.rows("SELECT line, machine, force FROM press ORDER BY time")
 
@@ -45,7 +45,7 @@ def test_devices_without_tag_keys_are_told_apart_by_their_path(database):
     )
     root = f"root.{database.name}"
     assert [(f"{root}.hall.oven", 1)] == database.rows("SELECT device, t FROM hall")
-    assert ["time", "t"] == list(database.columns("pump"))
+    assert ["time", "t", "device"] == list(database.columns("pump"))
     expected = [(f"{root}.hall.oven", None, 1), (f"{root}.pump", None, 2), (root, 3, None)]
     assert expected == database.rows("SELECT device, power, t FROM all_devices ORDER BY time")
 
@@ -59,10 +59,10 @@ def test_all_ten_types(database):
         "INSERT INTO $.d(time, s0) VALUES (0, false)",
     )
     arrow = ["bool", "int32", "int64", "float", "double", "string", "string", "binary", TIMESTAMPTZ, "date32[day]"]
-    assert [TIMESTAMPTZ, *arrow] == list(database.columns("d").values())
+    assert [TIMESTAMPTZ, *arrow, "string"] == list(database.columns("d").values())
     values = (True, 1, 2**53 + 1, 1.5, 2.5, "größe", "b", b"\0\xff", at("1970-01-01 00:00:01.5"), date(1969, 2, 28))
     expected = [(at("1969-12-31 23:59:59.999"), *values), (at("1970-01-01"), False, *[None] * 9)]
-    assert expected == database.rows("SELECT * FROM d ORDER BY time")
+    assert expected == [row[:-1] for row in database.rows("SELECT * FROM d ORDER BY time")]
 
 
 def test_numbers_share_a_column_and_other_types_get_their_own(database):
@@ -90,7 +90,7 @@ def test_a_name_that_is_taken_gets_a_number(database):
         "INSERT INTO $.m.ulm(time, `Time`, site, Level, `level`) VALUES (1, 1, 2, 3, 4)",
         "INSERT INTO $.all_devices(time, v) VALUES (1, 5)",
     )
-    assert ["time", "site__tag", "Level", "Time_2", "level_2", "site_2"] == list(database.columns("m"))
+    assert ["time", "site__tag", "Level", "Time_2", "level_2", "site_2", "device"] == list(database.columns("m"))
     assert [(3, 4)] == database.rows('SELECT "Level", level_2 FROM m')
     assert [(5,)] == database.rows("SELECT v FROM all_devices_2")
 
@@ -135,11 +135,11 @@ def test_a_user_sees_only_what_is_granted(node, database):
         f"GRANT READ ON $.d.open TO USER {user}",
     )
     with opened(node, database.name, user, "password1234") as limited:
-        assert [(at("1970-01-01 00:00:00.001"), 1)] == limited.rows("SELECT * FROM d")
+        assert [(at("1970-01-01 00:00:00.001"), 1, f"root.{database.name}.d")] == limited.rows("SELECT * FROM d")
         assert [(at("1970-01-01 00:00:00.001"),)] == limited.rows("SELECT max(time) FROM d")
         assert SqlState.UNDEFINED_TABLE is limited.error("SELECT * FROM hidden").state
         database.execute(f"GRANT READ ON $.hidden.** TO USER {user}", f"REVOKE READ ON $.d.open FROM USER {user}")
-        assert ["all_devices", "hidden"] == list(limited.engine.tables(database.name))
+        assert ["all_devices", "hidden", "all_series"] == list(limited.engine.tables(database.name))
 
 
 @pytest.mark.parametrize("precision", ["us", "ns"])

@@ -27,7 +27,7 @@ ENDLESS = "SELECT sum(n) FROM generate_series(1, 1000000000000) AS n"
 PRESS_ROWS = 500
 START_MS = 1_711_843_200_000
 """2024-03-31 00:00 UTC. Europe changes its clocks an hour later."""
-PRESS_COLUMNS = ["time", "site", "running", "strokes", "temperature"]
+PRESS_COLUMNS = ["time", "site", "running", "strokes", "temperature", "device"]
 
 
 def write_works(session: Session) -> None:
@@ -40,7 +40,7 @@ def write_works(session: Session) -> None:
         columns = [[n % 2 == 0 for n in numbers], list(numbers), [20.5 + n for n in numbers]]
         times = [START_MS + 60_000 * n for n in numbers]
         session.insert_tablet(
-            f"root.works.press.{site}", PRESS_COLUMNS[2:], ["BOOLEAN", "INT64", "DOUBLE"], times, columns
+            f"root.works.press.{site}", PRESS_COLUMNS[2:-1], ["BOOLEAN", "INT64", "DOUBLE"], times, columns
         )
     session.insert_tablet("root.lab.Probe", ["pH"], ["FLOAT"], [START_MS], [[7.5]])
 

@@ -36,7 +36,7 @@ def test_functions_and_casts(connection):
 
 
 def test_both_catalogs_have_the_columns_of_a_table(connection):
-    types = ["timestamp with time zone", "text", "boolean", "bigint", "double precision"]
+    types = ["timestamp with time zone", "text", "boolean", "bigint", "double precision", "text"]
     standard = "SELECT column_name, data_type FROM information_schema.columns WHERE table_name = 'press'"
     own = "SELECT attname, format_type(atttypid, atttypmod) FROM pg_attribute WHERE attrelid = 'press'::regclass"
     for sql in (f"{standard} ORDER BY ordinal_position", f"{own} ORDER BY attnum"):
@@ -46,7 +46,7 @@ def test_both_catalogs_have_the_columns_of_a_table(connection):
 def test_the_search_path_decides_which_tables_are_visible(connection):
     connection.execute("SET search_path = lab, works")
     sql = "SELECT oid::regclass FROM pg_class WHERE NOT pg_table_is_visible(oid)"
-    assert [("works.all_devices",)] == connection.execute(sql).fetchall()
+    assert [("works.all_devices",), ("works.all_series",)] == connection.execute(sql).fetchall()
 
 
 @pytest.mark.parametrize(

@@ -88,9 +88,14 @@ def test_a_row_that_alone_is_too_large_for_json_is_refused(http, monkeypatch):
 
 def test_csv_and_arrow(http):
     lines = http.post(ROUTE, {"sql": FIRST_ROW}, headers=ROOT | {"Accept": CSV}).body.decode().splitlines()
-    assert ['"' + '","'.join(PRESS_COLUMNS) + '"', '"2024-03-31T00:00:00+00:00","ulm",true,0,20.5'] == lines
+    assert [
+        '"' + '","'.join(PRESS_COLUMNS) + '"',
+        '"2024-03-31T00:00:00+00:00","ulm",true,0,20.5,"root.works.press.ulm"',
+    ] == lines
     table = pa.ipc.open_stream(http.post(ROUTE, {"sql": FIRST_ROW}, headers=ROOT | {"Accept": ARROW}).body).read_all()
-    assert [datetime(2024, 3, 31, tzinfo=UTC), "ulm", True, 0, 20.5] == list(table.to_pylist()[0].values())
+    assert [datetime(2024, 3, 31, tzinfo=UTC), "ulm", True, 0, 20.5, "root.works.press.ulm"] == list(
+        table.to_pylist()[0].values()
+    )
 
 
 def test_an_error_in_the_middle_of_a_stream_cuts_it_off(http):
@@ -134,9 +139,13 @@ def test_a_wrong_zone_in_the_header_is_named(http, zone):
 
 def test_the_tables_of_a_user(http):
     found = http.get(f"{ROUTE}/tables", headers=login("anna:a secret")).json["tables"]
-    columns = [{"name": "time", "type": "timestamp with time zone"}, {"name": "pH", "type": "real"}]
+    columns = [
+        {"name": "time", "type": "timestamp with time zone"},
+        {"name": "pH", "type": "real"},
+        {"name": "device", "type": "text"},
+    ]
     assert {"schema": "lab", "name": "Probe", "columns": columns} == found[0]
-    assert ["Probe", "all_devices"] == [table["name"] for table in found]
+    assert ["Probe", "all_devices", "all_series"] == [table["name"] for table in found]
 
 
 def test_a_query_ends_with_its_http_client(http, port):

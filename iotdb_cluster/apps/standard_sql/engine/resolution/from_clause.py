@@ -22,6 +22,7 @@ from iotdb_cluster.apps.standard_sql.engine.resolution.namespaces import NO_NAME
 from iotdb_cluster.apps.standard_sql.engine.resolution.references import resolve_expression
 from iotdb_cluster.apps.standard_sql.engine.resolution.scopes import Resolution, Scope
 from iotdb_cluster.apps.standard_sql.engine.resolution.using import join_by_names
+from iotdb_cluster.apps.standard_sql.engine.schemas import UserTable
 from iotdb_cluster.apps.standard_sql.engine.tables import Table
 from iotdb_cluster.apps.standard_sql.engine.templates import identifier
 from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState
@@ -94,17 +95,17 @@ class FromClause:
         self._resolution.is_complete &= relation.is_known
         return relation
 
-    def _table_of(self, node: exp.Expr) -> Table | pa.Table | None:
+    def _table_of(self, node: exp.Expr) -> UserTable | pa.Table | None:
         if not isinstance(node, exp.Table) or not isinstance(node.this, exp.Identifier) or cte_of(node) is not None:
             return None
         return self._resolution.find_table(node)
 
     def _columns_of(
-        self, node: exp.Expr, name: str, table: Table | pa.Table | None, earlier: Namespace
+        self, node: exp.Expr, name: str, table: UserTable | pa.Table | None, earlier: Namespace
     ) -> NamedColumns | None:
         """Resolve the contents of a relation, and return its columns as they are before its alias renames them."""
         if table is not None:
-            return table.named_columns if isinstance(table, Table) else columns_of_schema(table.schema)
+            return table.named_columns if isinstance(table, UserTable) else columns_of_schema(table.schema)
         if isinstance(node, exp.Table) and isinstance(node.this, exp.Identifier):
             return self._resolution.with_columns.get(id(cte_of(node)))
         function = table_function_of(node)

@@ -9,7 +9,7 @@ from sqlglot import exp
 
 from iotdb_cluster.apps.standard_sql.engine.names import Written
 from iotdb_cluster.apps.standard_sql.engine.resolution.named_columns import NamedColumn, NamedColumns, Spelling
-from iotdb_cluster.apps.standard_sql.engine.tables import Table
+from iotdb_cluster.apps.standard_sql.engine.schemas import UserTable
 from iotdb_cluster.apps.standard_sql.engine.templates import qualified
 from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState
 
@@ -70,7 +70,7 @@ class Relation:
     node: exp.Expr
     columns: NamedColumns | None
     """The relation's columns, or None if they are unknown."""
-    table: Table | pa.Table | None = None
+    table: UserTable | pa.Table | None = None
     """The table that the relation reads, or None if the query itself defines the relation."""
     presence_key: str | None = None
     """The name, in the resolved tree, of a column that is null only where an outer join has found no row of this

@@ -20,7 +20,7 @@ from iotdb_cluster.apps.standard_sql.engine.resolution.named_columns import Spel
 from iotdb_cluster.apps.standard_sql.engine.resolution.namespaces import Relation, Value, only_value
 from iotdb_cluster.apps.standard_sql.engine.resolution.scopes import Resolution, Scope, Selected, written_name
 from iotdb_cluster.apps.standard_sql.engine.resolution.whole_rows import expects_row, replace_whole_row
-from iotdb_cluster.apps.standard_sql.engine.tables import Table
+from iotdb_cluster.apps.standard_sql.engine.schemas import UserTable
 from iotdb_cluster.apps.standard_sql.engine.templates import identifier, put
 from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState
 
@@ -115,7 +115,7 @@ def relation_before(column: exp.Column, scope: Scope, resolution: Resolution) ->
     named = _relations_named(written, scope)
     if column.db:
         table = resolution.find_table(exp.Table(this=column.args["table"].copy(), db=column.args["db"].copy()))
-        if isinstance(table, Table):
+        if isinstance(table, UserTable):
             return _reader_of(table, named, column)
     nearest = next(named, None)
     if nearest is None:
@@ -185,7 +185,7 @@ def _are_neighbours(one: Relation, other: Relation) -> bool:
     return one.node.parent_select is other.node.parent_select
 
 
-def _reader_of(table: Table, relations: Iterator[Relation], column: exp.Column) -> Relation:
+def _reader_of(table: UserTable, relations: Iterator[Relation], column: exp.Column) -> Relation:
     for relation in relations:
         if relation.table is table:
             return relation

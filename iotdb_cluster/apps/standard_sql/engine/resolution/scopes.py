@@ -10,9 +10,9 @@ from sqlglot import exp
 from iotdb_cluster.apps.standard_sql.engine.names import Written
 from iotdb_cluster.apps.standard_sql.engine.resolution.named_columns import NamedColumn, NamedColumns, Spelling
 from iotdb_cluster.apps.standard_sql.engine.resolution.namespaces import NO_NAMES, Namespace
-from iotdb_cluster.apps.standard_sql.engine.tables import Table
+from iotdb_cluster.apps.standard_sql.engine.schemas import UserTable
 
-FindTable = Callable[[exp.Table], Table | pa.Table | None]
+FindTable = Callable[[exp.Table], UserTable | pa.Table | None]
 """A function that returns the table for a name which the query does not define itself, or None if there is none."""
 
 

@@ -6,7 +6,7 @@ from sqlglot import exp
 
 from iotdb_cluster.apps.standard_sql.engine.relations import visible_ctes
 from iotdb_cluster.apps.standard_sql.engine.resolution.scopes import FindTable
-from iotdb_cluster.apps.standard_sql.engine.tables import Table
+from iotdb_cluster.apps.standard_sql.engine.schemas import UserTable
 from iotdb_cluster.apps.standard_sql.engine.templates import find_all, identifier
 from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState
 
@@ -53,7 +53,7 @@ def _meant_cte(node: exp.Table, find_table: FindTable) -> exp.CTE | None:
     if not similar:
         return None
     table = find_table(node)
-    is_exact_table = table.name == node.name if isinstance(table, Table) else table is not None
+    is_exact_table = table.name == node.name if isinstance(table, UserTable) else table is not None
     return None if is_exact_table else similar[0]
 
 
