@@ -423,6 +423,7 @@ class ClusterNode:
             self._controllers.agreed_clock,
             ExpiryRounds(*shared, GuardedExpiries(*shared, self.group_client).expire),
             lambda query, windows: ContinuousQueryRun(node, query).compute(windows),
+            lambda query: ContinuousQueryRun(node, query).pass_on_tag_keys(),
         )
         time_keeper = TimeKeeper(*shared, self.groups, self.group_client)
         await run_retention(self.context.clock, time_keeper, queries, ExpiryController(*shared, self.groups), self._end)

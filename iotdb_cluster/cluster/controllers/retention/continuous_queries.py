@@ -100,6 +100,7 @@ class ContinuousQueryController:
         agreed_clock: AgreedClock,
         expiry_rounds: ExpiryRounds,
         compute: Compute,
+        pass_on_tag_keys: Callable[[ContinuousQuery], Awaitable[None]],
     ) -> None:
         self._context = context
         self._cluster = cluster
@@ -108,6 +109,9 @@ class ContinuousQueryController:
         self._agreed_clock = agreed_clock
         self._expiry_rounds = expiry_rounds
         self._compute = compute
+        self._pass_on_tag_keys = pass_on_tag_keys
+        self._seen_names: set[str] = set()
+        """The queries for which this process has called `pass_on_tag_keys`."""
         self._look_at_ms = 0
         self._retry_at_ms: dict[str, int] = {}
         """For each query with results that the limit on series has refused, the time of the next attempt to store them.
@@ -202,12 +206,21 @@ class ContinuousQueryController:
         if has_older_rules(query):
             return await self._adopt_rules(query)
         try:
+            await self._label_earlier_results(query)
             step = await (self._retry_waiting(query) if self._is_retry_due(query) else self._compute_oldest(query))
         except Fault:
             raise
         except Exception as failure:  # noqa: BLE001 - it is logged, and recorded as the error of the query
             step = self._failed_step(query, failure)
         return await self._record(query, step)
+
+    async def _label_earlier_results(self, query: ContinuousQuery) -> None:
+        """Give tag keys to the results of releases that stored none, because the next run may be a month away."""
+        if query.name not in self._seen_names:
+            self._seen_names.add(query.name)
+            if query.first_pending > ALL_TIMES.first:
+                with suppress(RequestError):  # The next run does the same, and records its error.
+                    await self._pass_on_tag_keys(query)
 
     async def _adopt_rules(self, query: ContinuousQuery) -> bool:
         precision = self._cluster.state.precision

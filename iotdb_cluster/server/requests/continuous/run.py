@@ -32,6 +32,7 @@ from iotdb_cluster.server.requests.sessions import Login, Session
 from iotdb_cluster.server.requests.widening import TypeChange, Widening
 from iotdb_cluster.server.requests.writes import Writes
 from iotdb_cluster.sql.rules import CURRENT
+from iotdb_cluster.types.paths import ROOT
 from iotdb_cluster.types.plans import ChangePropertiesPlan, PlanKind
 from iotdb_cluster.types.precision import GREATEST_TIME
 from iotdb_cluster.types.schema import TAG
@@ -78,6 +79,13 @@ class ContinuousQueryRun:
         catalog = await self._reader.catalog([*patterns_of(self._select), *self._query.writes])
         return RunTargets(self._query, self._select, catalog, self._reader, self._node.cluster.ready_state())
 
+    async def pass_on_tag_keys(self) -> None:
+        """Give the existing results the tag keys of their sources, without computing any."""
+        if self._node.cluster.ready_state().tag_keys.below(ROOT):
+            targets = await self.targets()
+            copies = [copy for part in await targets.bind(range(1)) for copy in part.copies]
+            await self._into.pass_on_tag_keys([copy for copy in copies if copy.path in targets.known])
+
     async def compute(self, pending: range) -> RunResult:
         """Compute the earliest of the pending windows, as many as fit into one run.
 
@@ -118,6 +126,7 @@ class ContinuousQueryRun:
             # Nothing goes on anyway. So the windows stay pending, and expiry waits for them.
             raise ExpressionRefused(targets.describe_left_out())
         await self._update_tags(copies, targets.known)
+        await self._into.pass_on_tag_keys(copies)
         notes = await update.notes(copies, self._schedule.start_of(pending.start))
         return RunResult(
             next_window=windows.stop,

@@ -16,6 +16,7 @@ from iotdb_cluster.server.query.rows import Rows
 from iotdb_cluster.server.query.scan.catalog import CatalogReader
 from iotdb_cluster.server.query.selection import KnownSeries, OutputColumn
 from iotdb_cluster.server.requests.ingest.layout import PlacedBlock, RowBlocks
+from iotdb_cluster.server.requests.into.tag_keys import inherited_tag_keys
 from iotdb_cluster.server.requests.into.targets import Copy, copies_of
 from iotdb_cluster.server.requests.permissions import INSERT_TIMESERIES, Permissions
 from iotdb_cluster.server.requests.writes import Writes
@@ -26,7 +27,7 @@ from iotdb_cluster.storage.columns.values import TIME, WIDER, Times
 from iotdb_cluster.types.block import Block
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.messages.wording import plural
-from iotdb_cluster.types.paths import check_series
+from iotdb_cluster.types.paths import ROOT, check_series
 from iotdb_cluster.types.schema import DataType, Properties, properties_of
 from iotdb_cluster.types.write_rules import CURRENT_WRITES, WriteRules
 
@@ -76,7 +77,8 @@ class SelectInto:
 
         Return a table with the count for each target, or an empty one if all are 0.
         """
-        copies = list(await checked_targets(CatalogReader(self._node, self._context), bound, permissions))
+        existing = await checked_targets(CatalogReader(self._node, self._context), bound, permissions)
+        copies = list(existing)
         self.target_paths += [copy.path for copy in copies]
         written = dict.fromkeys(copies, 0)
         found = planner.answer(bound)
@@ -92,6 +94,7 @@ class SelectInto:
                 if refused:
                     refused_points = sum(each.points for each in refused)
                     raise refused[0].error
+            await self.pass_on_tag_keys([copy for copy in copies if written[copy] or existing[copy]])
         except RequestError as error:
             if not has_begun:
                 raise
@@ -104,6 +107,12 @@ class SelectInto:
             (*copy.source, current_path_text(copy.path), count) for copy, count in written.items()
         ]
         return table_answer([*((label, DataType.TEXT) for label in labels), ("Written", DataType.INT32)], lines)
+
+    async def pass_on_tag_keys(self, copies: Sequence[Copy]) -> None:
+        """Give target devices the tag keys of their sources. The limit on series never refuses these few entries."""
+        known = self._node.cluster.ready_state().tag_keys
+        if known.below(ROOT) and (claims := inherited_tag_keys(copies, known)):
+            await self._writes.databases.enter_tag_keys(claims, self._node.context.write_deadline())
 
     async def write(self, pieces: Sequence[TargetValues], columns: Sequence[OutputColumn]) -> list[RefusedPieces]:
         """Write one page of results to their target series, and return an entry for each device with refused rows."""

@@ -52,7 +52,7 @@ class ControllerRig:
         rounds = Mock(run_due=AsyncMock())
         compute = AsyncMock(side_effect=self._compute)
         self._controller = ContinuousQueryController(
-            context, self.cluster, MagicMock(), client, self.agreed_clock, rounds, compute
+            context, self.cluster, MagicMock(), client, self.agreed_clock, rounds, compute, AsyncMock()
         )
 
     @property
