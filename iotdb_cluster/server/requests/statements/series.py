@@ -1,16 +1,22 @@
 """Executes CREATE and ALTER TIMESERIES."""
 
+from collections.abc import Sequence
 from dataclasses import replace
 
 from iotdb_cluster.errors import AliasExists, PathNotFound, RequestError, SeriesExists, StatusCode, StorageGroupUnknown
+from iotdb_cluster.pending import gather
 from iotdb_cluster.protocol.payloads.plans import encode_plan
 from iotdb_cluster.server.requests.statements.dependants import effect_of_lost_alias
 from iotdb_cluster.server.requests.statements.tags import altered
 from iotdb_cluster.server.requests.statements.update_context import UpdateContext
 from iotdb_cluster.sql import statements as sql
 from iotdb_cluster.types import paths
+from iotdb_cluster.types.patterns import is_wildcard
 from iotdb_cluster.types.plans import ChangePropertiesPlan, CreateTimeseriesPlan, PlanKind
 from iotdb_cluster.types.schema import ALIAS, TimeseriesSchema
+
+_CHANGES_AT_ONCE = 200
+"""How many series ALTER TIMESERIES changes concurrently, so that their log entries share a sync."""
 
 
 class SeriesStatements:
@@ -52,24 +58,35 @@ class SeriesStatements:
         paths.check_series(schema.path)
         await self._check_database_of(schema.path)
         await self._finder.check_place(schema.path)
-        await self._check_alias(schema, "Alias [{}] for Path [{}] already exist")
+        await self._check_aliases([schema], "Alias [{}] for Path [{}] already exist")
 
     async def alter(self, statement: sql.AlterTimeseries) -> None:
+        """Change the tags, attributes or alias of all series that a path or pattern matches.
+
+        If the change is refused for one of them, none is changed. Each series is a log entry of its own, so a timeout
+        can leave some unchanged.
+        """
         path = statement.path
-        paths.check_series(path)
-        before = await self._schema_of(path)
-        if before is None:
+        if not any(map(is_wildcard, paths.nodes_of(path))):
+            paths.check_series(path)
+        matches = [known.schema for known in (await self._finder.named([path]))[path]]
+        if not matches:
             raise PathNotFound(f"Path [{path}] does not exist")
-        after = replace(before, props=altered(before.props, statement))
-        former_alias = dict(before.props).get(ALIAS)
-        changes_alias = dict(after.props).get(ALIAS) != former_alias
-        if changes_alias:
-            await self._check_alias(after, "The alias is duplicated with the name or alias of other measurement")
-        plan = ChangePropertiesPlan(path, before.props, after.props)
-        await self._writes.execute(PlanKind.CHANGE_PROPERTIES, path, encode_plan(plan), self._deadline)
-        if changes_alias and former_alias:
-            state = self._node.cluster.ready_state()
-            self._warn(effect_of_lost_alias(state, before.path, former_alias, self._permissions))
+        changes = [(each, replace(each, props=altered(each, statement))) for each in matches]
+        realiased = [(before, after) for before, after in changes if _alias_of(before) != _alias_of(after)]
+        refusal = "The alias is duplicated with the name or alias of other measurement"
+        await self._check_aliases([after for _, after in realiased], refusal)
+        plans = [ChangePropertiesPlan(old.path, old.props, new.props) for old, new in changes]
+        for begin in range(0, len(plans), _CHANGES_AT_ONCE):
+            await gather([self._change(plan) for plan in plans[begin : begin + _CHANGES_AT_ONCE]])
+        state = self._node.cluster.ready_state()
+        lost = [(before.path, alias) for before, _ in realiased if (alias := _alias_of(before))]
+        for warning in dict.fromkeys(effect_of_lost_alias(state, *each, self._permissions) for each in lost):
+            self._warn(warning)
+
+    async def _change(self, plan: ChangePropertiesPlan) -> None:
+        deadline = self._node.context.write_deadline()
+        await self._writes.execute(PlanKind.CHANGE_PROPERTIES, plan.path, encode_plan(plan), deadline)
 
     async def _check_database_of(self, path: str) -> None:
         cluster = self._node.cluster
@@ -85,15 +102,23 @@ class SeriesStatements:
         if self._rules.refuses_existing and await self._schema_of(path):
             raise SeriesExists(f"Path [{path}] already exist")
 
-    async def _check_alias(self, schema: TimeseriesSchema, refusal: str) -> None:
-        """Raise `AliasExists` if the alias of a series is already the name or alias of another series of its device."""
-        alias = dict(schema.props).get(ALIAS)
-        if alias is None:
-            return
-        other = await self._schema_of(paths.series_path(paths.split_series(schema.path)[0], paths.node_of(alias)))
-        if other is not None and other.path != schema.path:
-            raise AliasExists(refusal.format(alias, schema.path))
+    async def _check_aliases(self, schemas: Sequence[TimeseriesSchema], refusal: str) -> None:
+        """Raise `AliasExists` if the alias of a series is also the name or alias of another series of its device."""
+        claims: dict[str, TimeseriesSchema] = {}
+        for schema in schemas:
+            if (alias := _alias_of(schema)) is not None:
+                alias_path = paths.series_path(paths.split_series(schema.path)[0], paths.node_of(alias))
+                if claims.setdefault(alias_path, schema) is not schema:
+                    raise AliasExists(refusal.format(alias, schema.path))
+        owners = await self._finder.named(list(claims)) if claims else {}
+        for alias_path, schema in claims.items():
+            if any(owner.path != schema.path for owner in owners[alias_path]):
+                raise AliasExists(refusal.format(_alias_of(schema), schema.path))
 
     async def _schema_of(self, path: str) -> TimeseriesSchema | None:
         """The series that has this path or alias."""
         return next((known.schema for known in (await self._finder.named([path]))[path]), None)
+
+
+def _alias_of(schema: TimeseriesSchema) -> str | None:
+    return dict(schema.props).get(ALIAS)

@@ -2,17 +2,17 @@
 
 from iotdb_cluster.errors import MetadataRefused
 from iotdb_cluster.sql.statements import Alteration, AlterTimeseries
-from iotdb_cluster.types.schema import ATTRIBUTE, TAG, Properties
+from iotdb_cluster.types.schema import ATTRIBUTE, TAG, Properties, TimeseriesSchema
 
 
-def altered(props: Properties, statement: AlterTimeseries) -> Properties:
+def altered(series: TimeseriesSchema, statement: AlterTimeseries) -> Properties:
     """The properties of a series after ALTER TIMESERIES. Raises `MetadataRefused`."""
-    found = dict(props)
+    found = dict(series.props)
     if statement.action is Alteration.ADD:
         for added, _ in statement.labels:
             if added in found:
                 kind, label = added.split(":", 1)
-                raise MetadataRefused(f"TimeSeries [{statement.path}] already has the {kind} [{label}].")
+                raise MetadataRefused(f"TimeSeries [{series.path}] already has the {kind} [{label}].")
     if statement.action in (Alteration.ADD, Alteration.UPSERT):
         found |= dict(statement.labels)
         return tuple(sorted(found.items()))
@@ -21,7 +21,7 @@ def altered(props: Properties, statement: AlterTimeseries) -> Properties:
         if key is None:
             if statement.action is Alteration.DROP:
                 continue
-            raise MetadataRefused(f"TimeSeries [{statement.path}] does not have tag/attribute [{name}].")
+            raise MetadataRefused(f"TimeSeries [{series.path}] does not have tag/attribute [{name}].")
         value = found[key]
         match statement.action:
             case Alteration.SET:
@@ -30,7 +30,7 @@ def altered(props: Properties, statement: AlterTimeseries) -> Properties:
                 del found[key]
             case Alteration.RENAME:
                 if _key_of(new, found) is not None:
-                    raise MetadataRefused(f"TimeSeries [{statement.path}] already has a tag/attribute named [{new}].")
+                    raise MetadataRefused(f"TimeSeries [{series.path}] already has a tag/attribute named [{new}].")
                 del found[key]
                 found[key.removesuffix(name) + new] = value
     return tuple(sorted(found.items()))
