@@ -7,6 +7,8 @@ from iotdb_cluster.types.paths import is_prefix, nodes_of
 
 _ALL_PATHS = "root.**"
 _OF_SERIES = ("READ_DATA", "WRITE_DATA", "READ_SCHEMA", "WRITE_SCHEMA")
+_NARROW = ("READ_TIMESERIES", "INSERT_TIMESERIES", "CREATE_TIMESERIES", "DELETE_TIMESERIES")
+"""The privileges on series of the 2020 dialect. Each allows less than a current one, as a collector's account needs."""
 _SECURITY = ("MANAGE_USER", "MANAGE_ROLE")
 _SYSTEM = (
     "USE_TRIGGER", "USE_UDF", "USE_CQ", "USE_PIPE", "USE_MODEL", "EXTEND_TEMPLATE", "MANAGE_DATABASE", "MAINTAIN",
@@ -69,7 +71,8 @@ def _any_privilege(reader: Reader) -> str:
 
 
 def _privileges(reader: Reader, preposition: str, *, is_grant: bool) -> Statement:
-    names = reader.list_of(lambda reader: reader.expect_one_of("ALL", *_GROUPS, *_OF_SERIES, *_OF_SERVER, _BACKUP))
+    known = "ALL", *_GROUPS, *_OF_SERIES, *_NARROW, *_OF_SERVER, _BACKUP
+    names = reader.list_of(lambda reader: reader.expect_one_of(*known))
     reader.expect("ON")
     patterns = reader.patterns()
     reader.expect(preposition)

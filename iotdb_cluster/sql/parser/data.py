@@ -4,13 +4,13 @@ from iotdb_cluster.errors import StatusCode
 from iotdb_cluster.sql.expressions import NULL, Constant, paths_in
 from iotdb_cluster.sql.parse_error import ParseError
 from iotdb_cluster.sql.parser import v2020_forms
-from iotdb_cluster.sql.parser.expressions import parse_constant
+from iotdb_cluster.sql.parser.expressions import parse_constant, with_quoted_time
 from iotdb_cluster.sql.parser.month_or_minute import check_durations
-from iotdb_cluster.sql.parser.reader import NO_QUOTES, Reader, checked_node, raise_semantic_error
+from iotdb_cluster.sql.parser.reader import Reader, checked_node, raise_semantic_error
 from iotdb_cluster.sql.parser.select import condition
 from iotdb_cluster.sql.statements import AFTER_NOW, AT_NOW, DeleteData, InsertRows
 from iotdb_cluster.sql.time_spans import TIME_SPAN_ONLY, time_span
-from iotdb_cluster.sql.times import is_timestamp, rest_of
+from iotdb_cluster.sql.times import rest_of
 from iotdb_cluster.sql.tokens import Token
 from iotdb_cluster.types.messages.wording import counted
 from iotdb_cluster.types.paths import node_of
@@ -46,7 +46,7 @@ def insert(reader: Reader) -> InsertRows:
         if len(rows) > 1:
             raise_semantic_error("need timestamps when insert multi rows")
         return InsertRows(device, measurements, (), tuple(rows), aligned)
-    times = tuple([_time(row[at]) for row in rows])
+    times = tuple([_time(with_quoted_time(reader, row[at])) for row in rows])
     values = tuple([row[:at] + row[at + 1 :] for row in rows])
     return InsertRows(device, measurements, times, values, aligned, tuple(rests_ns))
 
@@ -138,8 +138,7 @@ def _check(reader: Reader, measurements: tuple[str, ...], counts: list[int]) -> 
 def _time(constant: Constant) -> int:
     if type(constant.value) is int:
         return constant.value
-    remedy = NO_QUOTES if is_timestamp(str(constant.value)) else "write a number or a date"
-    raise_semantic_error(f"{constant.text[:40]} is not a time: {remedy}")
+    raise_semantic_error(f"{constant.text[:40]} is not a time: write a number or a date")
 
 
 def delete(reader: Reader) -> DeleteData:

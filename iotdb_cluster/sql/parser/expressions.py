@@ -2,7 +2,7 @@
 
 from iotdb_cluster.sql.expressions import COMPARISONS, MAX_DEPTH, NULL, Call, Constant, Expression, Path, Time, depth_of
 from iotdb_cluster.sql.parser.reader import NO_QUOTES, Reader, raise_semantic_error
-from iotdb_cluster.sql.times import is_timestamp
+from iotdb_cluster.sql.times import BadTime, is_timestamp, timestamp_of
 from iotdb_cluster.sql.tokens import Token
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 
@@ -49,7 +49,7 @@ def _parse_operators(reader: Reader, outer_priority: int, left: Expression | Non
         if _BINARY_OPERATORS.get(key, 0) > outer_priority:
             reader.take()
             right = _parse_operators(reader, _BINARY_OPERATORS[key])
-            left = joined(key.lower(), left, right) if key in ("AND", "OR") else _operation(key, left, right)
+            left = joined(key.lower(), left, right) if key in ("AND", "OR") else _operation(reader, key, left, right)
             continue
         is_not = key == "NOT"
         test = reader.peek(1).key if is_not else key
@@ -59,12 +59,26 @@ def _parse_operators(reader: Reader, outer_priority: int, left: Expression | Non
         left = _predicate(reader, test, left, "not " if is_not else "")
 
 
-def _operation(name: str, *operands: Expression) -> Call:
+def _operation(reader: Reader, name: str, *operands: Expression) -> Call:
     if Time() in operands:
-        for each in operands:
-            if isinstance(each, Constant) and isinstance(each.value, str) and is_timestamp(each.value):
-                raise_semantic_error(f"the string {each.text[:60]} cannot be compared with the time: {NO_QUOTES}")
+        operands = tuple(with_quoted_time(reader, each) if isinstance(each, Constant) else each for each in operands)
     return Call(name, operands)
+
+
+def with_quoted_time(reader: Reader, constant: Constant) -> Constant:
+    """Return a date in quotes as a time, where only a time makes sense. Other constants stay as they are."""
+    if not (isinstance(constant.value, str) and is_timestamp(constant.value)):
+        return constant
+    if reader.is_2020:
+        raise_semantic_error(f"the string {constant.text[:60]} is not a time: {NO_QUOTES}")
+    try:
+        time = timestamp_of(constant.value, reader.source.zone, reader.source.precision)
+    except BadTime as error:
+        raise_semantic_error(f"{constant.text[:60]}: {error}")
+    if not LEAST_TIME <= time <= GREATEST_TIME:
+        raise_semantic_error(f"{constant.text[:60]}: the time does not fit in 64 bits")
+    reader.dates.add(time)
+    return Constant(time, constant.text)
 
 
 def _predicate(reader: Reader, test: str, left: Expression, negation: str) -> Expression:
@@ -73,7 +87,7 @@ def _predicate(reader: Reader, test: str, left: Expression, negation: str) -> Ex
             reader.expect("(")
             values = reader.list_of(parse_constant)
             reader.expect(")")
-            return Call(f"{negation}in", (left, *values))
+            return _operation(reader, f"{negation}in", left, *values)
         case "IS":
             name = "is not null" if reader.accept("NOT") else "is null"
             reader.expect("NULL")
@@ -81,7 +95,8 @@ def _predicate(reader: Reader, test: str, left: Expression, negation: str) -> Ex
         case "BETWEEN":
             low = _parse_operators(reader, _PREDICATES[test])
             reader.expect("AND")
-            return _operation(f"{negation}between", left, low, _parse_operators(reader, _PREDICATES[test]))
+            high = _parse_operators(reader, _PREDICATES[test])
+            return _operation(reader, f"{negation}between", left, low, high)
     pattern = _string(reader)
     if test == "LIKE" and reader.accept("ESCAPE"):
         if len(escape := reader.string()) > 1:

@@ -242,7 +242,7 @@ class Reader:
     def time_expression(self, *, with_durations: bool = True) -> int | None:
         """Parse a date or `now()`, with durations as in `now() - 1d`. Return None if neither comes next."""
         token, source = self.next, self.source
-        if token.kind == "timestamp":
+        if token.kind == "timestamp" or (token.kind == "string" and not self.is_2020 and is_timestamp(token.content)):
             time = self._date(self.take())
         elif token.key == "NOW" and self.peek(1).key == "(":
             self.expect("NOW", "(", ")")
@@ -269,7 +269,7 @@ class Reader:
         try:
             if self.is_strict and not v2020.EXACT_TIME.fullmatch(token.text):
                 raise BadTime("a time looks like 2020-02-03 04:05:06, with .789 and +08:00 where needed")
-            return timestamp_of(token.text, self.source.zone, self.source.precision)
+            return timestamp_of(token.content, self.source.zone, self.source.precision)
         except BadTime as error:
             raise token.error(f"{shown(token.text)}: {error}", is_semantic=self.is_2020) from None
 
