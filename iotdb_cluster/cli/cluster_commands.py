@@ -66,7 +66,12 @@ def _is_terminal() -> bool:
 
 
 def remove(
-    node: Annotated[str, typer.Argument(metavar="HOST:META_PORT", help="The node to remove, dead or alive.")],
+    node: Annotated[
+        str,
+        typer.Argument(
+            metavar="HOST[:META_PORT]", help="The node to remove, dead or alive. Give the port if HOST has several."
+        ),
+    ],
     meta: MetaOption = None,
     wait: Annotated[bool, typer.Option(help="Show the progress, and return when the node is gone.")] = True,
     identifier: Annotated[
@@ -82,10 +87,10 @@ def remove(
 
     \b
     Example:
-      iotdb-cluster remove 10.0.0.4:9003
+      iotdb-cluster remove 10.0.0.4
     """
     from iotdb_cluster.cli.local.wanted_states import already_removed
-    from iotdb_cluster.cli.target import address_of, meta_node, warn_without_quorum
+    from iotdb_cluster.cli.target import member_address, meta_node, warn_without_quorum
     from iotdb_cluster.client.admin.changes.removal import Removal
     from iotdb_cluster.client.admin.status import ask_cluster
     from iotdb_cluster.types.identity import NodeId
@@ -93,12 +98,13 @@ def remove(
     target = None if identifier is None else NodeId(identifier)
     with explain_interruption():
         asked = meta_node(meta)
-        if if_needed and (done := already_removed(asked, address_of(node), target)):
+        address = member_address(asked, node)
+        if if_needed and (done := already_removed(asked, address, target)):
             say(done)
             return
         cluster = ask_cluster(asked)
         warn_without_quorum(asked)
-    removal = Removal(address_of(node), cluster.live_addresses, say, target)
+    removal = Removal(address, cluster.live_addresses, say, target)
     with explain_interruption(lambda: removal.outlook):
         raise typer.Exit(removal.run(timeout_s, wait=wait))
 

@@ -481,8 +481,12 @@ def check(
 
 
 def local(
-    nodes: Annotated[int, typer.Option(metavar="N", help="Number of nodes.")],
-    directory: Annotated[Path, typer.Option("--dir", metavar="DIR", help="Directory of the cluster, new or existing.")],
+    nodes: Annotated[
+        int | None, typer.Option(metavar="N", show_default="3, or as many as DIR has", help="Number of nodes.")
+    ] = None,
+    directory: Annotated[
+        Path, typer.Option("--dir", metavar="DIR", help="Directory of the cluster, new or existing.")
+    ] = Path("trial"),
     client_port: Annotated[
         int | None,
         typer.Option(metavar="PORT", show_default="free ports", help="Client port of the first node; others count up."),

@@ -201,6 +201,15 @@ def address_of(text: str) -> Address:
         raise CommandRefused(str(error)) from error
 
 
+def member_address(asked: Address, text: str) -> Address:
+    """Parse `HOST:META_PORT`, or find the cluster's only node on `HOST`. Raises `CommandRefused`."""
+    from iotdb_cluster.client.admin.status import only_node_on
+
+    host = text.strip().removeprefix("[").removesuffix("]")
+    has_port = host.count(":") == 1 or "]" in host
+    return address_of(text) if has_port else only_node_on(asked, host)
+
+
 def addresses_of(texts: Sequence[str]) -> list[Address]:
     """Parse the addresses of an option that may be repeated and may contain commas. Raises `CommandRefused`."""
     try:

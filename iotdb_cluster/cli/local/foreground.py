@@ -12,10 +12,11 @@ from iotdb_cluster.cli.local.time_unit import precision_of, precision_setting
 from iotdb_cluster.types.precision import Precision
 
 POLL_S = 0.5
+USUAL_NODE_COUNT = 3
 
 
 def run_local(
-    node_count: int,
+    node_count: int | None,
     directory: Path,
     client_port: int | None,
     *,
@@ -35,7 +36,7 @@ def run_local(
         precision = precision_of(nodes[0].directory / "conf", precision)
     cluster = LocalCluster.open(
         directory,
-        node_count=node_count,
+        node_count=(len(nodes) or USUAL_NODE_COUNT) if node_count is None else node_count,
         client_port=client_port,
         settings=precision_setting(precision),
         with_gateways=True,

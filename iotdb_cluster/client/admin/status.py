@@ -47,7 +47,7 @@ class NodeStatus:
     state: str = "voter"
     """The node's state in the meta group: joining, learner, voter or leaving."""
     silent_s: float | None = None
-    """The time since the node last responded to the leader of the meta group, or None if that is unknown."""
+    """The time since the node last responded to another node, or None if that is unknown."""
     release: str | None = None
     newest_format: int | None = None
     """The newest format that the node's release can read."""
@@ -207,6 +207,21 @@ def ask_cluster(address: Address) -> ClusterStatus:
     Raises `CommandRefused` if that node does not respond.
     """
     return status_of(_survey_through(address, {}))
+
+
+def only_node_on(address: Address, host: str) -> Address:
+    """Return the meta address of the only member on `host`, in the cluster of the node at `address`.
+
+    If the host has no member, its removed nodes count. Raises `CommandRefused` unless there is exactly one address.
+    """
+    survey = _survey_through(address, {})
+    members = {node.meta_address for node in survey.members}
+    removed = {node.meta_address for report in survey.reports.values() for node in report.removed_members}
+    found = [each for each in members if each[0] == host] or [each for each in removed if each[0] == host]
+    if len(found) != 1:
+        choices = ", ".join(map(address_text, sorted(found or members)))
+        raise CommandRefused(f"{host} is the host of {counted(len(found), 'node')}: name one of {choices}")
+    return found[0]
 
 
 def is_removed(address: Address, target: Address, identifier: NodeId | None) -> bool:
