@@ -7,7 +7,15 @@ from math import inf
 from typing import Generic, Protocol, TypeVar
 
 from iotdb_cluster.client.connections.statuses import NodeTooOld, had_no_effect, is_over_time_limit, node_too_old, typed
-from iotdb_cluster.errors import OutcomeUnknown, Overloaded, RemoteError, RequestError, StatusCode, Unreachable
+from iotdb_cluster.errors import (
+    NoLeader,
+    OutcomeUnknown,
+    Overloaded,
+    RemoteError,
+    RequestError,
+    StatusCode,
+    Unreachable,
+)
 from iotdb_cluster.protocol.wire.codec import ApplicationError
 from iotdb_cluster.types.identity import address_text
 
@@ -156,6 +164,7 @@ class Failover(Generic[C]):
         may_prolong = self._limits_only_silence
         failures = silent_rounds = 0
         has_met_silence = False
+        waited_s = 0.0
         slow_at: set[Address] = set()
         cause: RequestError | None = None
         while True:
@@ -184,13 +193,20 @@ class Failover(Generic[C]):
                     slow_at.add(asked)
                 # An attempt that had only a moment, and used it up, says less than the one before it.
                 if cause is None or left_ms >= CONNECT_TIMEOUT_MS or self._now_s() < ends_at_s - EARLY_S:
-                    cause = error
+                    # A node that runs knows why the cluster cannot serve. The dead ones only refuse the connection.
+                    if not (cause and _is_waiting_for_leader(cause) and isinstance(error, Unreachable)):
+                        cause = error
                 elif not had_no_effect(error):
                     error.message += f"; before that: {cause.message}"
                     raise
                 if not may_repeat or self.address in slow_at or is_given_up():
                     raise
-                needed_s = OVERLOAD_MARGIN * (self._now_s() - asked_at_s) if isinstance(error, Overloaded) else 0.0
+                if _is_waiting_for_leader(error):
+                    waited_s = max(waited_s, self._now_s() - asked_at_s)
+                # If the time ran out while a node waits for a leader again, nobody would know the outcome.
+                needed_s = 0.0 if repeatable else waited_s
+                if isinstance(error, Overloaded):
+                    needed_s = OVERLOAD_MARGIN * (self._now_s() - asked_at_s)
                 if self._now_s() + pause_s + needed_s >= ends_at_s:
                     if failures > 1 and self._has_met_one:
                         cause.message += f" (attempt {failures} in {self._now_s() - begun_s:.1f} s)"
@@ -257,3 +273,8 @@ class Failover(Generic[C]):
             return 0.0
         longest_s = min(LONGEST_PAUSE_S, FIRST_PAUSE_S * 2 ** (rounds - 1))
         return self._jitter.uniform(longest_s / 2, longest_s)
+
+
+def _is_waiting_for_leader(error: RequestError) -> bool:
+    """Tell whether an error is the response of a running node that has found no leader for the call."""
+    return error.code == NoLeader.code and not isinstance(error, Unreachable | Overloaded)

@@ -1,6 +1,6 @@
 """The objects that all members of a node share: runtime, clock, disk, peers and settings."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, field
 from typing import Protocol
 
@@ -16,7 +16,8 @@ from iotdb_cluster.system.large_queries import LargeQueries
 from iotdb_cluster.system.machine_memory import Memory
 from iotdb_cluster.types.disk import Disk
 from iotdb_cluster.types.helpers.passwords import Hasher
-from iotdb_cluster.types.identity import Node, NodeId
+from iotdb_cluster.types.identity import Node, NodeId, address_text
+from iotdb_cluster.types.membership import majority_of
 
 
 class AddressBook(Protocol):
@@ -82,6 +83,8 @@ class Context:
 
     It is set once the node's controllers have been created.
     """
+    silent_ms: Callable[[], Mapping[NodeId, int]] = dict
+    """Returns the time since each other node last sent or answered a probe, if it has since this node started."""
 
     def __post_init__(self) -> None:
         self.background = BackgroundTime(self.clock)
@@ -96,6 +99,22 @@ class Context:
     def is_disk_hanging(self) -> bool:
         """True while the event loop has waited so long for the disk that this node's groups elect other leaders."""
         return self.runtime.sync_times.running_ms >= self.settings.election_timeout_max_ms
+
+    def lack_of_quorum(self, voters: Collection[NodeId]) -> str:
+        """Return the end of an error message if a group has lost its quorum, and otherwise an empty string.
+
+        That is so if too many voters have been silent for two election timeouts. A request then need not wait for a
+        leader, which could take longer than its client listens.
+        """
+        limit_ms = 2 * self.settings.election_timeout_max_ms
+        silent = sorted(node for node, ms in self.silent_ms().items() if ms > limit_ms and node in voters)
+        if not silent or len(voters) - len(silent) >= majority_of(len(voters)):
+            return ""
+        hosts = ", ".join(address_text(node.meta_address) for node in map(self.address_book.find, silent) if node)
+        return (
+            f". There is no quorum, because the group has no response from {len(silent)} of its {len(voters)} nodes "
+            f"({hosts}): start them, or check the network"
+        )
 
     def write_deadline(self) -> Deadline:
         return Deadline.after_silence(self.clock, self.settings.write_deadline_ms)

@@ -477,7 +477,7 @@ class Report:
     silent_seeds: tuple[str, ...] = ()
     """The addresses in `waits_for` at which no node has responded yet. These seed nodes may still start."""
     silent_ms: dict[NodeId, int] = field(default_factory=dict)
-    """Only from the meta group's leader: time since the last answer of each other member."""
+    """The time since this node last heard from each other member, if it has since its own start."""
     moves: tuple[MoveReport, ...] = ()
     """Moves that are not over."""
     slots_to_move: int = 0

@@ -103,6 +103,7 @@ def test_the_last_moment_of_a_deadline_makes_no_healthy_member_silent():
         peers=SimpleNamespace(propose=propose),
         address_book=SimpleNamespace(find={node.identifier: node for node in OTHERS}.get),
         is_closing=False,
+        lack_of_quorum=lambda voters: "",
     )
     group_client = GroupClient(context, lambda group: OTHERS, lambda group: None, lambda node: False)
 

@@ -61,6 +61,7 @@ def group_client(clock, propose=None):
         peers=SimpleNamespace(propose=propose),
         address_book=SimpleNamespace(find=lambda identifier: OTHER),
         is_closing=False,
+        lack_of_quorum=lambda voters: "",
     )
     return GroupClient(context, lambda group: [OTHER], lambda group: None, lambda node: False)
 

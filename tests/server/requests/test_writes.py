@@ -74,6 +74,7 @@ class OneNode:
             address_book=address_book,
             peers=self.peers,
             is_closing=False,
+            lack_of_quorum=lambda voters: "",
         )
         self.cluster = ClusterView()
         self.cluster.member = self  # type: ignore[assignment]

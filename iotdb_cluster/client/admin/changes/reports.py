@@ -61,13 +61,14 @@ def survey_from(report: Report) -> HealthSurvey:
 def describe_silent_members(report: Report, leaving: frozenset[NodeId] = frozenset()) -> str:
     """Return a phrase that names the members, apart from `leaving`, that do not respond to the meta group's leader.
 
-    Only that leader knows which members these are, so its report is fetched.
+    That leader's report is fetched, because a change waits only for the members that it cannot reach.
     """
-    silent_ms = report.silent_ms
+    leaders = report
     for node in report.members:
         if report.meta is not None and report.meta.leader == node.identifier != report.node.identifier:
-            silent_ms = (report_of(node.meta_address) or report).silent_ms
-    silent = {identifier for identifier, ms in silent_ms.items() if ms >= SILENT_MS} - leaving
+            leaders = report_of(node.meta_address) or report
+    never_heard = leaders.links.keys() - leaders.silent_ms.keys() if leaders.silent_ms else set()
+    silent = {*never_heard, *(identifier for identifier, ms in leaders.silent_ms.items() if ms >= SILENT_MS)} - leaving
     names = ", ".join(str(node) for node in report.members if node.identifier in silent)
     return f"; no response from {names}, for which groups may wait" if names else ""
 

@@ -36,7 +36,7 @@ def silent(survey: HealthSurvey) -> Iterator[Finding]:
         if has_dropping_link(survey, node.identifier):
             continue  # It runs, but its report is larger than one packet.
         silent_ms = survey.silent_ms(node.identifier)
-        heard = "" if silent_ms is None else f"; it last answered the leader {duration_text(silent_ms / 1000)} ago"
+        heard = "" if silent_ms is None else f"; it last answered {duration_text(silent_ms / 1000)} ago"
         which = f"(node {node.identifier}) " if survey.others_at(node) else ""
         yield about_node(node, f"{which}does not respond{heard}. {_remedy_for_silence(survey, node)}.")
 

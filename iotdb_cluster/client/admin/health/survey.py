@@ -147,8 +147,8 @@ class HealthSurvey:
         return [member for member in self.members if not self.is_leaving(member) and not self.is_arriving(member)]
 
     def silent_ms(self, node: NodeId) -> int | None:
-        """Return the time since a member last responded to the leader of the meta group, or None if it is unknown."""
-        return next((report.silent_ms for report in self.reports.values() if report.silent_ms), {}).get(node)
+        """Return the time since any responding node last heard from a member, or None if none of them knows."""
+        return min((each.silent_ms[node] for each in self.reports.values() if node in each.silent_ms), default=None)
 
     def addresses_of(self, nodes: Iterable[NodeId]) -> str:
         """Format the meta addresses of these nodes as a comma-separated list for a message.

@@ -58,7 +58,8 @@ class MoveActivity(NamedTuple):
 class Reachability:
     """Runs the rounds of probes, and keeps what the nodes have told each other in them.
 
-    `exchange`, `has_heard`, `link_reports` and `spare_bytes` are for any thread, the others are called in a turn.
+    `exchange`, `has_heard`, `link_reports`, `silent_ms` and `spare_bytes` are for any thread. The others are called in
+    a turn.
     """
 
     def __init__(
@@ -75,6 +76,7 @@ class Reachability:
         self._moves = moves
         self._last_copied_bytes = 0
         self._context = context
+        context.silent_ms = self.silent_ms
         self._series_room = series_room
         self._round_ms = max(ROUND_MS, context.settings.election_timeout_min_ms)
         self._next_round_ms = 0
@@ -168,6 +170,11 @@ class Reachability:
         """Return True if a peer has sent or answered a probe after `after_ms`. Any thread may call this method."""
         heard = self._heard.get(peer)
         return heard is not None and heard.at_ms > after_ms
+
+    def silent_ms(self) -> dict[NodeId, int]:
+        """Return the time since each peer last sent or answered a probe, if it has done so since this node started."""
+        now_ms = self._context.clock.now_ms()
+        return {peer: max(0, now_ms - heard.at_ms) for peer in self._watches if (heard := self._heard.get(peer))}
 
     def spare_bytes(self, nodes: Iterable[NodeId], now_ms: int) -> dict[NodeId, int]:
         """Return the spare disk space that each of `nodes`, and this node, has recently reported. Silent nodes are left

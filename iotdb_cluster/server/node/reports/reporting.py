@@ -20,7 +20,6 @@ from iotdb_cluster.cluster.controllers.retention.query_reports import query_repo
 from iotdb_cluster.cluster.datagroup.groups import DataGroups
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.cluster.datagroup.room import copy_floor_bytes
-from iotdb_cluster.cluster.metagroup.member import MetaGroupMember
 from iotdb_cluster.cluster.metagroup.peers.introductions import Introductions
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.cluster.metagroup.view import ClusterView
@@ -96,7 +95,7 @@ def node_report(
         groups=tuple(_group_report(member, applied[member.group], move_targets, reachability) for member in members),
         waits_for=waits_for,
         awaited_nodes=tuple(filter(None, map(context.address_book.find, awaited))),
-        silent_ms={} if meta is None else _silent_ms(meta, now_ms),
+        silent_ms=reachability.silent_ms(),
         moves=tuple(_move_report(each, copies, move_progress, now_ms) for each in state.moves.records),
         cut_off_from=reachability.cut_off_from,
         links=_link_reports(reachability, members, now_ms),
@@ -377,10 +376,6 @@ def _state_of(roster: Roster, identifier: NodeId) -> str:
     if identifier in roster.membership.voters:
         return "voter"
     return "learner" if identifier in roster.membership.learners else "joining"
-
-
-def _silent_ms(meta: MetaGroupMember, now_ms: int) -> dict[NodeId, int]:
-    return {peer: max(0, now_ms - seen.last_contact_ms) for peer, seen in list(meta.raft.progress.items())}
 
 
 def _group_report(
