@@ -2,15 +2,99 @@
 
 import math
 import tracemalloc
+from random import Random
 
+import numpy as np
+import pytest
+
+from iotdb_cluster.apps.line_protocol.parser import parse
+from iotdb_cluster.client.tables.mixed_writes import MixedWrite
 from iotdb_cluster.storage.columns.latest_values import NO_TIME, LatestValues, Point, RowWrite
 from iotdb_cluster.types.precision import Precision
+from tests.counting import calls_in
 
 LIMIT = 200_000
 
 
 def is_known(memory, device, time):
     return memory.rival(device, "v", time, Point(2, "other")) is not None
+
+
+def batch_of(rows, rest_ns=1):
+    """Each row is a device, a timestamp, and the values by measurement."""
+    lines = [
+        f"{device} {','.join(f'{name}={value}' for name, value in values.items())} {time}"
+        for device, time, values in rows
+    ]
+    (batch,) = parse("\n".join(lines).encode(), "ms", 0)
+    return MixedWrite(batch.rows, np.full(len(rows), rest_ns))
+
+
+def collisions_of(memory, write):
+    memory.begin(write, write)
+    found = {(write.devices[row], name, int(write.times[row])) for row, name, _ in memory.collisions(write)}
+    memory.end(write, is_stored=False)
+    return found
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_each_series_keeps_its_newest_and_its_last_value_among_any_writes(seed):
+    random, memory, times_of = Random(seed), LatestValues(LIMIT), {}
+    for step in range(300):
+        rows = [
+            (device, step + random.randrange(-40, 40), dict.fromkeys(random.sample("abc", random.randint(1, 2)), 1))
+            for device in random.choices("pqrs", [20, 20, 5, 1], k=random.randint(1, 3))
+        ]
+        device, time, values = rows[0]
+        memory.remember(batch_of(rows) if len(rows) > 1 else RowWrite(device, time, 1, list(values), [1] * len(values)))
+        for device, time, values in rows:
+            for name in values:
+                times_of.setdefault((device, name), []).append(time)
+        if step % 25 == 0:
+            latest = {(*series, time) for series, times in times_of.items() for time in (max(times), times[-1])}
+            unused = {(*series, max(times) + 1) for series, times in times_of.items()}
+            probes = [(device, time, {name: 2}) for device, name, time in latest | unused]
+            assert latest == collisions_of(memory, batch_of(probes, rest_ns=2))
+            assert all(memory.rival(*place, Point(2, 2)) and place[2] <= memory.horizon(place[0]) for place in latest)
+
+
+def test_many_batches_of_other_series_neither_displace_a_value_nor_fill_the_memory():
+    random, memory = Random(1), LatestValues(LIMIT)
+    memory.remember(batch_of([("quiet", 5, {"v": 1}), ("busy", 5, {"v": 1})]))
+    tracemalloc.start()
+    try:
+        for time in range(6, 300):
+            memory.remember(batch_of([("busy", time, {f"tag{tag}": 1}) for tag in random.sample(range(20), 8)]))
+        _, peak_bytes = tracemalloc.get_traced_memory()
+    finally:
+        tracemalloc.stop()
+    assert is_known(memory, "quiet", 5)
+    assert peak_bytes < LIMIT
+
+
+def test_too_many_series_in_batches_displace_the_oldest_ones():
+    memory = LatestValues(LIMIT)
+    for number in range(200):
+        memory.remember(batch_of([(f"d{number}", 5, {"v": 1}), (f"e{number}", 5, {"v": 1})]))
+    assert (False, True) == (is_known(memory, "d0", 5), is_known(memory, "d199", 5))
+
+
+@pytest.mark.parametrize("shares_device", [False, True], ids=["skewed clocks", "tags with the same times"])
+def test_a_larger_clean_batch_needs_no_more_calls(shares_device):
+    def calls_for(count):
+        def batch(number):
+            if shares_device:
+                return batch_of([("press", at, {f"tag{number}_{at}": 1}) for at in range(count)])
+            return batch_of(
+                [(f"d{at}", 1_000 * at + number, {"v": 1}) for at in Random(number).sample(range(count), count)]
+            )
+
+        memory, write = LatestValues(100 * LIMIT), batch(2)
+        memory.remember(batch(1))
+        assert set() == collisions_of(memory, batch(3))
+        return calls_in(lambda: (collisions_of(memory, write), memory.remember(write)))
+
+    assert calls_for(100) == calls_for(400)
 
 
 def test_much_traffic_of_other_series_does_not_displace_a_value():

@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 import numpy as np
 
-from iotdb_cluster.apps.line_protocol.overwrites import LostValue, StoredRows, rests_of
+from iotdb_cluster.apps.line_protocol.overwrites import LostValue, StoredRows, has_each_device_once, rests_of
 from iotdb_cluster.apps.line_protocol.parser import Batch
 from iotdb_cluster.apps.line_protocol.single_lines import DeviceLine
 from iotdb_cluster.client.tables.mixed_rows import MixedRows
@@ -162,11 +162,9 @@ class LineAdmission:
             memory.begin(write, request)
             return write
 
+        if batch.lacks_time is not None and rows.times.min() <= memory.newest:
+            rows = replace(rows, times=self._free_times(self._write_of(part), request))
         write = begun(rows)
-        if batch.lacks_time is not None and write.times.min() <= write.horizon:
-            rows = replace(rows, times=self._free_times(write, request))
-            memory.end(write, is_stored=False)
-            write = begun(rows)
         left_out, rivals = [], {}
         for row, name, rival in memory.collisions(write):
             reason = _reason("a value of an earlier request", self._cluster, write.rests_ns[row], rival.rest_ns)
@@ -197,11 +195,7 @@ class LineAdmission:
     def _requests_in(self, whole: StoredRows) -> Iterator[tuple[int, StoredRows]]:
         """Yield the rows of each request, with the position of the first. Those that cannot collide stay together."""
         rows, batch, places = whole
-        if (
-            len(self._first_lines) == 1
-            or len(set(rows.devices)) == len(rows)
-            or not rests_of(batch, self._cluster).any()
-        ):
+        if len(self._first_lines) == 1 or has_each_device_once(rows) or not rests_of(batch, self._cluster).any():
             yield 0, whole
             return
         request_of = np.searchsorted(self._first_lines, np.array(batch.line_numbers)[places], "right")
@@ -222,7 +216,7 @@ class LineAdmission:
         for row in np.flatnonzero(write.rests_ns == NO_TIME).tolist():
             rows_by_device.setdefault((write.devices[row], int(times[row])), []).append(row)
         for (device, now), rows in rows_by_device.items():
-            names = dict.fromkeys(name for row in rows for name in write.values_of(row))
+            names = (name for row in rows for name in write.values_of(row))
             times[rows] = memory.free_time(device, names, now, self._cluster, self._user, request)
         return times
 

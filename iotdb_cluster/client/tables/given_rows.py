@@ -3,7 +3,7 @@
 The memory gets only the latest row of each series, and a copy of it, because callers reuse their lists and arrays.
 """
 
-from collections.abc import Callable, Collection, Hashable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from functools import cached_property, partial
 from typing import Any, Protocol
 
@@ -17,12 +17,16 @@ from iotdb_cluster.client.tables.given_times import GivenTimes
 from iotdb_cluster.client.tables.single_rows import RowValues
 from iotdb_cluster.client.tables.typed_columns import TypedColumns
 from iotdb_cluster.client.tables.write_checks import CheckedRows, Rows
-from iotdb_cluster.storage.columns.latest_values import RowsWrite, RowWrite, SeriesGroup, Write
-from iotdb_cluster.types.paths import stored_node, stored_nodes, stored_path
+from iotdb_cluster.storage.columns.latest_values import RowsWrite, RowWrite, Write
+from iotdb_cluster.storage.columns.numbering import hashes_of
+from iotdb_cluster.types.paths import stored_nodes, stored_path
 
 _VIEWS = frozenset({pa.string_view(), pa.binary_view()})
 _VALUE_BYTES = 40
 """The estimated memory of a Python value, without the characters of a string."""
+
+_Groups = Mapping[tuple[str, ...], Rows]
+"""Lists of measurements as the caller wrote them, each with the rows that have a value for all of them."""
 
 
 class GivenRows(Protocol):
@@ -30,9 +34,6 @@ class GivenRows(Protocol):
 
     @property
     def checked(self) -> CheckedRows: ...
-
-    def names(self) -> Iterable[str]:
-        """Return the measurements of all rows, in stored form."""
 
     def values_of(self, row: int) -> Mapping[str, object]:
         """Return the values of the row at a position, by measurement in stored form."""
@@ -51,24 +52,33 @@ class ChosenRows(RowsWrite):
         checked: CheckedRows,
         rows: Rows,
         values_of: Callable[[int], Mapping[str, object]],
-        groups: Callable[[Sequence[str]], Sequence[SeriesGroup]],
-        form: Hashable = None,
+        groups: Callable[[], _Groups] = dict,
         value_bytes: int = 0,
     ) -> None:
-        """`groups` gets the device of each of these rows. Neither function may keep the whole call in memory."""
+        """Only a write that is remembered needs `groups`. Neither function may keep the whole call in memory."""
         places = np.zeros(len(rows), np.intp) if checked.device_of is None else checked.device_of[rows]
         is_each_once = len(rows) == len(checked.devices) and (places[1:] > places[:-1]).all()
         devices = checked.devices if is_each_once else list(map(checked.devices.__getitem__, places.tolist()))
         rests_ns = checked.times.rests_ns
         rests_ns = np.zeros(len(rows), np.int64) if rests_ns is None else rests_ns[rows]
-        super().__init__(devices, checked.times.values[rows], rests_ns, form, value_bytes)
+        super().__init__(devices, checked.times.values[rows], rests_ns, value_bytes)
         self._values_of, self._groups = values_of, groups
 
     def values_of(self, row: int) -> Mapping[str, object]:
         return self._values_of(row)
 
-    def groups(self) -> Sequence[SeriesGroup]:
-        return self._groups(self.devices)
+    def name_keys(self) -> Rows:
+        keys = np.zeros(len(self.times), np.int64)
+        for names, rows in self._groups().items():
+            keys[rows] += hash(names)
+        return keys
+
+    def cells(self, rows: Rows) -> tuple[Rows, Rows]:
+        is_wanted = np.zeros(len(self.times), np.bool_)
+        is_wanted[rows] = True
+        groups = [(hashes_of(stored_nodes(names)), own[is_wanted[own]]) for names, own in self._groups().items()]
+        row_of = np.concatenate([own.repeat(len(hashes)) for hashes, own in groups])
+        return row_of, np.concatenate([np.tile(hashes, len(own)) for hashes, own in groups])
 
 
 class ListedRows:
@@ -77,9 +87,6 @@ class ListedRows:
     def __init__(self, checked: CheckedRows, cells: Sequence[RowValues]) -> None:
         self.checked = checked
         self._cells = cells
-
-    def names(self) -> Iterable[str]:
-        return set(map(stored_node, {name for row in self._cells for name in row.names}))
 
     def values_of(self, row: int) -> Mapping[str, object]:
         return _values_of(self._cells, row)
@@ -91,8 +98,7 @@ class ListedRows:
         kept = self._cells if len(rows) == len(self._cells) else [self._cells[row] for row in rows.tolist()]
         names, _, texts, _ = zip(*kept, strict=True)
         value_bytes = 2 * (sum(map(len, map("".join, texts))) + _VALUE_BYTES * sum(map(len, names)))
-        form = names[0] if names.count(names[0]) == len(names) else names
-        return ChosenRows(self.checked, rows, partial(_values_of, kept), partial(_groups_of, names), form, value_bytes)
+        return ChosenRows(self.checked, rows, partial(_values_of, kept), partial(_groups_of, names), value_bytes)
 
     def _latest_rows(self, refused: Collection[int]) -> Rows:
         """Return the newest stored row of each device and list of measurements, in ascending order."""
@@ -109,11 +115,13 @@ def _values_of(cells: Sequence[RowValues], row: int) -> Mapping[str, object]:
     return dict(zip(stored_nodes(cells[row].names), cells[row].values, strict=True))
 
 
-def _groups_of(names: Sequence[tuple[str, ...]], devices: Sequence[str]) -> list[SeriesGroup]:
-    by_names: dict[tuple[str, ...], list[str]] = {}
-    for own, device in zip(names, devices, strict=True):
-        by_names.setdefault(own, []).append(device)
-    return [(stored_nodes(own), members) for own, members in by_names.items()]
+def _groups_of(names: Sequence[tuple[str, ...]]) -> _Groups:
+    if names.count(names[0]) == len(names):
+        return {names[0]: np.arange(len(names))}
+    by_names: dict[tuple[str, ...], list[int]] = {}
+    for row, own in enumerate(names):
+        by_names.setdefault(own, []).append(row)
+    return {own: np.array(rows) for own, rows in by_names.items()}
 
 
 class TabletRows:
@@ -126,16 +134,16 @@ class TabletRows:
     def checked(self) -> CheckedRows:
         return self._typed.checked()
 
-    def names(self) -> Sequence[str]:
+    def _names(self) -> Sequence[str]:
         return stored_nodes(self._typed.measurements)
 
     def values_of(self, row: int) -> Mapping[str, object]:
-        return dict(zip(self.names(), [column[row] for column in self._typed.values], strict=True))
+        return dict(zip(self._names(), [column[row] for column in self._typed.values], strict=True))
 
     def latest(self, refused: Collection[int]) -> Write | None:
         row = _newest_row(self._typed.times)
         values = [column[row] for column in self._typed.values]
-        return _row_write(stored_path(self._typed.device), self._typed.times, row, self.names(), values)
+        return _row_write(stored_path(self._typed.device), self._typed.times, row, self._names(), values)
 
 
 def _newest_row(times: GivenTimes) -> int:
@@ -158,7 +166,7 @@ class TableValues:
     def checked(self) -> CheckedRows:
         return self._rows.checked()
 
-    def names(self) -> Sequence[str]:
+    def _names(self) -> Sequence[str]:
         return stored_nodes(list(self._rows.kinds))
 
     def values_of(self, row: int) -> Mapping[str, object]:
@@ -173,7 +181,7 @@ class TableValues:
         if len(devices) == 1 and not refused:
             row = _newest_row(times)
             if None not in (values := [columns[name][row].as_py() for name in kinds]):
-                return _row_write(devices[0], times, row, self.names(), values)
+                return _row_write(devices[0], times, row, self._names(), values)
         order = _in_order_of_time(times, self._rows.device_of, len(devices))
         if refused:
             order = order[~np.isin(order, list(refused))]
@@ -183,10 +191,10 @@ class TableValues:
             latest[(name,)] = self._last_of_devices(order[columns[name].is_valid().to_numpy()[order]])
         rows = np.unique(np.concatenate(list(latest.values()))) if with_gaps else next(iter(latest.values()))
         places = {names: rows.searchsorted(own) if with_gaps else np.arange(len(rows)) for names, own in latest.items()}
-        form = tuple([(names, own.tobytes()) for names, own in places.items()])
         kept = _copy_of(table, rows)
-        values_of, groups = partial(values_at, kept, kinds), partial(_groups_at, places)
-        return ChosenRows(self.checked, rows, values_of, groups, form, kept.get_total_buffer_size())
+        return ChosenRows(
+            self.checked, rows, partial(values_at, kept, kinds), places.copy, kept.get_total_buffer_size()
+        )
 
     def _last_of_devices(self, rows: Rows) -> Rows:
         """Return the last of some rows for each device that has any."""
@@ -220,7 +228,3 @@ def _in_order_of_time(times: GivenTimes, device_of: NDArray[Any], device_count: 
         last[device_of] = times.values
         is_in_order = (times.values <= last.take(device_of)).all()
     return rows if is_in_order else times.values.argsort(kind="stable")
-
-
-def _groups_at(places: Mapping[tuple[str, ...], Rows], devices: Sequence[str]) -> list[SeriesGroup]:
-    return [(stored_nodes(names), [devices[at] for at in own.tolist()]) for names, own in places.items()]

@@ -7,32 +7,38 @@ them. That is the gateway for line protocol, `Session` for its rows, and a node'
 
 Almost no request collides, so the memory avoids work for each value:
 
-- It keeps whole requests as `Write` objects, and points from each series to the `_Slot` that holds its latest one.
-- Senders repeat their devices and measurements. Such a write only replaces the earlier one in its slot.
-- Each device has a *horizon*, which none of its remembered timestamps exceeds. Newer rows need no look-up.
+- It keeps whole requests as `Write` objects. A single row is entered under each of its series.
+- A request of several rows, a *batch*, is only listed. From time to time, array operations on all new batches together
+  find those that later ones have superseded for every series. So the order of lines and fields costs nothing.
+- Each device has a *horizon*, which none of its remembered timestamps exceeds. Newer rows need no look-up. A batch only
+  raises the horizons once somebody asks for one, which nobody does as long as timestamps ascend or have no rests.
 """
 
-from collections.abc import Collection, Hashable, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
-from itertools import count
+from bisect import bisect_left, insort
+from collections.abc import Hashable, Iterable, Iterator, Mapping, Sequence
+from itertools import chain, count, repeat
 from operator import attrgetter, length_hint
 from typing import NamedTuple
 
 import numpy as np
 
+from iotdb_cluster.storage.columns.frames import Mask
+from iotdb_cluster.storage.columns.latest_index import LatestIndex, latest_among
+from iotdb_cluster.storage.columns.numbering import Coded, hashes_of
+from iotdb_cluster.storage.columns.runs import Positions
 from iotdb_cluster.storage.columns.values import Times
 from iotdb_cluster.types.precision import LEAST_TIME, Precision
 
 NO_TIME = -1
 """The rest of a row that was sent without a time, and has got its timestamp from a clock."""
 
-SeriesGroup = tuple[Iterable[str], Collection[str]]
-"""Some measurements and some devices. Each of these devices has a value for each of these measurements."""
-
 _BRIDGED_STEP_S = 10
 """If the clock is set back by more than this, rows without a time follow it, instead of the rows before them."""
-_WRITE_BYTES, _TABLE_BYTES, _DEVICE_BYTES, _SERIES_BYTES = 600, 400, 200, 50
-"""The estimated memory for a `Write` without its values, and for each measurement name, device and series."""
+_ROW_WRITE_BYTES, _BATCH_BYTES, _DEVICE_BYTES, _TABLE_BYTES, _VALUE_BYTES = 400, 2_500, 150, 300, 80
+"""The estimated memory for each kind of `Write`, for a horizon, for a device's single rows, and for a row or value."""
+_ODD_FACTOR = 0x1E37_79B9_7F4A_7C15
+"""A factor for the hash of a device, so that a device and a measurement cannot swap their parts in a key."""
+_NUMBER_OF, _NEWEST_OF = attrgetter("number"), attrgetter("newest")
 
 
 class Point(NamedTuple):
@@ -54,26 +60,23 @@ def are_different(one: object, other: object) -> bool:
 class Write:
     """The values that one request writes. They must not change as long as this object lives."""
 
-    __slots__ = ("horizon", "layout", "newest", "now", "number", "sender", "size_bytes")
+    __slots__ = ("newest", "now", "number", "sender", "size_bytes")
 
     sender: str
     """The user. Values of different users are never compared, because a refusal would reveal something about them."""
-    layout: int
-    """A hash that is only equal for writes with the same sender and series."""
     newest: int
     now: int
     """The time of the clock at which the rows without a time arrived, if there are such rows."""
     size_bytes: int
     number: int
-    horizon: int
-    """The greatest horizon of the devices before this write. `LatestValues.begin` sets this and `number`."""
-
-    def groups(self) -> Sequence[SeriesGroup]:
-        """Return the series that get a value."""
-        raise NotImplementedError
+    """The position among all writes. `LatestValues.begin` sets it."""
 
     def row_keys(self) -> Times:
         """Return a number for each row, which is equal for rows with the same device and timestamp."""
+        raise NotImplementedError
+
+    def cells(self, rows: Positions) -> tuple[Positions, Positions]:
+        """Return the row and the hash of the measurement for each value in some rows, which ascend."""
         raise NotImplementedError
 
     def point(self, device: str, name: str, time: int) -> Point | None:
@@ -94,14 +97,14 @@ class RowWrite(Write):
         self, device: str, time: int, rest_ns: int, names: Sequence[str], values: Sequence[object], sender: str = ""
     ) -> None:
         self.device, self.rest_ns, self.names, self.values = device, rest_ns, names, values
-        self.sender, self.layout, self.newest = sender, hash((sender, device, *names)), time
-        self.now, self.size_bytes = LEAST_TIME, _SERIES_BYTES * len(names) + sum(map(length_hint, values))
-
-    def groups(self) -> Sequence[SeriesGroup]:
-        return ((self.names, (self.device,)),)
+        self.sender, self.newest, self.now = sender, time, LEAST_TIME
+        self.size_bytes = _ROW_WRITE_BYTES + _VALUE_BYTES * len(names) + sum(map(length_hint, values))
 
     def row_keys(self) -> Times:
         return np.array([hash(self.device)]) + self.newest
+
+    def cells(self, rows: Positions) -> tuple[Positions, Positions]:
+        return rows.repeat(len(self.names)), np.tile(hashes_of(self.names), len(rows))
 
     def point(self, device: str, name: str, time: int) -> Point | None:
         if time != self.newest or device != self.device or name not in self.names:
@@ -113,102 +116,194 @@ class RowWrite(Write):
 
 
 class RowsWrite(Write):
-    """A write of at least one row. Of several values for one timestamp, the one with the greatest rest counts."""
+    """A batch of at least one row. Of several values for one timestamp, the one with the greatest rest counts."""
 
-    __slots__ = ("_at", "_order", "_row", "_row_keys", "devices", "rests_ns", "rivals", "times")
+    __slots__ = ("_at", "_order", "_points", "_row_keys", "devices", "oldest", "rests_ns", "rivals", "times")
 
     def __init__(
-        self, devices: Sequence[str], times: Times, rests_ns: Times, form: Hashable, value_bytes: int, sender: str = ""
+        self, devices: Sequence[str], times: Times, rests_ns: Times, value_bytes: int, sender: str = ""
     ) -> None:
-        """`form` must differ between writes whose rows have the same devices, but other measurements."""
         self.devices, self.times, self.rests_ns = devices, times, rests_ns
-        self.sender, self.layout, self.newest = sender, hash((sender, tuple(devices), form)), int(times.max())
-        self.now, self.size_bytes = LEAST_TIME, value_bytes + _SERIES_BYTES * len(times)
+        self.sender, self.oldest, self.newest = sender, times.item(times.argmin()), times.item(times.argmax())
+        self.now, self.size_bytes = LEAST_TIME, _BATCH_BYTES + value_bytes + _VALUE_BYTES * len(times)
         self.rivals: Mapping[tuple[str, str, int], Point] = {}
         """The earlier values that stay because values of this write were refused, by device, measurement and timestamp.
 
-        This write takes the place of the one that had them.
+        This write may supersede the one that had them.
         """
         self._row_keys: Times | None = None
         self._order: Times | None = None
-        self._row: tuple[int, Mapping[str, object]] = -1, {}
-        """The row that was last looked up, and its values."""
         self._at: tuple[int | None, dict[str, list[int]]] = None, {}
-        """The timestamp that was last looked up, and its rows by device, with the greatest rest first."""
+        """The timestamp that was last looked up, and its rows by device, with the greatest rest last."""
+        self._points: tuple[Sequence[int] | None, dict[str, Point]] = None, {}
+        """The rows that were last looked up, and their values by measurement."""
 
     def values_of(self, row: int) -> Mapping[str, object]:
         """Return the values of the row at a position by measurement. This is only called for doubtful rows."""
         raise NotImplementedError
 
+    def name_keys(self) -> Positions:
+        """Return a hash for each row, which is only equal for rows with the same measurements."""
+        raise NotImplementedError
+
     def row_keys(self) -> Times:
         if self._row_keys is None:
-            self._row_keys = np.fromiter(map(hash, self.devices), np.int64, len(self.devices)) + self.times
+            self._row_keys = hashes_of(self.devices) + self.times
         return self._row_keys
 
     def point(self, device: str, name: str, time: int) -> Point | None:
-        for row in self._rows_at(time).get(device, ()):
-            if self._row[0] != row:
-                self._row = row, self.values_of(row)
-            if (value := self._row[1].get(name)) is not None:
-                return Point(int(self.rests_ns[row]), value)
-        return self.rivals.get((device, name, time))
+        if (rows := self._rows_at(time).get(device)) is None:
+            return None
+        if rows is not self._points[0]:
+            self._points = rows, {}
+            for row, rest_ns in zip(rows, self.rests_ns[rows].tolist(), strict=True):
+                values = self.values_of(row).items()
+                self._points[1].update({own: Point(rest_ns, value) for own, value in values if value is not None})
+        return self._points[1].get(name) or self.rivals.get((device, name, time))
 
     def clock_times(self) -> Iterable[int]:
         return sorted(set(self.times[self.rests_ns == NO_TIME].tolist()), reverse=True)
 
-    def _rows_at(self, time: int) -> Mapping[str, Sequence[int]]:
+    def _rows_at(self, time: int) -> Mapping[str, list[int]]:
         if self._at[0] != time:
             if self._order is None:
                 self._order = np.lexsort((self.rests_ns, self.times))
             first, end = (self.times.searchsorted(time, side, self._order) for side in ("left", "right"))
             self._at = time, {}
-            for row in reversed(self._order[first:end].tolist()):
+            for row in self._order[first:end].tolist():
                 self._at[1].setdefault(self.devices[row], []).append(row)
         return self._at[1]
 
 
-@dataclass(slots=True, eq=False)
-class _Slot:
-    """Holds the latest of some writes that have the same series, and between which no other write had their devices."""
+class _SingleRows:
+    """The stored writes of single rows that hold a latest value, by sender and device, and then by measurement."""
 
-    layout: int
-    horizon: int
-    is_late: bool
-    """True if the writes are older than the horizon of their devices."""
-    write: Write | None = None
-    """None until the first write is stored."""
+    def __init__(self) -> None:
+        self._newest: dict[tuple[str, str], dict[str, RowWrite]] = {}
+        self._late: dict[tuple[str, str], dict[str, RowWrite]] = {}
+        """The last write of each series, if it is not the newest."""
+        self.size_bytes = 0
+        """An upper bound, which may still count writes that others have superseded."""
+
+    def add(self, write: RowWrite, horizon: int) -> None:
+        key, names = (write.sender, write.device), write.names
+        if (newest := self._newest.get(key)) is None:
+            newest = self._newest[key] = {}
+            self.size_bytes += 2 * _TABLE_BYTES
+        self.size_bytes += write.size_bytes
+        if write.newest >= horizon and key not in self._late:
+            if names and (before := newest.get(names[0])) and before.names == names:
+                self.size_bytes -= before.size_bytes
+            newest.update(zip(names, repeat(write)))
+            return
+        late = self._late.pop(key, {})
+        for name in names:
+            if name in newest and newest[name].newest > write.newest:
+                late[name] = write
+            else:
+                newest[name] = write
+                late.pop(name, None)
+        if late:
+            self._late[key] = late
+
+    def of_series(self, sender: str, device: str, name: str) -> list[Write]:
+        tables = self._newest.get((sender, device)), self._late.get((sender, device))
+        return [table[name] for table in tables if table and name in table]
+
+    def of_devices(self, sender: str, devices: Iterable[str]) -> set[RowWrite]:
+        keys = list(zip(repeat(sender), devices)) if self._newest else []
+        return _writes_in(filter(None, [*map(self._newest.get, keys), *map(self._late.get, keys)]))
+
+    def measured(self) -> set[RowWrite]:
+        """Return all writes, and make `size_bytes` exact."""
+        writes = _writes_in([*self._newest.values(), *self._late.values()])
+        self.size_bytes = 2 * _TABLE_BYTES * len(self._newest) + sum([write.size_bytes for write in writes])
+        return writes
+
+    def forget_before(self, number: int) -> None:
+        for tables in (self._newest, self._late):
+            for key, table in list(tables.items()):
+                tables[key] = {name: write for name, write in table.items() if write.number >= number}
+                if not tables[key]:
+                    del tables[key]
 
 
-_Tables = dict[tuple[str, str], dict[str, _Slot]]
-"""The slot of each series, by sender and measurement, and then by device."""
+def _writes_in(tables: Iterable[dict[str, RowWrite]]) -> set[RowWrite]:
+    return set(chain.from_iterable(map(dict.values, tables)))
 
 
-class _Pending(NamedTuple):
-    """A write that has begun and not ended."""
+class _Batches:
+    """The stored batches that hold a latest value, and those that were not examined for that yet."""
 
-    request: Hashable
-    slot: _Slot
+    def __init__(self) -> None:
+        self.all: list[RowsWrite] = []
+        """Sorted by their newest timestamp."""
+        self._new: list[RowsWrite] = []
+        self.index = LatestIndex()
+        self.new_bytes = 0
+        self.size_bytes = 0
+
+    def add(self, write: RowsWrite) -> None:
+        insort(self.all, write, key=_NEWEST_OF)
+        self._new.append(write)
+        self.new_bytes += write.size_bytes
+        self.size_bytes += write.size_bytes
+
+    def since(self, time: int) -> list[RowsWrite]:
+        """Return the batches that have a row at or after a time."""
+        return self.all[bisect_left(self.all, time, key=_NEWEST_OF) :]
+
+    def drop_superseded(self, least_number: int = 0) -> None:
+        """Keep only the batches that hold a latest value, and whose number is at least `least_number`."""
+        if self._new:
+            self._index(self._new)
+        self.index.forget_before(least_number)
+        needed = self.index.numbers
+        self.all, self._new, self.new_bytes = [write for write in self.all if write.number in needed], [], 0
+        self.size_bytes = self.index.size_bytes + sum([write.size_bytes for write in self.all])
+
+    def _index(self, writes: Sequence[RowsWrite]) -> None:
+        # Most rows repeat the measurements of their device, so whole rows are compared before single values.
+        counts = np.array([len(write.times) for write in writes])
+        devices = np.concatenate([hashes_of(write.devices) for write in writes]) * _ODD_FACTOR
+        devices += hashes_of([write.sender for write in writes]).repeat(counts)
+        times = np.concatenate([write.times for write in writes], dtype=np.int64)
+        rows = latest_among(devices + np.concatenate([write.name_keys() for write in writes]), times)
+        firsts = counts.cumsum() - counts
+        all_rows, all_names, numbers = [], [], []
+        bounds = [*rows.searchsorted(firsts).tolist(), len(rows)]
+        for write, first, low, high in zip(writes, firsts.tolist(), bounds, bounds[1:], strict=False):
+            if low < high:
+                row_of, names = write.cells(rows[low:high] - first)
+                all_rows.append(row_of + first)
+                all_names.append(names)
+                numbers.append(np.full(len(names), write.number))
+        row_of = np.concatenate(all_rows)
+        if len(row_of):
+            self.index.add(devices[row_of] + np.concatenate(all_names), times[row_of], np.concatenate(numbers))
 
 
 class LatestValues:
     """The memory of the latest value of each series. Only one thread at a time may use it.
 
-    A series keeps its newest value, and the one that was written last if that has come late. When the memory exceeds
-    `max_bytes`, the series that were not written for the longest time are forgotten.
+    A series keeps its newest value, and the one that was written last if that has come late. Other values of a batch
+    may stay for a while, too. When the memory exceeds `max_bytes`, the series that were not written for the longest
+    time are forgotten.
 
     A `request` is any object that names one. Its pending writes are not compared with each other.
     """
 
     def __init__(self, max_bytes: int) -> None:
         self._max_bytes = max_bytes
-        self._size_bytes = 0
-        """An upper bound, which may still count writes that others have superseded."""
-        self._by_device: dict[str, _Slot] = {}
-        self._by_layout: dict[int, _Slot] = {}
-        """The slots that can take another write, because they are the last slot of all their devices."""
-        self._newest: _Tables = {}
-        self._late: _Tables = {}
-        self._pending: dict[Write, _Pending] = {}
+        self._rows = _SingleRows()
+        self._batches = _Batches()
+        self._pending: dict[Write, Hashable] = {}
+        """The writes that have begun and not ended, with their requests."""
+        self._horizons: dict[str, int] = {}
+        self._unmarked: dict[RowsWrite, int] = {}
+        """The batches that have not raised the horizons yet, each with the value of `newest` before it."""
+        self.newest = LEAST_TIME
+        """A timestamp that no remembered value exceeds."""
         self._numbers = count()
 
     # -- remembering ---------------------------------------------------------------------------------------------------
@@ -220,100 +315,79 @@ class LatestValues:
 
     def begin(self, write: Write, request: Hashable = None) -> None:
         """Note values that are about to be sent, so that concurrent requests see them. `end` must follow."""
-        slot = self._by_layout.get(write.layout)
-        if slot is None or slot.is_late != (write.newest < slot.horizon):
-            slot = self._new_slot(write)
-        write.number, write.horizon = next(self._numbers), slot.horizon
-        if not slot.is_late:
-            slot.horizon = write.newest
-        self._pending[write] = _Pending(request, slot)
+        write.number = next(self._numbers)
+        self._pending[write] = request
+        self._announce(write)
 
     def end(self, write: Write, *, is_stored: bool) -> None:
         """Keep the values of a write that has begun if all of them are stored, and otherwise forget them."""
-        slot = self._pending.pop(write).slot
-        if is_stored and slot.write is None:
-            self._point_to(slot, write)
-        elif is_stored and slot.write and slot.write.number < write.number:
-            self._size_bytes += write.size_bytes - slot.write.size_bytes
-            slot.write = write
+        del self._pending[write]
+        batches = self._batches
+        if isinstance(write, RowWrite):
+            if is_stored:
+                self._rows.add(write, self._horizons[write.device])
+        elif isinstance(write, RowsWrite) and is_stored:
+            batches.add(write)
+            # Each examination also visits the whole index, so a larger index waits for more batches.
+            if batches.new_bytes > min(self._max_bytes // 4, self._max_bytes // 16 + 4 * batches.index.size_bytes):
+                batches.drop_superseded()
+                needed = {*batches.all, *self._pending}
+                self._unmarked = {each: newest for each, newest in self._unmarked.items() if each in needed}
+        elif isinstance(write, RowsWrite):
+            self._unmarked.pop(write, None)
         if self._size_bytes > self._max_bytes:
             self._shrink()
 
-    def _new_slot(self, write: Write) -> _Slot:
-        slot, known = _Slot(write.layout, LEAST_TIME, is_late=False), len(self._by_device)
-        for _, devices in write.groups():
-            slot.horizon = max(slot.horizon, self._close_slots(devices))
-            self._by_device.update(dict.fromkeys(devices, slot))
-        slot.is_late = write.newest < slot.horizon
-        self._by_layout[write.layout] = slot
-        self._size_bytes += _DEVICE_BYTES * (len(self._by_device) - known)
-        return slot
+    @property
+    def _size_bytes(self) -> int:
+        return self._rows.size_bytes + self._batches.size_bytes + _DEVICE_BYTES * len(self._horizons)
 
-    def _close_slots(self, devices: Collection[str]) -> int:
-        """Keep the last slots of some devices from taking more writes, and return their greatest horizon."""
-        horizon = LEAST_TIME
-        for slot in filter(None, set(map(self._by_device.get, devices))):
-            horizon = max(horizon, slot.horizon)
-            if self._by_layout.get(slot.layout) is slot:
-                del self._by_layout[slot.layout]
-        return horizon
+    def _announce(self, write: Write) -> None:
+        """Make sure that the horizons will cover a write."""
+        if isinstance(write, RowsWrite):
+            self._unmarked[write] = self.newest
+        elif isinstance(write, RowWrite) and write.newest >= self._horizons.get(write.device, LEAST_TIME):
+            self._horizons[write.device] = write.newest
+        self.newest = max(self.newest, write.newest)
 
-    def _point_to(self, slot: _Slot, write: Write) -> None:
-        """Put the first write into a slot, and let its series point to that slot."""
-        is_overtaken = self._by_layout.get(slot.layout) is not slot
-        tables, added = self._late if slot.is_late or is_overtaken else self._newest, 0
-        for names, devices in write.groups():
-            if is_overtaken:
-                # The slot of a concurrent write may lose series here, so its next write must point to them again.
-                self._close_slots(devices)
-            entries = dict.fromkeys(devices, slot)
-            for name in names:
-                if (table := tables.get((write.sender, name))) is None:
-                    table = tables[write.sender, name] = {}
-                    self._size_bytes += _TABLE_BYTES
-                added -= len(table)
-                table.update(entries)
-                added += len(table)
-        slot.write = write
-        self._size_bytes += _WRITE_BYTES + write.size_bytes + _SERIES_BYTES * added
+    def _mark_all(self) -> None:
+        for write in self._unmarked:
+            self._mark(write)
+        self._unmarked.clear()
+
+    def _mark(self, write: RowsWrite) -> Times:
+        """Raise the horizons of a batch's devices, and return the horizon that each row has had before."""
+        devices = Coded.of(write.devices)
+        before = np.fromiter(map(self._horizons.get, devices.values, repeat(LEAST_TIME)), np.int64)
+        after = before.copy()
+        np.maximum.at(after, devices.codes, write.times)
+        # A device may be listed twice, and then its greatest timestamp must come last.
+        order = after.argsort()
+        self._horizons.update(zip(map(devices.values.__getitem__, order.tolist()), after[order].tolist(), strict=True))
+        return before[devices.codes]
 
     def _shrink(self) -> None:
         """Measure the memory again, and forget the oldest writes until at most half of it is used."""
+        least_number = 0
         while True:
-            tables = [*self._newest.values(), *self._late.values()]
-            slots: set[_Slot] = set().union(self._by_device.values(), *map(dict.values, tables))
-            writes = sorted([slot.write for slot in slots if slot.write], key=attrgetter("number"))
-            self._size_bytes = sum([_WRITE_BYTES + write.size_bytes for write in writes])
-            self._size_bytes += _TABLE_BYTES * len(tables) + _SERIES_BYTES * sum(map(len, tables))
-            self._size_bytes += _DEVICE_BYTES * len(self._by_device)
-            if self._size_bytes <= self._max_bytes // 2:
+            self._batches.drop_superseded(least_number)
+            writes = [*self._rows.measured(), *self._batches.all]
+            self._horizons, self._unmarked, self.newest = {}, {}, LEAST_TIME
+            for write in (*writes, *self._pending):
+                self._announce(write)
+            self._mark_all()
+            if self._size_bytes <= self._max_bytes // 2 or not writes:
                 return
-            self._keep_only(set(writes[len(writes) // 2 + 1 :]))
-            if not writes:
-                return
-
-    def _keep_only(self, writes: Collection[Write]) -> None:
-        """Forget the stored values of all other writes. The slots of pending writes stay, to be filled anew."""
-        pending = {each.slot for each in self._pending.values()}
-        for slot in pending:
-            slot.write = slot.write if slot.write in writes else None
-        for tables in (self._newest, self._late):
-            for key, table in list(tables.items()):
-                tables[key] = {device: slot for device, slot in table.items() if slot.write in writes}
-                if not tables[key]:
-                    del tables[key]
-        devices = set().union(*self._newest.values(), *self._late.values())
-        self._by_device = {name: slot for name, slot in self._by_device.items() if name in devices or slot in pending}
-        self._by_layout = {key: slot for key, slot in self._by_layout.items() if slot.write in writes}
-        for slot in self._by_device.values():
-            slot.write = slot.write if slot.write in writes else None
+            least_number = sorted(map(_NUMBER_OF, writes))[len(writes) // 2] + 1
+            self._rows.forget_before(least_number)
 
     # -- looking up ----------------------------------------------------------------------------------------------------
 
     def horizon(self, device: str) -> int:
         """Return a timestamp that no remembered value of a device exceeds."""
-        slot = self._by_device.get(device)
-        return LEAST_TIME if slot is None else slot.horizon
+        if self._unmarked:
+            self._mark_all()
+        return self._horizons.get(device, LEAST_TIME)
 
     def rival(
         self, device: str, name: str, time: int, point: Point, sender: str = "", request: Hashable = None
@@ -322,51 +396,83 @@ class LatestValues:
 
         A time without a rest has no rival, because that is how a sender corrects a stored value.
         """
-        if point.rest_ns > 0:
-            for write in self._writes_of(device, name, sender, request):
-                if (earlier := write.point(device, name, time)) is not None:
-                    return earlier if point.collides_with(earlier) else None
-        return None
+        if point.rest_ns <= 0:
+            return None
+        return self._rival_among(self._others(time, time, sender, request), device, name, time, point, sender)
 
     def row_collision(self, row: RowWrite) -> tuple[str, Point] | None:
         """Return the measurement and the `rival` of a value of a row that has not begun, or None if none has one."""
         if row.rest_ns > 0 and row.newest <= self.horizon(row.device):
+            others = self._others(row.newest, row.newest, row.sender, None)
             for name, value in zip(row.names, row.values, strict=True):
-                if rival := self.rival(row.device, name, row.newest, Point(row.rest_ns, value), row.sender):
+                point = Point(row.rest_ns, value)
+                if rival := self._rival_among(others, row.device, name, row.newest, point, row.sender):
                     return name, rival
         return None
 
     def collisions(self, write: RowsWrite) -> Iterator[tuple[int, str, Point]]:
-        """Yield the row, the measurement and the `rival` of each value that has one. The write must have begun."""
-        if int(write.times.min()) > write.horizon or write.rests_ns.max() <= 0:
+        """Yield the row, the measurement and the `rival` of each value that has one. The write must have just begun."""
+        if write.oldest > self._unmarked[write] or write.rests_ns.max() <= 0:
             return iter(())
-        request, own = self._pending[write]
-        return self._collisions(write, request, None if own.write is None or own.is_late else own)
+        del self._unmarked[write]
+        self._mark_all()
+        rows = ((write.times <= self._mark(write)) & (write.rests_ns > 0)).nonzero()[0]
+        rows, shared = self._rows_met_before(write, rows, self._pending[write])
+        # The tags of a PLC share their device and often their timestamps, so the measurements decide.
+        if len(rows) and not any(isinstance(other, RowsWrite) and other.rivals for other in shared):
+            known = np.concatenate([_point_keys(other, own)[1] for other, own in shared.items()])
+            row_of, keys = _point_keys(write, rows)
+            rows = np.unique(row_of[_are_among(keys, np.sort(known))])
+        return self._collisions_in(write, rows, shared)
 
     def collisions_of_unsent(self, write: RowsWrite) -> Iterator[tuple[int, str, Point]]:
         """Yield the same as `collisions`, for a write that has not begun."""
-        return self._collisions(write, None, None)
+        return self._collisions_in(write, *self._rows_met_before(write, (write.rests_ns > 0).nonzero()[0], None))
 
-    def _collisions(self, write: RowsWrite, request: Hashable, own: _Slot | None) -> Iterator[tuple[int, str, Point]]:
-        """`own` is the slot that has the newest values of all series of the write, if there is one."""
-        oldest = int(write.times.min())
-        slots: set[_Slot | None] = {own}
-        if own is None:
-            for names, devices in write.groups():
-                for table in (each.get((write.sender, name)) for name in names for each in (self._newest, self._late)):
-                    slots.update(map(table.get, devices) if table else ())
-        earlier = [*self._pending, *[slot.write for slot in slots if slot and slot.write]]
-        if not (keys := [each.row_keys() for each in earlier if each.newest >= oldest and each is not write]):
+    def _rows_met_before(
+        self, write: RowsWrite, rows: Positions, request: Hashable
+    ) -> tuple[Positions, dict[Write, Positions]]:
+        """Find those of some rows whose device and timestamp another request has, too.
+
+        Also return the writes of these requests, each with its own such rows.
+        """
+        if not len(rows):
+            return rows, {}
+        times, keys = write.times[rows], write.row_keys()[rows]
+        others = self._others(int(times.min()), int(times.max()), write.sender, request)
+        if singles := self._rows.of_devices(write.sender, Coded.of(write.devices).take(rows).values):
+            wanted = set(times.tolist())
+            others += [each for each in singles if each.newest in wanted]
+        ordered = np.sort(keys)
+        found = {other: _are_among(other.row_keys(), ordered).nonzero()[0] for other in others if other is not write}
+        shared = {other: own for other, own in found.items() if len(own)}
+        if not shared:
+            return rows[:0], {}
+        known = np.concatenate([other.row_keys()[own] for other, own in shared.items()])
+        return rows[_are_among(keys, np.sort(known))], shared
+
+    def _collisions_in(
+        self, write: RowsWrite, rows: Positions, others: Iterable[Write]
+    ) -> Iterator[tuple[int, str, Point]]:
+        if not len(rows):
             return
-        known = np.sort(np.concatenate(keys))
-        is_known = known.take(known.searchsorted(write.row_keys()), mode="clip") == write.row_keys()
-        rows = np.flatnonzero(is_known & (write.rests_ns > 0))
-        # In the order of time, each earlier write has to find its rows for a timestamp only once.
-        for row in rows[write.times[rows].argsort(kind="stable")].tolist():
+        # Stored single rows are found by their series.
+        listed = [other for other in others if isinstance(other, RowsWrite) or other in self._pending]
+        # In this order, each earlier write has to find its values for a device and timestamp only once.
+        for row in rows[np.lexsort((write.row_keys()[rows], write.times[rows]))].tolist():
             device, time, rest_ns = write.devices[row], int(write.times[row]), int(write.rests_ns[row])
             for name, value in write.values_of(row).items():
-                if rival := self.rival(device, name, time, Point(rest_ns, value), write.sender, request):
+                if rival := self._rival_among(listed, device, name, time, Point(rest_ns, value), write.sender):
                     yield row, name, rival
+
+    def _rival_among(
+        self, others: Sequence[Write], device: str, name: str, time: int, point: Point, sender: str
+    ) -> Point | None:
+        """Compare a new value with the one that was last written at its place, by `others` or by a single row."""
+        for write in sorted([*others, *self._rows.of_series(sender, device, name)], key=_NUMBER_OF, reverse=True):
+            if (earlier := write.point(device, name, time)) is not None:
+                return earlier if point.collides_with(earlier) else None
+        return None
 
     def free_time(
         self,
@@ -381,25 +487,40 @@ class LatestValues:
 
         It lies after those that earlier rows of these series have got in this way, so that such rows keep their order.
         """
-        if now > self.horizon(device):
+        if now > self.newest or now > (horizon := self.horizon(device)):
             return now
-        earlier = [(write, name) for name in names for write in self._writes_of(device, name, sender, request)]
+        names = list(dict.fromkeys(names))
+        singles = {write for name in names for write in self._rows.of_series(sender, device, name)}
+        earlier = sorted([*self._others(now, horizon, sender, request), *singles], key=_NEWEST_OF, reverse=True)
+
+        def is_taken(write: Write, time: int) -> bool:
+            return write.newest >= time and any(write.point(device, name, time) for name in names)
+
         time = now
-        for write, name in earlier:
+        for write in earlier:
+            if write.newest < time:
+                break
             is_clock_set_back = write.now > now + _BRIDGED_STEP_S * precision.per_second
             for taken in () if is_clock_set_back else write.clock_times():
-                if taken < time:
-                    break
-                if write.point(device, name, taken):
+                if taken >= time and is_taken(write, taken):
                     time = taken + 1
-        while any(write.newest >= time and write.point(device, name, time) for write, name in earlier):
+        while any(is_taken(write, time) for write in earlier):
             time += 1
         return time
 
-    def _writes_of(self, device: str, name: str, sender: str, request: Hashable) -> list[Write]:
-        """List the writes of other requests that may have the latest value of a series, the last one first."""
-        writes = [each for each, own in self._pending.items() if each.sender == sender and own.request != request]
-        for tables in (self._newest, self._late):
-            if (table := tables.get((sender, name))) and (slot := table.get(device)) and slot.write:
-                writes.append(slot.write)
-        return sorted(writes, key=attrgetter("number"), reverse=True)
+    def _others(self, first: int, last: int, sender: str, request: Hashable) -> list[Write]:
+        """List the pending writes of other requests, and the stored batches, that may have a row between two times."""
+        pending = [write for write, own in self._pending.items() if own != request and write.newest >= first]
+        stored = [write for write in self._batches.since(first) if write.oldest <= last]
+        return [write for write in (*pending, *stored) if write.sender == sender]
+
+
+def _point_keys(write: Write, rows: Positions) -> tuple[Positions, Positions]:
+    """Return the row of each value in some rows, and a hash of its series and timestamp."""
+    row_of, names = write.cells(rows)
+    return row_of, write.row_keys()[row_of] * _ODD_FACTOR + names
+
+
+def _are_among(keys: Positions, ordered: Positions) -> Mask:
+    are_known: Mask = ordered.take(ordered.searchsorted(keys), mode="clip") == keys
+    return are_known

@@ -59,7 +59,7 @@ def test_only_different_values_at_different_times_collide(post, stored, lines, s
     assert (status, [(-1, 0), (0, value)]) == (post(*lines).status, stored())
 
 
-# A single line of numbers is prepared after some requests, and a string makes a request take the usual route.
+# A single line of numbers is prepared after some requests, and a string makes it a batch.
 ROUTES = pytest.mark.parametrize("more", ["", ',note="a"'])
 
 
@@ -85,6 +85,14 @@ def test_the_latest_value_outlasts_other_fields_and_late_rows(post, stored):
     assert [204] * 3 == [post(line).status for line in ("m v=1 @1", "m w=1 @5000000", "m v=0 @-5000000")]
     assert 400 == post("m v=2,w=2 @2").status
     assert ([(-5, 0), (0, 1)], [(0, 2), (5, 1)]) == (stored(), stored("m.w"))
+
+
+@pytest.mark.parametrize("other", ["m w=1", "n v=1"])
+def test_a_request_that_is_late_for_one_series_keeps_its_newest_value(post, stored, other):
+    assert 204 == post("m v=1 @1", f"{other} @1").status
+    assert 204 == post("m v=0 @-5000000", f"{other} @5000000").status
+    assert 400 == post("m v=2 @2").status
+    assert [(-5, 0), (0, 1)] == stored()
 
 
 def test_the_order_of_tags_does_not_hide_a_collision(post):
