@@ -21,7 +21,9 @@ from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.client.tables.mixed_rows import MixedRows
 from iotdb_cluster.errors import PathIllegal, RequestError, RowsRefused, StatusCode, ValueRefused
 from iotdb_cluster.storage.columns.blocks import Positions
+from iotdb_cluster.storage.columns.values import Times
 from iotdb_cluster.types.paths import name_of
+from iotdb_cluster.types.precision import Precision
 
 _OF_WHOLE_LINES = (StatusCode.NO_PERMISSION_ERROR, StatusCode.OUT_OF_TTL_ERROR, StatusCode.STORAGE_GROUP_ERROR)
 """The status codes that refuse a whole line. Other errors may concern only one of its fields."""
@@ -142,6 +144,7 @@ class LineWriter:
         *,
         user: str = "",
         is_of_questdb: bool = False,
+        times_ns: Times | None = None,
     ) -> Outcome:
         """Parse and write line protocol, and return which lines were refused. `data` must consist of whole lines.
 
@@ -150,7 +153,8 @@ class LineWriter:
 
         Raises `RequestError` if the user may write nowhere in the database, even if `data` has no lines, or if the
         lines should be sent again. Sending them again is harmless even if some were written, except that a line without
-        a timestamp then gets a new one, and may be stored twice.
+        a timestamp then gets a new one, and may be stored twice. A caller that knows the timestamps of an earlier
+        attempt prevents that with `times_ns`, which has one for each row of a body that is a single batch.
         """
         path = self.paths.database_path(session, database, policy)
         outcome = Outcome()
@@ -158,6 +162,8 @@ class LineWriter:
         row_count = 0
         now_ns = time.time_ns()
         batches = parse(data, precision, now_ns, session.precision, recent_ns=now_ns, is_of_questdb=is_of_questdb)
+        if times_ns is not None:
+            batches = (_at_times(batch, times_ns, session.precision) for batch in batches)
         with self.refusing_collisions(session, outcome, user):
             for batch in batches:
                 outcome.line_count += batch.line_count
@@ -293,6 +299,11 @@ class LineWriter:
         if moved:
             values = replace(values.take(np.array(list(moved))), devices=list(moved.values()))
             self._write_values(session, path, values, [origins[row] for row in moved], batch, outcome)
+
+
+def _at_times(batch: Batch, times_ns: Times, cluster: Precision) -> Batch:
+    rows = replace(batch.rows, times=times_ns // cluster.unit_ns)
+    return replace(batch, rows=rows, times_ns=times_ns, lacks_time=None)
 
 
 def _refused(session: InternalSession, rows: MixedRows, tag_keys_version: int | None = None) -> dict[int, RequestError]:
