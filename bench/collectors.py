@@ -1,7 +1,8 @@
 """Line protocol in the shapes that real collectors send. Each function yields one body after the other.
 
 The shapes follow captures of Telegraf 1.37, and of the Python clients of InfluxDB and QuestDB. Telegraf writes the
-fields of each line in a random order, and a value of OPC UA in a line of its own.
+fields of each line in a random order, and a value of OPC UA in a line of its own. The lines of Modbus and of Home
+Assistant are synthetic, in the form that these collectors use.
 """
 
 import http.client
@@ -94,7 +95,7 @@ def system_metrics(hosts: int) -> Iterator[bytes]:
         yield "".join([f"{head} {own} {time_ns}\n" for (head, _), own in zip(lines, lists, strict=True)]).encode()
 
 
-def opc_ua(tags: int, *, has_defaults: bool) -> Iterator[bytes]:
+def opc_ua(tags: int, *, has_defaults: bool, host: str = "h") -> Iterator[bytes]:
     """1,000 changes of random tags, each at its own time. The first bodies have all tags.
 
     With Telegraf's defaults, each tag is a device with a `Quality`. The recipe of the manual makes one device of all.
@@ -104,11 +105,66 @@ def opc_ua(tags: int, *, has_defaults: bool) -> Iterator[bytes]:
         lines: list[str] = []
         for at in range(ROWS):
             tag = number * ROWS + at if number * ROWS + at < tags else random.randrange(tags)
-            head, fields = "press1,host=h", [f"tag{tag}={_decimal(random)}"]
+            head, fields = f"press1,host={host}", [f"tag{tag}={_decimal(random)}"]
             if has_defaults:
-                head = f"opcua,host=h,id=ns\\=2;s\\=Press.Tag{tag}"
+                head = f"opcua,host={host},id=ns\\=2;s\\=Press.Tag{tag}"
                 fields.insert(random.getrandbits(1), 'Quality="The operation succeeded. StatusGood (0x0)"')
             lines.append(f"{head} {','.join(fields)} {time_ns + at * 10**6}\n")
+        yield "".join(lines).encode()
+
+
+def new_tags() -> Iterator[bytes]:
+    """The first 1,000 lines of another PLC in each body, as the recipe of the manual makes them."""
+    random = Random(1)
+    for number, time_ns in enumerate(_times_ns()):
+        lines = [f"press{number} tag{number * ROWS + at}={_decimal(random)} {time_ns + at * 10**6}\n" for at in range(ROWS)]
+        yield "".join(lines).encode()
+
+
+def modbus() -> Iterator[bytes]:
+    """Five polls of ten controllers. Each has a line with its own 100 registers, and one with its own 20 coils."""
+    random, times_ns = Random(1), _times_ns()
+    lines = [
+        (f"modbus,host=h,name=plc{plc},slave_id=1,type={kind}", [f"{kind[0]}{plc}_{at}{letter}" for at in range(count)])
+        for plc in range(10)
+        for kind, count, letter in (("holding_register", 100, ""), ("coil", 20, ":i"))
+    ]
+    while True:
+        body = [
+            f"{head} {','.join([_field(each, random) for each in random.sample(fields, len(fields))])} {time_ns}\n"
+            for time_ns in itertools.islice(times_ns, 5)
+            for head, fields in lines
+        ]
+        yield "".join(body).encode()
+
+
+def home_assistant() -> Iterator[bytes]:
+    """100 state changes of 300 entities, each with three strings, a number, and a timestamp in microseconds."""
+    random = Random(1)
+    for time_ns in _times_ns():
+        lines = []
+        for at in range(100):
+            entity = random.randrange(300)
+            domain, described = "sensor", 'device_class_str="temperature",unit_of_measurement_str="°C"'
+            value = _decimal(random)
+            if entity % 3 == 0:
+                value = f"{random.getrandbits(1)}.0"
+                domain, described = "binary_sensor", f'device_class_str="door",state="{"off" if value == "0.0" else "on"}"'
+            fields = f'{described},friendly_name_str="Room {entity}",value={value}'
+            line_ns = time_ns + at * 10**7 + random.randrange(1_000) * 1_000
+            lines.append(f"states,domain={domain},entity_id=room_{entity} {fields} {line_ns}\n")
+        yield "".join(lines).encode()
+
+
+def own_clocks(devices: int, *, skew_s: int = 0, is_shuffled: bool = False) -> Iterator[bytes]:
+    """Ten fields for each device, at timestamps with all digits, which the gateway must check for collisions."""
+    random = Random(1)
+    offsets_ns = [random.randint(-skew_s, skew_s) * 10**9 for _ in range(devices)]
+    for time_ns in _times_ns():
+        lines = []
+        for at in random.sample(range(devices), devices) if is_shuffled else range(devices):
+            fields = ",".join([f"s{field}={_decimal(random)}" for field in range(FIELDS)])
+            lines.append(f"m,dev=d{at} {fields} {time_ns + offsets_ns[at] + random.randrange(10**8)}\n")
         yield "".join(lines).encode()
 
 

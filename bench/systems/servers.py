@@ -67,8 +67,11 @@ class InfluxDb(_Server):
     name = "InfluxDB"
     protocols = frozenset({Protocol.LINES})
 
-    def start(self, *, compacts_at_once: bool = False) -> None:
-        """With `compacts_at_once`, a shard is flushed and fully compacted seconds after its last write."""
+    def start(self, *, snapshots_at_once: bool = False, compacts_at_once: bool = False) -> None:
+        """With `snapshots_at_once`, a shard is flushed seconds after its last write.
+
+        With `compacts_at_once`, it is then fully compacted, too.
+        """
         self._port, rpc = _free_ports(2)
         settings = {
             "INFLUXDB_REPORTING_DISABLED": "true",
@@ -81,8 +84,9 @@ class InfluxDb(_Server):
             "INFLUXDB_HTTP_BIND_ADDRESS": f"{LOOPBACK}:{self._port}",
             "INFLUXDB_HTTP_LOG_ENABLED": "false",
         }
-        if compacts_at_once:
+        if snapshots_at_once or compacts_at_once:
             settings["INFLUXDB_DATA_CACHE_SNAPSHOT_WRITE_COLD_DURATION"] = "2s"
+        if compacts_at_once:
             settings["INFLUXDB_DATA_COMPACT_FULL_WRITE_COLD_DURATION"] = "3s"
         self._pid = self._spawn(["influxd"], "influxdb", settings)
         wait_for(lambda: self.create_database("bench"), "InfluxDB responds")
@@ -99,11 +103,15 @@ class InfluxDb(_Server):
         assert points == sum(sum(series["values"][0][1:]) for series in counts["series"]), "InfluxDB has all points"
 
         def compacted_size() -> int | None:
-            is_flushed = not any(log.stat().st_size for log in self.directory.glob(f"wal/{database}/*/*/*.wal"))
+            is_flushed = self.has_snapshot(database)
             files = list(self.directory.glob(f"data/{database}/*/*/*.tsm*"))
             return files[0].stat().st_size if is_flushed and [file.suffix for file in files] == [".tsm"] else None
 
         return wait_for(compacted_size, f"InfluxDB has compacted {database}")
+
+    def has_snapshot(self, database: str) -> bool:
+        """Tell whether all points of a database have left the write-ahead log for a data file."""
+        return not any(log.stat().st_size for log in self.directory.glob(f"wal/{database}/*/*/*.wal"))
 
     def cpu_s(self) -> float:
         return process_cpu_s(self._pid)

@@ -1,0 +1,53 @@
+"""Checks that a cluster holds exactly the points of some lines, by reading every one of them."""
+
+import re
+from collections.abc import Iterable, Iterator
+from functools import cache
+
+import numpy as np
+
+from iotdb_cluster.client.session import Session
+from iotdb_cluster.types.paths import node_of
+
+_Point = tuple[str, str, int, object]
+"""A device, a measurement, a timestamp in milliseconds, and a value."""
+
+_FIELD = re.compile(r'([^,=]+)=(?:"([^"]*)"|([0-9]+)i|([^,]+))')
+
+
+def check_points(session: Session, database: str, bodies: Iterable[bytes]) -> None:
+    """Compare the number of points and the sum of their hashes. The lines must be those of `collectors`."""
+    sent, stored = _checksum(_sent(database, bodies)), _checksum(_stored(session, database))
+    if sent != stored:
+        raise AssertionError(f"root.{database} has {stored[0]} points, which differ from the {sent[0]} that were sent")
+
+
+def _checksum(points: Iterable[_Point]) -> tuple[int, int]:
+    hashes = np.fromiter(map(hash, points), np.int64)
+    return len(hashes), int(hashes.sum())
+
+
+def _sent(database: str, bodies: Iterable[bytes]) -> Iterator[_Point]:
+    for body in bodies:
+        for line in body.decode().splitlines():
+            head, _, rest = line.partition(" ")
+            fields, _, time_ns = rest.rpartition(" ")
+            device, time_ms = _device_of(database, head), int(time_ns) // 10**6
+            for name, text, whole, decimal in _FIELD.findall(fields):
+                yield device, name, time_ms, float(decimal) if decimal else int(whole) if whole else text.encode()
+
+
+@cache
+def _device_of(database: str, head: str) -> str:
+    measurement, *tags = head.split(",")
+    values = [value.replace("\\=", "=") for _, value in sorted(tag.split("=", 1) for tag in tags)]
+    return ".".join(["root", database, *map(node_of, [measurement, *values])])
+
+
+def _stored(session: Session, database: str) -> Iterator[_Point]:
+    for block in session.scan(f"root.{database}.**"):
+        devices = np.array(block.devices, object).repeat(block.counts)
+        for (name, _), column in block.columns.items():
+            present = column.present(np.arange(len(block)))
+            rows = zip(devices[present.times], block.times[present.times].tolist(), present.values.tolist(), strict=True)
+            yield from [(device, name, time, value) for device, time, value in rows]
