@@ -117,7 +117,9 @@ def new_tags() -> Iterator[bytes]:
     """The first 1,000 lines of another PLC in each body, as the recipe of the manual makes them."""
     random = Random(1)
     for number, time_ns in enumerate(_times_ns()):
-        lines = [f"press{number} tag{number * ROWS + at}={_decimal(random)} {time_ns + at * 10**6}\n" for at in range(ROWS)]
+        lines = [
+            f"press{number} tag{number * ROWS + at}={_decimal(random)} {time_ns + at * 10**6}\n" for at in range(ROWS)
+        ]
         yield "".join(lines).encode()
 
 
@@ -149,7 +151,10 @@ def home_assistant() -> Iterator[bytes]:
             value = _decimal(random)
             if entity % 3 == 0:
                 value = f"{random.getrandbits(1)}.0"
-                domain, described = "binary_sensor", f'device_class_str="door",state="{"off" if value == "0.0" else "on"}"'
+                domain, described = (
+                    "binary_sensor",
+                    f'device_class_str="door",state="{"off" if value == "0.0" else "on"}"',
+                )
             fields = f'{described},friendly_name_str="Room {entity}",value={value}'
             line_ns = time_ns + at * 10**7 + random.randrange(1_000) * 1_000
             lines.append(f"states,domain={domain},entity_id=room_{entity} {fields} {line_ns}\n")

@@ -49,5 +49,7 @@ def _stored(session: Session, database: str) -> Iterator[_Point]:
         devices = np.array(block.devices, object).repeat(block.counts)
         for (name, _), column in block.columns.items():
             present = column.present(np.arange(len(block)))
-            rows = zip(devices[present.times], block.times[present.times].tolist(), present.values.tolist(), strict=True)
+            rows = zip(
+                devices[present.times], block.times[present.times].tolist(), present.values.tolist(), strict=True
+            )
             yield from [(device, name, time, value) for device, time, value in rows]
