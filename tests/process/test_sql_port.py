@@ -2,6 +2,7 @@
 
 import json
 import os
+import select
 import socket
 import subprocess
 import sys
@@ -150,8 +151,14 @@ def test_tls_spilling_and_the_memory_limit_in_the_confined_process(tmp_path):
             connection.execute("SET TIME ZONE 'Asia/Tokyo'")
             sql = "SELECT count(*) FROM (SELECT DISTINCT n, n * 2 FROM generate_series(1, 4000000) AS n) AS pairs"
             assert (4_000_000,) == connection.execute(sql).fetchone()
-            with pytest.raises(psycopg.OperationalError):
-                connection.execute("SELECT length(repeat('x', 1000000000 + n)) FROM generate_series(1, 2) AS n")
+            with pytest.raises(psycopg.errors.OutOfMemory, match="words, numbers and signs"):
+                connection.execute(f"SELECT 1 IN ({','.join(['2'] * 50_000)})")
+            with connect(node, **tls) as idle:
+                with pytest.raises(psycopg.errors.OutOfMemory, match=r"restarts.*pg_memory_limit_mb \(400\)"):
+                    connection.execute("SELECT length(repeat('x', 1000000000 + n)) FROM generate_series(1, 2) AS n")
+                assert select.select([idle], [], [], 10)[0]
+                with pytest.raises(psycopg.OperationalError, match="restarts"):
+                    idle.execute("SELECT 1")
         with connect(node, **tls) as connection:
             assert (1,) == connection.execute("SELECT 1").fetchone()
         assert node.is_running

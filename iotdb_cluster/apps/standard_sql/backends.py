@@ -44,6 +44,8 @@ class Backend:
     stop_step: Callable[[PgError], None]
     wake_up: Callable[[], None]
     """A callback that wakes the connection's thread if it is waiting for the client."""
+    send_in_step: Callable[[PgError], None]
+    """A callback that sends a fatal error to the client if the connection's thread is busy in the engine."""
     pid: int = 0
     """The process ID that clients see, assigned by `Backends.listing`.
 
@@ -89,8 +91,11 @@ class Backend:
     def cancel(self) -> None:
         self.stop_statement(PgError(SqlState.QUERY_CANCELED, "canceling statement due to user request"))
 
-    def terminate(self) -> None:
-        self.termination = PgError(SqlState.ADMIN_SHUTDOWN, "terminating connection due to administrator command")
+    def terminate(self, reason: PgError | None = None) -> None:
+        """Close the connection with a fatal error, which by default names an administrator as the cause."""
+        self.termination = reason or PgError(
+            SqlState.ADMIN_SHUTDOWN, "terminating connection due to administrator command"
+        )
         self.stop_statement(self.termination)
         self.wake_up()
 
@@ -120,6 +125,13 @@ class Backends:
         """Yield the connection with this process ID, or None. Its socket stays open until the `with` block ends."""
         with self._guard:
             yield self._by_pid.get(pid)
+
+    def announce_exit(self, reason: PgError) -> None:
+        """Tell all clients why the process is about to exit, even those whose query does not react to a stop."""
+        with self._guard:
+            for backend in self._by_pid.values():
+                backend.terminate(reason)
+                backend.send_in_step(reason)
 
     def of_user(self, user: str) -> list[Backend]:
         """Return the connections of a user, or all connections if the name is empty. The oldest comes first."""

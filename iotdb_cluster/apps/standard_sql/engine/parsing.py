@@ -4,6 +4,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import lru_cache
 from itertools import pairwise
+from math import inf
 
 import sqlglot
 from sqlglot import exp
@@ -25,6 +26,9 @@ _NODES_A_TOKEN = 20
 
 If such forms nest, only this limit bounds its work.
 """
+
+_TOKEN_BYTES = 3_300
+"""The memory that each token of a statement takes while it is parsed, translated and planned, as measured for IN."""
 
 _POSTGRES = sqlglot.Dialect.get_or_raise("postgres")
 
@@ -56,10 +60,13 @@ class Query:
     """The time zones that the query names."""
 
 
-def parse(text: str) -> Query:
-    """Parse one query, or EXPLAIN of one. Raises `PgError` for anything else."""
+def parse(text: str, most_bytes: float = inf) -> Query:
+    """Parse one query, or EXPLAIN of one. Raises `PgError` for anything else.
+
+    A long query is refused before it is parsed if its translation would need more than `most_bytes` of memory.
+    """
     if len(text) > _CACHED_CHARACTERS:
-        return _parse(text)
+        return _parse(text, most_bytes)
     return _cached_for_all_instants(text) or _cached(text)
 
 
@@ -79,9 +86,9 @@ def nested_too_deeply() -> PgError:
     return PgError(SqlState.STATEMENT_TOO_COMPLEX, "the statement is nested too deeply: divide it with WITH")
 
 
-def _parse(text: str) -> Query:
+def _parse(text: str, most_bytes: float = inf) -> Query:
     try:
-        return _query_of(text)
+        return _query_of(text, most_bytes)
     except sqlglot.ParseError as error:
         if isinstance(error.__context__, RecursionError) or str(error).startswith("Maximum number of AST nodes"):
             raise nested_too_deeply() from None
@@ -97,7 +104,7 @@ def _parse(text: str) -> Query:
 _cached = lru_cache(256)(_parse)
 
 
-def _query_of(text: str) -> Query:
+def _query_of(text: str, most_bytes: float) -> Query:
     tokens = _POSTGRES.tokenize(text)
     is_explain = bool(tokens) and _word(tokens[0]) == "EXPLAIN"
     if is_explain:
@@ -107,6 +114,12 @@ def _query_of(text: str) -> Query:
     while tokens and tokens[-1].token_type is TokenType.SEMICOLON:
         tokens.pop()
     _check_first_word(tokens)
+    if len(tokens) * _TOKEN_BYTES > most_bytes:
+        raise PgError(
+            SqlState.OUT_OF_MEMORY,
+            f"the statement has {len(tokens):,} words, numbers and signs, but pg_memory_limit_mb leaves memory for "
+            f"{int(most_bytes // _TOKEN_BYTES):,}: divide it, or pass a long list as an array, as in = ANY($1)",
+        )
 
     tree, *others = _POSTGRES.parser(max_nodes=_NODES_A_TOKEN * (100 + len(tokens))).parse(
         _prepared(tokens, text), text

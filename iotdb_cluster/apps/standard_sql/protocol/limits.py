@@ -36,6 +36,8 @@ A query does not notice a stop request while it computes a single value.
 """
 MEMORY_LENT_SHARE = 0.9
 """The fraction of the process's memory limit beyond which no query may borrow memory."""
+IDLE_PROCESS_MB = 128
+"""The memory that the process needs for its libraries."""
 STOP_PATIENCE_S = 2.0
 """How long a stopped query may keep running before it counts as stuck and loses its permit, so that another query can
 run.
@@ -210,6 +212,20 @@ class QueryGuard:
     @property
     def has_permit(self) -> bool:
         return self._permit is not None
+
+    @property
+    def statement_max_bytes(self) -> int:
+        """Return the memory that the translation of one statement may take."""
+        return (self._watchdog.settings.pg_memory_limit_mb - IDLE_PROCESS_MB) * MIB
+
+    def call_if_in_step(self, action: Callable[[], None]) -> None:
+        """Call `action` if the connection's thread is in a call of the engine, and keep it there meanwhile.
+
+        That thread does not use its socket during such a call, so `action` may send a message.
+        """
+        with self._lock:
+            if self._step_ends_at_s is not None:
+                action()
 
     def begin_statement(self, timeout_ms: int) -> None:
         """Start a statement with this timeout, where 0 means none.

@@ -47,6 +47,8 @@ SPARE_THREADS = 64
 ACCEPT_PAUSE_S = 0.1
 LINGER_S = 1.0
 """How long a client may go on sending after a fatal error, so that it gets to read the error."""
+LAST_WORDS_S = 0.05
+"""How long idle connections get to send their fatal error before the process exits. Memory may still be growing."""
 FAILED_LOGINS_MAX_COUNT = 3
 IDLE_S = 300.0
 
@@ -76,7 +78,8 @@ class SqlServer:
         own = node_certificates(settings) if settings.client_tls != "off" else None
         self._tls = Tls.in_mode(settings.client_tls, own, verifies_callers=settings.tls_client_certificates)
         remember_configuration(settings)
-        self._watchdog = Watchdog(settings, exit_process=exit_process)
+        self._exit_process = exit_process
+        self._watchdog = Watchdog(settings, exit_process=self._exit_with_reason)
         self._listings = ListingCache(settings.pg_memory_limit_mb * MIB // 4)
         self._spill_directory = Path(settings.data_dir, SPILL_DIRECTORY)
         self._workspaces = Workspaces(login.engine_limits(settings, self._spill_directory))
@@ -118,6 +121,14 @@ class SqlServer:
             for line in lines:
                 request = QueryRequest.decoded(line)
                 link.sendall(encode_response(request.number, self._backends.running(request)))
+
+    def _exit_with_reason(self, status: Exit) -> None:
+        """Exit the process for the watchdog, after telling all clients why."""
+        try:
+            self._backends.announce_exit(_reason_of_exit(status, self._settings))
+            time.sleep(LAST_WORDS_S)
+        finally:
+            self._exit_process(status)
 
     def _wait_for_connection(self) -> bool:
         """Wait for a new connection, and return False if the server is closed or idle instead.
@@ -208,6 +219,7 @@ class SqlServer:
                 application_name=lambda: variables["application_name"],
                 stop_step=guard.stop,
                 wake_up=channel.wake_up,
+                send_in_step=lambda error: guard.call_if_in_step(lambda: _send_fatal(channel, error, linger_s=0)),
             )
             held.enter_context(self._backends.listing(backend))
             engine.extension = Catalog(engine, backend, self._backends, lambda: variables.values)
@@ -263,8 +275,20 @@ def _unexpected(error: Exception) -> PgError:
     return PgError(SqlState.INTERNAL_ERROR, text)
 
 
-def _send_fatal(channel: Channel, error: PgError) -> None:
+def _reason_of_exit(status: Exit, settings: Settings) -> PgError:
+    ending = "terminating connection: the process for standard SQL restarts, because"
+    if status is Exit.OUT_OF_MEMORY:
+        return PgError(
+            SqlState.OUT_OF_MEMORY,
+            f"{ending} a running query needs more memory than pg_memory_limit_mb ({settings.pg_memory_limit_mb}). "
+            "Connect again. If the query was yours, select less, or compute shorter values",
+        )
+    return PgError(SqlState.ADMIN_SHUTDOWN, f"{ending} it cannot stop its queries. Connect again")
+
+
+def _send_fatal(channel: Channel, error: PgError, linger_s: float = LINGER_S) -> None:
     with suppress(OSError):  # The client has left already.
         channel.send(FromServer.ERROR, error_body("FATAL", error.state, error.message))
         channel.flush()
-        channel.stream.linger(time.monotonic() + LINGER_S)
+        if linger_s:
+            channel.stream.linger(time.monotonic() + linger_s)

@@ -64,7 +64,7 @@ class SqlSession:
 
         def parse_query(query: str) -> Query:
             with self.guard.step(is_light=len(query) <= LIGHT_TEXT_MAX_CHARACTERS):
-                return parse(query)
+                return parse(query, self.guard.statement_max_bytes)
 
         return parse_statement(text, parse_query)
 
