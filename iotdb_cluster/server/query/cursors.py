@@ -11,8 +11,14 @@ from iotdb_cluster.clock import Clock
 from iotdb_cluster.errors import Busy, RequestError
 from iotdb_cluster.server.query.answer import Answer
 from iotdb_cluster.server.query.context import QueryContext, QueryKilled
+from iotdb_cluster.server.query.node_parts import PAGE_OF_A_FRAME_BYTES
 from iotdb_cluster.server.query.remote.calls import RunningQuery
 from iotdb_cluster.server.query.rows import Rows
+
+_COLUMN_BYTES = 16
+"""The most that a column adds to a page besides its values: its type, and the lengths of its buffers."""
+_HEADING_BYTES = 32
+"""The most that a column adds to the first response besides its name, which may appear there twice."""
 
 
 class NoSuchQuery(RequestError):
@@ -76,11 +82,17 @@ class OpenQuery:
     async def page(self, count: int, max_bytes: int) -> Sequence[Rows]:
         """Return the next `count` rows, or as many as fit in `max_bytes`. A larger row is returned alone.
 
-        An unaligned result has a page for each distinct column.
+        An unaligned result has a page for each distinct column. The page fits a frame of Apache's Thrift libraries,
+        the first one together with the names of the columns.
         """
         assert self.answer is not None, "only a planned query has pages"
         self.context.check()
-        pages = self.answer.pages
+        pages, columns = self.answer.pages, self.answer.columns
+        other_bytes = _COLUMN_BYTES * len(columns)
+        if not self.context.has_begun:
+            names = "".join([column.label for column in columns]).encode("utf-8", "replace")
+            other_bytes += 2 * len(names) + _HEADING_BYTES * len(columns)
+        max_bytes = max(0, min(max_bytes, PAGE_OF_A_FRAME_BYTES - other_bytes))
         return [await one.page(count, max_bytes // len(pages)) for one in pages]
 
     @property

@@ -16,12 +16,17 @@ from iotdb_cluster.server.query.caches import QueryCaches
 from iotdb_cluster.server.query.context import BATCH_DIVISOR, QueryContext
 from iotdb_cluster.server.query.refusal_log import RefusalLog
 from iotdb_cluster.server.query.remote.calls import FragmentCalls, ReadRequest
-from iotdb_cluster.types.helpers.sizes import MIB
+from iotdb_cluster.types.helpers.sizes import KIB, MIB
 from iotdb_cluster.types.identity import GroupId, Node
 from iotdb_cluster.types.precision import Precision
 
 T = TypeVar("T")
 Request = TypeVar("Request", bound=ReadRequest)
+
+_APACHE_FRAME_BYTES = 16_384_000
+"""The largest frame that Apache's Thrift libraries accept by default."""
+PAGE_OF_A_FRAME_BYTES = _APACHE_FRAME_BYTES - 256 * KIB
+"""The most that a page and the description of its columns may take. The rest is for the status and its warnings."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,7 +62,8 @@ class NodeParts:
     @property
     def result_page_bytes(self) -> int:
         """Return the maximum size of one page of a query's result."""
-        return min(self.page_max_bytes, self.context.settings.query_memory_limit_mb * MIB // BATCH_DIVISOR)
+        share_bytes = self.context.settings.query_memory_limit_mb * MIB // BATCH_DIVISOR
+        return min(self.page_max_bytes, share_bytes, PAGE_OF_A_FRAME_BYTES)
 
     def now(self) -> int:
         """Return the wall-clock time as a timestamp in the cluster's precision."""

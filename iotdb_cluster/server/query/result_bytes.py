@@ -16,7 +16,7 @@ from iotdb_cluster.types.helpers.bits import every_bit
 from iotdb_cluster.types.schema import DataType
 
 LENGTH_BYTES = 4
-BITMAP_AND_TIME_BYTES = 9
+TIME_BYTES = 8
 _MANY_COLUMNS = 8
 _SHORT_ROWS = 1_000
 _ITEM_BYTES = attrgetter("itemsize")
@@ -94,13 +94,12 @@ def packed_column(rows: Rows, data_type: DataType) -> tuple[bytes, bytes]:
 def rows_that_fit(rows: Rows, max_bytes: int) -> tuple[int, int]:
     """Estimate how many of the first rows fit into `max_bytes` when packed, and return that number and their size.
 
-    The estimate counts null cells like values, and one byte per row for the bitmaps of all columns.
+    The estimate counts null cells like values, and the bitmaps of the columns in whole bytes per row.
     """
     arrays = [column.values for column in rows.columns]
     texts = [values for values in arrays if values.dtype.hasobject]
-    width = (
-        BITMAP_AND_TIME_BYTES + sum(map(_ITEM_BYTES, arrays)) + sum([LENGTH_BYTES - each.itemsize for each in texts])
-    )
+    width = TIME_BYTES + max(1, -(-len(arrays) // 8)) + sum(map(_ITEM_BYTES, arrays))
+    width += sum([LENGTH_BYTES - each.itemsize for each in texts])
     if not texts:
         fitting = max(0, min(len(rows), max_bytes // width))
         return fitting, fitting * width

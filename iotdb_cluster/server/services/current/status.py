@@ -24,6 +24,7 @@ from iotdb_cluster.errors import (
 from iotdb_cluster.protocol.wire import structs_v3 as structs
 from iotdb_cluster.server.query.context import QueryKilled
 from iotdb_cluster.server.query.cursors import NoSuchQuery
+from iotdb_cluster.server.services.part_messages import part_messages
 from iotdb_cluster.types.dialect import ClientProtocol
 
 SUCCESS = 200
@@ -97,6 +98,9 @@ _BY_CLASS: tuple[tuple[type[RequestError], Codes], ...] = (
 _PARSE_ERROR = Codes(401, 700)
 """The codes for a statement that does not parse. Since 1.0, one that parses but makes no sense has another code."""
 
+_REDIRECTED_PARTS_MAX_COUNT = 50_000
+"""How many addresses fit the frame limit of Apache's libraries, even if each is a host name of the greatest length."""
+
 
 def _message(error: RequestError) -> str:
     return error.message or error.code.name
@@ -134,10 +138,8 @@ class Statuses:
         if len(errors) == len(outcomes) and all((e.code, e.message) == (first.code, first.message) for e in errors):
             return self.of_error(first)
         parts = [
-            structs.TSSubStatus(code=SUCCESS, message="")
-            if outcome is None
-            else structs.TSSubStatus(code=self._code_of(outcome), message=_message(outcome))
-            for outcome in outcomes
+            structs.TSSubStatus(code=SUCCESS if outcome is None else self._code_of(outcome), message=message)
+            for outcome, message in zip(outcomes, part_messages(outcomes), strict=True)
         ]
         # Some clients show this message only.
         message = f"{len(errors)} of {len(outcomes)} were refused. The first: {_message(first)}"
@@ -155,9 +157,10 @@ class Statuses:
     def redirected_parts(self, leaders: Sequence[tuple[str, int] | None]) -> structs.TSStatus:
         """Return a success with the leader's address for each row or tablet of a request, where writes are faster.
 
-        Clients of IoTDB 0.13 get a plain success, and so does a request for which no other leader is known.
+        Clients of IoTDB 0.13 get a plain success, and so does a request for which no other leader is known, or
+        whose addresses might not fit a frame.
         """
-        if self._is_v0_13 or not any(leaders):
+        if self._is_v0_13 or len(leaders) > _REDIRECTED_PARTS_MAX_COUNT or not any(leaders):
             return self.success
         nodes = {each: structs.TEndPoint(ip=each[0], port=each[1]) for each in set(leaders) if each is not None}
         parts = {
