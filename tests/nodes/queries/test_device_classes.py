@@ -214,7 +214,9 @@ def line(node, new_name):
 def test_only_samples_are_bound_and_no_series_is_read_by_itself(line, statement, row_count, series_count, monkeypatch):
     session, db = line
     bind, series = Binder.bind, []
-    monkeypatch.setattr(Binder, "bind", lambda self, found: series.extend(*found.values()) or bind(self, found))
+    monkeypatch.setattr(
+        Binder, "bind", lambda self, found, spare: series.extend(*found.values()) or bind(self, found, spare)
+    )
     monkeypatch.delattr(Sources, "read")
     assert row_count == len(rows(session, statement.format(db)))
     assert series_count == len(series)

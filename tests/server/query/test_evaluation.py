@@ -10,6 +10,7 @@ from hypothesis import strategies as st
 
 from iotdb_cluster.server.query.functions.evaluation import Batch, Layout
 from iotdb_cluster.server.query.functions.options import ExpressionRefused
+from iotdb_cluster.server.query.functions.value_memory import ValueBudget
 from iotdb_cluster.server.query.rows import Rows
 from iotdb_cluster.sql.expressions import Path
 from iotdb_cluster.sql.parser.expressions import parse_expression
@@ -18,6 +19,7 @@ from iotdb_cluster.sql.rules import CURRENT
 from iotdb_cluster.storage.columns.frames import Column
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.schema import DataType
+from tests.server.query.guards import Unguarded
 
 NOON = 1_706_702_400_123_456_789
 EDGE = 2**53
@@ -29,7 +31,7 @@ def values(text, times=(1,), s=(0,), x=(0.0,)):
     """The values of an expression over the times, the whole numbers `s` and the decimals `x`. One value fits all."""
     count = max(map(len, (times, s, x)))
     times, s, x = (np.resize(np.array(each, kind), count) for each, kind in ((times, "i8"), (s, "i8"), (x, "f8")))
-    batch = Batch(Rows(times, (Column(s), Column(x))), Layout(list(KINDS), KINDS))
+    batch = Batch(Rows(times, (Column(s), Column(x))), Layout(list(KINDS), KINDS), ValueBudget(Unguarded()))
     column = batch.column(parse_expression(Reader(Source(text, CURRENT, UTC, 0, Precision.NS))))
     return column.values.tolist()
 

@@ -17,13 +17,14 @@ from iotdb_cluster.server.query.aggregate.aggregators import Aggregator
 from iotdb_cluster.server.query.context import BatchTooLarge, Guard
 from iotdb_cluster.server.query.functions.aggregates import accumulator, arguments_of, check_exact, prefer_numbers
 from iotdb_cluster.server.query.functions.evaluation import Batch, Layout
+from iotdb_cluster.server.query.functions.evaluator import Evaluator, PartSize
 from iotdb_cluster.server.query.functions.partial_aggregates import SeriesAggregates, merged
 from iotdb_cluster.server.query.functions.sql_types import SqlType, stored_as, stored_type
 from iotdb_cluster.server.query.functions.windows import Grid, Groups
 from iotdb_cluster.server.query.operators.streams import Computed, RowStream, Step
 from iotdb_cluster.server.query.operators.string_batches import fitting_steps
 from iotdb_cluster.server.query.predicates import Predicate, all_of, time_range, value_test
-from iotdb_cluster.server.query.rows import Rows, RowsByDevice, empty_column
+from iotdb_cluster.server.query.rows import Rows, empty_column
 from iotdb_cluster.sql.expressions import Call, Expression
 from iotdb_cluster.sql.rules import Rules
 from iotdb_cluster.storage.columns.frames import Column
@@ -159,11 +160,20 @@ class Accumulators:
     async def read(self, inputs: Sequence[Input]) -> None:
         """Add the rows of some inputs, one after the other and batch by batch."""
         for source in inputs:
+            size = PartSize()
             with closing(source.open(self._groups.first, self._groups.last)) as stream:
                 while len(rows := await stream.next_rows()):
-                    batch = Batch(rows, source.layout)
-                    for number, feed in enumerate(source.feeds):
-                        self.add(feed.call, Rows(rows.times, self.arguments(batch, feed)), (id(source), number))
+                    with closing(Evaluator(rows, source.layout, self._guard, size)) as evaluator:
+                        self._add_parts(evaluator, source)
+
+    def _add_parts(self, evaluator: Evaluator, source: Input) -> None:
+        def arguments_in(batch: Batch) -> list[Rows]:
+            return [Rows(batch.times, self.arguments(batch, feed)) for feed in source.feeds]
+
+        for of_feeds in evaluator.parts(arguments_in):
+            for number, (feed, arguments) in enumerate(zip(source.feeds, of_feeds, strict=True)):
+                self._guard.check()
+                self.add(feed.call, arguments, (id(source), number))
 
     def arguments(self, batch: Batch, feed: Feed) -> tuple[Column, ...]:
         """Evaluate the arguments of a feed, in the types that its call takes."""
@@ -198,7 +208,7 @@ async def aggregate_rows(
 
 
 def aggregate_batch(
-    rows: RowsByDevice, layout: Layout, calls: Sequence[Call], rules: Rules, guard: Guard, groups: Groups
+    batch: Batch, layout: Layout, calls: Sequence[Call], rules: Rules, guard: Guard, groups: Groups
 ) -> list[Column]:
     """Aggregate all rows of several devices at once, like `aggregate_rows`.
 
@@ -206,15 +216,14 @@ def aggregate_batch(
     """
     if not groups.count:
         return [empty_column(0, stored_as(layout.kinds[call])) for call in calls]
-    batch = Batch(rows.rows, layout, rows.ends)
-    positions = np.arange(len(rows))
+    positions = np.arange(len(batch.times))
     columns: list[Column] = []
     for call in calls:
         guard.check()
         arguments = arguments_of(call)
         types = [stored_type(argument, layout.kinds) for argument in arguments]
         results = accumulator(call, types, groups, rules, batch.times)
-        if len(rows):
+        if len(positions):
             results.add(Rows(positions, tuple(map(batch.column, arguments, types))), None)
         columns.append(results.result())
     return columns

@@ -186,7 +186,9 @@ class _Table:
         names = [repeat(split_series(piece.series.path)[1], len(piece.devices)) for piece in pieces]
         self.measurements = list(chain.from_iterable(names))
         self.data_type = stored_as(pieces[0].formula.series_kind)
-        self.values = HeldValues(pieces[0].formula, len(self.devices), cells, context.precision, context.rise_gap)
+        self.values = HeldValues(
+            pieces[0].formula, len(self.devices), cells, context.precision, context.rise_gap, context
+        )
 
     def path(self, row: int) -> str:
         return series_path(self.devices[row], self.measurements[row])

@@ -10,6 +10,7 @@ from datetime import date
 
 import numpy as np
 
+from iotdb_cluster.server.query.context import BatchTooLarge
 from iotdb_cluster.server.query.functions.evaluation import constant_value
 from iotdb_cluster.server.query.functions.options import ExpressionRefused, option
 from iotdb_cluster.server.query.functions.scalars import SCALARS
@@ -60,12 +61,15 @@ def _number(text: str) -> Constant:
 
 
 def _folded(expression: Expression) -> Expression:
-    """Replace an expression of constants, such as `10 - 1`, with its value, unless that is null.
+    """Replace an expression of constants, such as `10 - 1`, with its value, unless that is null or very long.
 
     Return other expressions unchanged.
     """
     if isinstance(expression, Call) and all(isinstance(part, Call | Constant) for part in parts_of(expression)):
-        value = constant_value(expression)
+        try:
+            value = constant_value(expression)
+        except BatchTooLarge:
+            return expression  # It is computed with the rows, under the query's memory limit.
         if value is not None:
             return Constant(value, str(value))
     return expression

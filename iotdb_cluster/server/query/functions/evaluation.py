@@ -5,7 +5,7 @@ SELECT, WHERE, HAVING, ORDER BY and GROUP BY all use it.
 
 import re
 from collections.abc import Mapping, Sequence
-from functools import reduce
+from functools import cached_property, reduce
 from itertools import chain, pairwise
 from typing import Any
 
@@ -18,11 +18,17 @@ from iotdb_cluster.server.query.functions.options import ExpressionRefused, flag
 from iotdb_cluster.server.query.functions.scalars import SCALARS, Array, as_double, as_text, signed
 from iotdb_cluster.server.query.functions.series_functions import Results, Series
 from iotdb_cluster.server.query.functions.sql_types import ARITHMETIC, NUMBERS, SqlType, kind_of, stored_as, stored_type
-from iotdb_cluster.server.query.rows import Rows, concat_rows, empty_column, scattered
+from iotdb_cluster.server.query.functions.value_memory import (
+    ConstantBudget,
+    ValueBudget,
+    most_result_bytes,
+    string_bytes,
+)
+from iotdb_cluster.server.query.rows import CELL_BYTES, TEXT_BYTES, Rows, concat_rows, empty_column, scattered
 from iotdb_cluster.sql.expressions import COMPARISONS, NULL, Call, Constant, Expression, Time, Value, parts_of, text_of
 from iotdb_cluster.storage.columns.frames import Column, Mask, Points
 from iotdb_cluster.storage.columns.runs import Positions
-from iotdb_cluster.storage.columns.values import NATIVE, TIME, object_array
+from iotdb_cluster.storage.columns.values import NATIVE, TIME, object_array, text_bytes_of
 from iotdb_cluster.types.helpers.frozen import value
 from iotdb_cluster.types.schema import EXACT_IN_DOUBLE, DataType
 
@@ -70,10 +76,11 @@ class Layout:
 def constant_value(expression: Expression) -> Value:
     """Evaluate an expression that contains no series.
 
-    In arithmetic, integers stay integers, except in a division, an overflow or `% 0`.
+    In arithmetic, integers stay integers, except in a division, an overflow or `% 0`. Raises `BatchTooLarge` if the
+    expression makes long strings.
     """
     kind_of(expression, {})
-    found = Batch(Rows(np.zeros(1, TIME), ()), Layout((), {})).computed(expression)
+    found = Batch(Rows(np.zeros(1, TIME), ()), Layout((), {}), ConstantBudget()).computed(expression)
     known: Value = (found if isinstance(found, pa.Scalar) else found[0]).as_py()
     return known.decode("utf-8", "surrogateescape") if isinstance(known, bytes) else known
 
@@ -84,12 +91,17 @@ class Batch:
     A subexpression that occurs several times is computed once, unless an overflow or `% 0` splits the batch.
 
     If the rows are those of several devices, `ends` says where each one ends. No function looks beyond these borders.
+
+    All values are charged to `budget` before they are computed, so each method may raise its refusal. An `Evaluator`
+    then divides the rows.
     """
 
-    def __init__(self, rows: Rows, layout: "Layout", ends: Positions | None = None) -> None:
+    def __init__(self, rows: Rows, layout: Layout, budget: ValueBudget, ends: Positions | None = None) -> None:
+        self.rows = rows
+        self.budget = budget
         self.times = rows.times
         self._ends = ends
-        self._columns = dict(zip(chain(layout.names, layout.carried), rows.columns, strict=False))
+        self._layout = layout
         self._kinds = layout.kinds
         self._nan_is_greatest = layout.nan_is_greatest
         self._arrays: dict[Expression, Array] = {}
@@ -97,17 +109,22 @@ class Batch:
         """A mask of the rows with a whole-number result, for each operator that has such a result in only some rows."""
         self._splits_left = _SPLITS_MAX
 
+    @cached_property
+    def _columns(self) -> dict[Expression, Column]:
+        return dict(zip(chain(self._layout.names, self._layout.carried), self.rows.columns, strict=False))
+
     def column(self, expression: Expression, data_type: DataType | None = None) -> Column:
         """Evaluate an expression as a column. If `data_type` is given, numbers and a null constant get that type."""
         kind = kind_of(expression, self._kinds)
         if kind is None:
-            return empty_column(len(self.times), DataType.BOOLEAN if data_type is None else data_type)
+            return self.nulls(DataType.BOOLEAN if data_type is None else data_type)
         if data_type in NUMBERS and stored_as(kind) in NUMBERS and stored_as(kind) is not data_type:
             column = self.column(expression)
             if kind is DataType.INT64:
                 self._refuse_rounded(expression, _array(column, kind))
+            self.budget.take(CELL_BYTES * len(self.times))
             return Column(column.values.astype(NATIVE[data_type]), column.valid)
-        known = Column(self.times) if isinstance(expression, Time) else self._columns.get(expression)
+        known = self.given_column(expression)
         if known is not None:
             return known
         found = self.computed(expression)
@@ -119,7 +136,29 @@ class Batch:
                     return self._split_column(expression, self._whole_rows[part], stored_as(kind))
                 self._refuse_large_parts(expression)
                 break
-        return _column(found, stored_as(kind), len(self.times))
+        return self._as_column(found, stored_as(kind))
+
+    def given_column(self, expression: Expression) -> Column | None:
+        """Return the column of the rows that an expression stands for, or None if it must be computed."""
+        return Column(self.times) if isinstance(expression, Time) else self._columns.get(expression)
+
+    def nulls(self, data_type: DataType) -> Column:
+        """Return a column without values."""
+        self.budget.take(CELL_BYTES * len(self.times))
+        return empty_column(len(self.times), data_type)
+
+    def _as_column(self, array: Array, data_type: DataType) -> Column:
+        count = len(self.times)
+        if data_type is DataType.TEXT:
+            self.budget.take(TEXT_BYTES * count + string_bytes(array, count))
+        elif isinstance(array, pa.Scalar) or array.null_count or array.type != ARROW_TYPES[data_type]:
+            self.budget.take(CELL_BYTES * count)  # Otherwise the column shares the memory of the array.
+        return _column(array, data_type, count)
+
+    def _as_array(self, column: Column, expression: Expression) -> Array:
+        # The rows may share one long string, of which Arrow makes a copy for each.
+        self.budget.require(CELL_BYTES * len(self.times) + text_bytes_of(column.values))
+        return _array(column, stored_type(expression, self._kinds))
 
     def _split_column(self, expression: Expression, is_whole: Mask, data_type: DataType) -> Column:
         """Compute the rows with whole-number results separately from the others, which would turn them into DOUBLE."""
@@ -166,7 +205,7 @@ class Batch:
             return self._arrays[expression]
         known = self._columns.get(expression)
         if known is not None:
-            found = _array(known, stored_type(expression, self._kinds))
+            found = self._as_array(known, expression)
         elif isinstance(expression, Time):
             found = pa.array(self.times)
         elif isinstance(expression, Constant):
@@ -179,6 +218,7 @@ class Batch:
                 raise ExpressionRefused(f"{text_of(expression)[:200]}: {message}") from None
         else:
             raise ExpressionRefused(f"{text_of(expression)} cannot be used here")
+        self.budget.take(string_bytes(found, 1) if isinstance(found, pa.Scalar) else found.get_total_buffer_size())
         self._arrays[expression] = found
         return found
 
@@ -186,12 +226,15 @@ class Batch:
         name = call.name
         scalar = SCALARS.get(name)
         if scalar is not None and scalar.is_whole:
-            return self._whole(call)
+            return self._as_array(self._whole(call), call)
         if name in COMPARISONS:
             return self._compared(name, call)
         arguments = [self.computed(each) for each in call.arguments]
         if name in ARITHMETIC or (name in _SIGNS and stored_type(call, self._kinds) is DataType.DOUBLE):
+            self.budget.require(CELL_BYTES * len(self.times))
             return self._calculated(call, arguments)
+        if scalar is not None or name == "case":
+            self.budget.require(most_result_bytes(call, arguments, len(self.times)))
         if scalar is not None:
             first = self._full(arguments[0])
             if name == "cast":
@@ -226,7 +269,7 @@ class Batch:
             case "case":
                 return self._case(call, arguments)
             case "in":
-                equal = [self._compared("=", call, place) for place in range(1, len(arguments))]
+                equal = (self._compared("=", call, place) for place in range(1, len(arguments)))
                 return _inverted(call, reduce(pc.or_kleene, equal))
             case "between":
                 return _inverted(call, pc.and_kleene(self._compared(">=", call, 1), self._compared("<=", call, 2)))
@@ -273,16 +316,18 @@ class Batch:
             found = pc.if_else(when, pc.cast(arguments[at + 1], target, safe=False), found)
         return found
 
-    def _whole(self, call: Call) -> Array:
-        kind = stored_type(call, self._kinds)
-        column = self.column(call.arguments[0])
+    def _whole(self, call: Call) -> Column:
+        return self.across_rows(call, self.column(call.arguments[0]))
+
+    def across_rows(self, call: Call, column: Column) -> Column:
+        """Apply a function that needs other rows, such as `diff`, to the `column` of its argument."""
         places = np.arange(len(self.times)) if column.valid is None else np.flatnonzero(column.valid)
         chosen, values = self._of_each_device(call, column.present(self.times), places)
         if not flag(call, "ignoreNull", default=True):
             # A null in the previous row makes the result null.
             is_next = places[chosen] == places[chosen - 1] + 1
             chosen, values = chosen[is_next], values[is_next]
-        return _array(scattered(Column(values), places[chosen], len(self.times), kind), kind)
+        return scattered(Column(values), places[chosen], len(self.times), stored_type(call, self._kinds))
 
     def _of_each_device(self, call: Call, points: Points, places: Positions) -> Results:
         """Run a whole-series function, such as `diff`, on the points of each device separately.
@@ -307,7 +352,7 @@ class _PartialBatch(Batch):
 
     def __init__(self, batch: Batch, places: Positions) -> None:
         rows = Rows(batch.times, tuple(batch._columns.values())).take(places)
-        super().__init__(rows, Layout(list(batch._columns), batch._kinds, batch._nan_is_greatest))
+        super().__init__(rows, Layout(list(batch._columns), batch._kinds, batch._nan_is_greatest), batch.budget)
         self._batch = batch
         self._places = places
         self._splits_left = batch._splits_left - 1
@@ -321,8 +366,9 @@ class _PartialBatch(Batch):
             is_changed = pc.not_equal(_difference(found, as_double(found)), 0.0)
             super()._refuse_rounded(expression, pc.if_else(is_changed, found, 0))
 
-    def _whole(self, call: Call) -> Array:
-        return self._batch.computed(call).take(self._places)
+    def _whole(self, call: Call) -> Column:
+        data_type = stored_type(call, self._kinds)
+        return _column(self._batch.computed(call).take(self._places), data_type, len(self.times))
 
 
 def _inverted(call: Call, found: Array) -> Array:

@@ -21,9 +21,11 @@ import numpy as np
 from numpy.typing import DTypeLike
 
 from iotdb_cluster.server.query.assumptions import Assumption, LargestSteps
+from iotdb_cluster.server.query.context import Guard
 from iotdb_cluster.server.query.functions.cells import Amounts, CellRuns, Cells, Steps, time_between
 from iotdb_cluster.server.query.functions.counter_steps import CounterSteps, counter_steps
 from iotdb_cluster.server.query.functions.evaluation import Batch, Layout
+from iotdb_cluster.server.query.functions.evaluator import Evaluator
 from iotdb_cluster.server.query.functions.numbers import differ
 from iotdb_cluster.server.query.functions.options import ExpressionRefused
 from iotdb_cluster.server.query.functions.sql_types import stored_as
@@ -99,8 +101,11 @@ class HeldValues:
     which `increase` without 'max_gap' counts a rise, or None for no limit.
     """
 
-    def __init__(self, formula: Formula, series: int, cells: Cells, precision: Precision, rise_gap: int | None) -> None:
+    def __init__(
+        self, formula: Formula, series: int, cells: Cells, precision: Precision, rise_gap: int | None, guard: Guard
+    ) -> None:
         self.formula = formula
+        self._guard = guard
         self.max_gap = formula.holding.max_gap(precision)
         self.is_counter = formula.function is Weighted.INCREASE
         self._rise_gap = np.uint64(self.max_gap if formula.holding.max_gap_ns else rise_gap or _ANY_GAP)
@@ -196,23 +201,31 @@ class HeldValues:
         """
         formula = self.formula
         exists = has_value = np.ones(len(times), np.bool_)
-        if formula.argument != SERIES:
+        if formula.argument == SERIES:
+            values = self._numbers(values)
+        else:
             layout = Layout([SERIES], {SERIES: formula.series_kind}, formula.rules.nan_is_greatest)
             try:
-                column = Batch(Rows(times, (Column(values),)), layout).column(formula.argument)
+                column = Evaluator(Rows(times, (Column(values),)), layout, self._guard).joined(self._computed)
             except ExpressionRefused as refusal:
                 (row,) = rows_of(np.arange(1))
                 raise PointRefused(int(row), refusal.message.replace(SERIES.path, "...")) from None
             values = column.values
             has_value = exists if column.valid is None else column.valid
-        if formula.state is not None:
-            values = ~differ(values, array_of([formula.state], stored_as(formula.argument_kind)))
-        elif values.dtype == np.int64 and not self.is_counter:
+        if values.dtype == np.int64 and not self.is_counter:
             is_large = (values > EXACT_IN_DOUBLE) | (values < -EXACT_IN_DOUBLE)
             self._check_exact(rows_of(np.flatnonzero(is_large & has_value)))
         if has_value is not exists:
             values = np.where(has_value, values, 0)
         return _Points(exists, times, values.astype(self._dtype, copy=False), has_value)
+
+    def _computed(self, batch: Batch) -> Column:
+        column = batch.column(self.formula.argument)
+        return Column(self._numbers(column.values), column.valid)
+
+    def _numbers(self, values: Values) -> Values:
+        state, data_type = self.formula.state, stored_as(self.formula.argument_kind)
+        return values if state is None else ~differ(values, array_of([state], data_type))
 
     def _check_exact(self, rounded_rows: Positions) -> None:
         if len(rounded_rows) and not self.formula.may_round:

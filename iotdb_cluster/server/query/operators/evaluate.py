@@ -1,18 +1,21 @@
 """Operators that evaluate expressions: conditions, and the selected columns."""
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import closing
 
 import numpy as np
 
+from iotdb_cluster.server.query.context import Guard
 from iotdb_cluster.server.query.functions.evaluation import Batch, Layout
+from iotdb_cluster.server.query.functions.evaluator import Evaluator, PartSize
 from iotdb_cluster.server.query.functions.options import ExpressionRefused
 from iotdb_cluster.server.query.functions.sql_types import stored_type
+from iotdb_cluster.server.query.functions.value_memory import ValueBudget
 from iotdb_cluster.server.query.operators.streams import Mapped, RowStream
-from iotdb_cluster.server.query.rows import DataTypes, Rows, RowsByDevice, empty_column
+from iotdb_cluster.server.query.rows import CELL_BYTES, DataTypes, Rows, RowsByDevice, empty_rows
 from iotdb_cluster.sql.expressions import Expression, text_of
 from iotdb_cluster.storage.columns.frames import Column
 from iotdb_cluster.storage.columns.mixed_numbers import IntegerRounded, in_common_type
-from iotdb_cluster.storage.columns.runs import Positions
 from iotdb_cluster.types.helpers.frozen import value
 from iotdb_cluster.types.schema import DataType
 
@@ -28,66 +31,105 @@ Output = int | bytes | Expression | InCommonType | None
 """The source of a column: a column of the input, a label such as the device, an expression, or no values."""
 
 
-def filter_rows(stream: RowStream, layout: Layout, condition: Expression) -> RowStream:
+def filter_rows(stream: RowStream, layout: Layout, condition: Expression, guard: Guard) -> RowStream:
     """Return a stream of the rows for which a condition is true, for WHERE and HAVING.
 
-    The rows get additional columns for the calls in `layout.carried`.
+    The rows get additional columns for the calls in `layout.carried`. No batch is divided, so rows that were in one
+    batch can still be passed to a function such as `diff`.
     """
+    size = PartSize()
 
     def of_batch(rows: Rows) -> Rows:
-        batch = Batch(rows, layout)
-        return _with_carried(rows, batch, layout).where(batch.mask(condition))
+        with closing(Evaluator(rows, layout, guard, size)) as evaluator:
+            mask = evaluator.joined(lambda batch: Column(batch.mask(condition))).values
+            return Rows(rows.times, (*rows.columns, *map(evaluator.column, layout.carried))).where(mask)
 
     return Mapped(stream, (*stream.data_types, *[stored_type(call, layout.kinds) for call in layout.carried]), of_batch)
 
 
-def filter_devices(rows: RowsByDevice, layout: Layout, condition: Expression) -> RowsByDevice:
-    """Apply a condition to the rows of several devices, as `filter_rows` does for a stream."""
-    batch = Batch(rows.rows, layout, rows.ends)
-    return RowsByDevice(_with_carried(rows.rows, batch, layout), rows.ends).where(batch.mask(condition))
+def filter_devices(rows: RowsByDevice, layout: Layout, condition: Expression, budget: ValueBudget) -> RowsByDevice:
+    """Apply a condition to the rows of several devices, as `filter_rows` does for a stream. Raises `BatchTooLarge`."""
+    batch = Batch(rows.rows, layout, budget, rows.ends)
+    with_carried = Rows(batch.times, (*rows.rows.columns, *map(batch.column, layout.carried)))
+    return RowsByDevice(with_carried, rows.ends).where(batch.mask(condition))
 
 
-def _with_carried(rows: Rows, batch: Batch, layout: Layout) -> Rows:
-    return Rows(rows.times, (*rows.columns, *map(batch.column, layout.carried))) if layout.carried else rows
-
-
-def evaluate(
-    stream: RowStream, layout: Layout, outputs: Sequence[Output], data_types: DataTypes, needed: range | None = None
-) -> RowStream:
-    """Return a stream with the computed `outputs` as its columns.
+class Evaluated:
+    """A stream with the computed `outputs` as its columns. Wide rows and long strings come in smaller batches.
 
     If `needed` is given, a row is left out unless it has a value in one of these columns.
     """
 
-    def of_batch(rows: Rows) -> Rows:
-        rows = evaluated(rows, layout, outputs, data_types)
-        return rows if needed is None else rows.where(rows.select(needed).has_value())
+    def __init__(
+        self,
+        stream: RowStream,
+        layout: Layout,
+        outputs: Sequence[Output],
+        data_types: DataTypes,
+        guard: Guard,
+        needed: range | None = None,
+    ) -> None:
+        self.data_types = data_types
+        self._stream = stream
+        self._layout = layout
+        self._outputs = outputs
+        self._guard = guard
+        self._needed = needed
+        self._size = PartSize()
+        self._evaluator: Evaluator | None = None
+        self._parts: Iterator[tuple[Rows, int]] = iter(())
 
-    return Mapped(stream, data_types, of_batch)
+    async def next_rows(self) -> Rows:
+        """Return the next rows, or an empty batch at the end. They count as memory until the next call."""
+        while True:
+            self._guard.track_memory(self, 0)
+            for rows, size_bytes in self._parts:
+                if len(rows):
+                    self._guard.track_memory(self, size_bytes)
+                    return rows
+            self._end_batch()
+            if not len(rows := await self._stream.next_rows()):
+                return empty_rows(self.data_types)
+            self._evaluator = Evaluator(rows, self._layout, self._guard, self._size)
+            self._parts = self._evaluator.parts(self._computed)
+
+    def close(self) -> None:
+        """Free everything."""
+        self._end_batch()
+        self._guard.track_memory(self, 0)
+        self._stream.close()
+
+    def _computed(self, batch: Batch) -> tuple[Rows, int]:
+        rows = evaluated(batch, self._layout, self._outputs, self.data_types)
+        if self._needed is not None:
+            rows = rows.where(rows.select(self._needed).has_value())
+        return rows, batch.budget.used_bytes
+
+    def _end_batch(self) -> None:
+        self._parts = iter(())
+        if self._evaluator is not None:
+            self._evaluator.close()
+            self._evaluator = None
 
 
-def evaluated(
-    rows: Rows, layout: Layout, outputs: Sequence[Output], data_types: DataTypes, ends: Positions | None = None
-) -> Rows:
-    """Compute the columns of one batch. If it has several devices, `ends` says where each one ends."""
-    batch: Batch | None = None
+def evaluated(batch: Batch, layout: Layout, outputs: Sequence[Output], data_types: DataTypes) -> Rows:
+    """Compute the columns of one batch."""
     columns: list[Column] = []
     for output, data_type in zip(outputs, data_types, strict=True):
         if isinstance(output, int):
-            columns.append(rows.columns[output])
+            columns.append(batch.rows.columns[output])
         elif isinstance(output, bytes):
-            texts = np.empty(len(rows), object)
+            texts = np.empty(len(batch.times), object)
             texts.fill(output)
             columns.append(Column(texts))
         elif output is None:
-            columns.append(empty_column(len(rows), data_type))
+            columns.append(batch.nulls(data_type))
         elif isinstance(output, InCommonType):
-            batch = batch or Batch(rows, layout, ends)
+            batch.budget.take(CELL_BYTES * len(batch.times))
             columns.append(_in_common_type(batch, layout, output.expression, data_type))
         else:
-            batch = batch or Batch(rows, layout, ends)
             columns.append(batch.column(output, data_type))
-    return Rows(rows.times, tuple(columns))
+    return Rows(batch.times, tuple(columns))
 
 
 def _in_common_type(batch: Batch, layout: Layout, expression: Expression, common: DataType) -> Column:

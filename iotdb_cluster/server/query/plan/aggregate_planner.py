@@ -22,7 +22,8 @@ from iotdb_cluster.server.query.aggregate.operators import (
 from iotdb_cluster.server.query.aggregate.source_choice import has_many_series, uses_partial_aggregates
 from iotdb_cluster.server.query.aggregate.weighted import WeightedAggregator
 from iotdb_cluster.server.query.functions.calendar import Calendar
-from iotdb_cluster.server.query.functions.evaluation import Batch, needs_all_rows
+from iotdb_cluster.server.query.functions.evaluation import needs_all_rows
+from iotdb_cluster.server.query.functions.evaluator import Evaluator
 from iotdb_cluster.server.query.functions.groups import kept_rows, row_groups
 from iotdb_cluster.server.query.functions.options import flag
 from iotdb_cluster.server.query.functions.sql_types import kind_of, stored_as
@@ -69,7 +70,7 @@ def filtered_rows(scope: Scope, times: Predicate | None, sources: Sources, limit
     if residual is None:
         return stream
     stream = materialize(stream, sources.context) if needs_all_rows(residual) else stream
-    return filter_rows(stream, scope.layout, residual)
+    return filter_rows(stream, scope.layout, residual, sources.context)
 
 
 class AggregatePlanner:
@@ -202,7 +203,8 @@ class AggregatePlanner:
         with closing(self._all_rows(scope)) as everything:
             rows, control, kind = await everything.next_rows(), None, None
             if scope.control is not None:
-                control, kind = Batch(rows, scope.layout).column(scope.control), kind_of(scope.control, scope.kinds)
+                with closing(Evaluator(rows, scope.layout, self._context)) as evaluator:
+                    control, kind = evaluator.column(scope.control), kind_of(scope.control, scope.kinds)
                 if (kept := kept_rows(grouping, control)) is not None:
                     rows, control = rows.where(kept), control.where(kept)
             positions = row_groups(grouping, rows.times, control, kind, np.array([len(rows)]))

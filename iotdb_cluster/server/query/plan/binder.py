@@ -60,6 +60,7 @@ from iotdb_cluster.sql.times import CalendarDuration
 from iotdb_cluster.sql.tree import Item, Query, SortBy, TimeGroups
 from iotdb_cluster.types.hash_order import lists_in_hash_order
 from iotdb_cluster.types.helpers.bounded_cache import BoundedCache
+from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.mixed_numbers import common_type
 from iotdb_cluster.types.paths import nodes_of, series_path, split_series
 from iotdb_cluster.types.schema import TAG, DataType, LogicalType
@@ -91,6 +92,10 @@ Part = TypeVar("Part", bound=Hashable)
 """The key of one part of a query: a device, or the values of some tags."""
 Outputs = list[tuple[str, Expression]]
 """Selected expressions with the names of their columns."""
+
+
+_USUAL_SPARE_BYTES = 256 * MIB
+"""The memory for the expressions of a statement that no query's limit applies to, such as a continuous query."""
 
 
 class Binder:
@@ -140,18 +145,18 @@ class Binder:
         check_matches(len(devices) * len(paths))
         return [series_path(device, path) for path in dict.fromkeys(paths) for device in devices]
 
-    def bind(self, catalog: Catalog) -> BoundQuery:
+    def bind(self, catalog: Catalog, spare_bytes: int = _USUAL_SPARE_BYTES) -> BoundQuery:
         """Bind the query to the series in `catalog`.
 
         If there are none, the result has no scopes, except that SELECT LAST has one scope without series. Rules with
-        `needs_match` refuse such a query instead.
+        `needs_match` refuse such a query instead. The expressions that wildcards repeat may take `spare_bytes`.
         """
         if self._known is not None and self._known.catalog == catalog:
             found = self._known.bound
         else:
             query, rules = self._key
             check_matches(sum([len(catalog[each]) * uses for each, uses in self._shape.patterns.items()]))
-            found = _QueryBinder(query, catalog, rules).bound(has_samples=self._has_samples)
+            found = _QueryBinder(query, catalog, rules, spare_bytes).bound(has_samples=self._has_samples)
             if not all(catalog.values()):
                 found = replace(found, unmatched=unmatched_in(query, catalog))
             characters = query.characters or sum(map(len, self.patterns))  # Some calls have paths, but no text.

@@ -6,7 +6,9 @@ from dataclasses import replace
 import numpy as np
 
 from iotdb_cluster.server.query.context import BatchTooLarge
+from iotdb_cluster.server.query.functions.evaluation import Batch
 from iotdb_cluster.server.query.functions.options import ExpressionRefused
+from iotdb_cluster.server.query.functions.value_memory import ValueBudget
 from iotdb_cluster.server.query.functions.windows import BLOCK_CELLS
 from iotdb_cluster.server.query.operators.evaluate import evaluated, filter_devices
 from iotdb_cluster.server.query.operators.fill import fill_devices
@@ -98,30 +100,32 @@ class DeviceBatches:
 
     async def _next_batch(self) -> Rows:
         offered = slice(self._done, min(len(self._scopes.devices), self._done + min(self._most, self._offers.count)))
+        budget = ValueBudget(self._finder.context)
         try:
             with self._finder.context.batch(is_divisible=True):
-                batch = await self._source.read(offered)
-            parts = [part._replace(rows=self._answer(part.scope, part.rows)) for part in batch.parts]
+                batch = await self._source.read(offered, budget)
+            parts = [part._replace(rows=self._answer(part.scope, part.rows, budget)) for part in batch.parts]
         except (ExpressionRefused, BatchTooLarge):
-            # A device whose strings are too long is also computed alone in the end, a few windows at a time.
+            # A device whose values are too large is also computed alone in the end, a few rows or windows at a time.
             self._offers.shrink(offered.stop - offered.start)
             return empty_rows(self._types)
         self._done += batch.device_count
-        self._offers.note(batch.device_count, batch.share)
+        self._offers.note(batch.device_count, max(batch.share, budget.share))
         return self._joined(parts, offered.start)
 
-    def _answer(self, scope: Scope, rows: RowsByDevice) -> RowsByDevice:
+    def _answer(self, scope: Scope, rows: RowsByDevice, budget: ValueBudget) -> RowsByDevice:
         """Turn the rows of devices that share one scope into rows of the result, except for the column `Device`.
 
         This applies HAVING, computes the outputs, and passes the rows to `_sorted_and_filled`.
         """
         self._finder.context.check()
         if scope.having is not None and len(rows):
-            rows = filter_devices(rows, scope.result_layout, scope.having)
+            rows = filter_devices(rows, scope.result_layout, scope.having, budget)
         if not len(rows):
             return RowsByDevice(empty_rows(self._types), rows.ends)
         # The place of the label stays empty until the classes are joined.
-        outputs = evaluated(rows.rows, scope.result_layout, scope.projection[1:], self._types[1:], rows.ends)
+        batch = Batch(rows.rows, scope.result_layout, budget, rows.ends)
+        outputs = evaluated(batch, scope.result_layout, scope.projection[1:], self._types[1:])
         rows = RowsByDevice(Rows(outputs.times, (Column(outputs.times), *outputs.columns)), rows.ends)
         if self._bound.drops_empty_rows(scope):
             rows = rows.where(outputs.select(range(len(scope.outputs))).has_value())

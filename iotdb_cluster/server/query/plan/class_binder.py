@@ -94,7 +94,7 @@ class ClassBinder:
         catalog = seen(self._series_of(classes))
         if more := binder.device_patterns(catalog):
             catalog = {**catalog, **seen(await self._catalog.matching(more, self._rules))}
-        bound = binder.bind(catalog)
+        bound = binder.bind(catalog, self._finder.context.spare_bytes)
         if not bound.scopes:
             return bound
         can_stand_for_all = (

@@ -6,6 +6,7 @@ from typing import NamedTuple
 import numpy as np
 
 from iotdb_cluster.server.query.functions.evaluation import needs_all_rows
+from iotdb_cluster.server.query.functions.value_memory import ValueBudget
 from iotdb_cluster.server.query.operators.evaluate import filter_devices
 from iotdb_cluster.server.query.plan.scopes import Scope
 from iotdb_cluster.server.query.predicates import Predicate, all_of, holds, time_range
@@ -55,7 +56,7 @@ class ClassReader:
         self._scan_of_class = np.zeros(max(scopes, default=0) + 1, np.int64)
         self._plan_scans(times, span)
 
-    async def read(self, devices: Values, class_of: Positions) -> DeviceBatch:
+    async def read(self, devices: Values, class_of: Positions, budget: ValueBudget) -> DeviceBatch:
         """Read as many of the first `devices` as fit into one batch. The rows have the columns of `Scope.layout`."""
         whole = await read_whole_devices(self._finder, devices.tolist(), self.scans, self._scan_of_class[class_of])
         parts: list[ClassRows] = []
@@ -63,7 +64,7 @@ class ClassReader:
             for number, in_page in equal_numbers(class_of[places]):
                 for scope in self._scopes[number]:
                     self._finder.context.check()
-                    rows = _passing(scope, rows_in(page, in_page, scope.columns), self._untested[scope])
+                    rows = _passing(scope, rows_in(page, in_page, scope.columns), self._untested[scope], budget)
                     parts.append(ClassRows(scope, places[in_page], rows))
         return DeviceBatch(whole.device_count, parts, whole.share)
 
@@ -87,7 +88,7 @@ class ClassReader:
             self.scans.append(DeviceScan((), names, *scanned.bounds, choice, condition=scanned.values))
 
 
-def _passing(scope: Scope, rows: RowsByDevice, untested: Predicate | None) -> RowsByDevice:
+def _passing(scope: Scope, rows: RowsByDevice, untested: Predicate | None, budget: ValueBudget) -> RowsByDevice:
     """Keep only the rows that meet WHERE and have a value for the scope, as `filtered_rows` does for one device.
 
     A scan that several classes of devices share also returns rows that only the other classes need.
@@ -98,4 +99,4 @@ def _passing(scope: Scope, rows: RowsByDevice, untested: Predicate | None) -> Ro
     residual = scope.pushed[1]
     if residual is None or not len(rows):
         return rows
-    return filter_devices(rows, scope.layout, residual)
+    return filter_devices(rows, scope.layout, residual, budget)

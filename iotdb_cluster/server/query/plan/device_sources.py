@@ -14,6 +14,7 @@ from iotdb_cluster.server.query.functions.calendar import Calendar
 from iotdb_cluster.server.query.functions.evaluation import Batch
 from iotdb_cluster.server.query.functions.groups import kept_rows, row_groups
 from iotdb_cluster.server.query.functions.sql_types import kind_of
+from iotdb_cluster.server.query.functions.value_memory import ValueBudget
 from iotdb_cluster.server.query.functions.windows import Grid, Groups
 from iotdb_cluster.server.query.plan.class_rows import ClassReader, ClassRows, DeviceBatch
 from iotdb_cluster.server.query.plan.device_scopes import DeviceScopes
@@ -66,27 +67,29 @@ class DeviceSource:
     def window_count(self) -> int:
         return self._windows.count
 
-    async def read(self, offered: slice) -> DeviceBatch:
+    async def read(self, offered: slice, budget: ValueBudget) -> DeviceBatch:
         """Read as many devices as fit into one batch, from the start of the slice `offered` of the query's devices."""
         devices, class_of = self._scopes.devices[offered], self._scopes.class_of[offered]
         if self._weighted is None:
-            return await self._read_unweighted(devices, class_of)
+            return await self._read_unweighted(devices, class_of, budget)
         (places,) = np.isin(class_of, list(self._unweighted)).nonzero()
-        others = await self._read_unweighted(devices[places], class_of[places]) if len(places) else DeviceBatch(0, ())
+        others = DeviceBatch(0, ())
+        if len(places):
+            others = await self._read_unweighted(devices[places], class_of[places], budget)
         count = len(devices) if others.device_count == len(places) else int(places[others.device_count])
         known = [part._replace(places=places[part.places]) for part in others.parts]
         parts = await self._with_weighted(self._weighted, devices[:count], class_of[:count], known) if count else []
         return DeviceBatch(count, parts, others.share)
 
-    async def _read_unweighted(self, devices: Values, class_of: Positions) -> DeviceBatch:
+    async def _read_unweighted(self, devices: Values, class_of: Positions, budget: ValueBudget) -> DeviceBatch:
         if self._has_partials:
             results_by_class = await self._from_partials(devices, class_of)
             columns = [column for part in results_by_class for column in part.rows.rows.columns]
             share = sum([text_bytes_of(column.values) for column in columns]) / self._finder.node.result_page_bytes
             return DeviceBatch(len(devices), results_by_class, share)
-        batch = await self.reader.read(devices, class_of)
+        batch = await self.reader.read(devices, class_of, budget)
         parts = [
-            part._replace(rows=self._results(part.scope, part.rows)) if part.scope.aggregates else part
+            part._replace(rows=self._results(part.scope, part.rows, budget)) if part.scope.aggregates else part
             for part in batch.parts
         ]
         return batch._replace(parts=parts)
@@ -117,24 +120,26 @@ class DeviceSource:
 
     # ---- from rows
 
-    def _results(self, scope: Scope, rows: RowsByDevice) -> RowsByDevice:
+    def _results(self, scope: Scope, rows: RowsByDevice, budget: ValueBudget) -> RowsByDevice:
         if self._grouping is not None and not self._has_windows:
-            return self._of_row_groups(scope, rows, self._grouping)
+            return self._of_row_groups(scope, rows, self._grouping, budget)
         groups = self._windows.in_parts(rows.rows.times, rows.ends)
-        columns = aggregate_batch(rows, scope.layout, scope.aggregates, scope.rules, self._finder.context, groups)
+        batch = Batch(rows.rows, scope.layout, budget, rows.ends)
+        columns = aggregate_batch(batch, scope.layout, scope.aggregates, scope.rules, self._finder.context, groups)
         return self._of_windows(columns, len(rows.ends))
 
-    def _of_row_groups(self, scope: Scope, rows: RowsByDevice, grouping: Grouping) -> RowsByDevice:
+    def _of_row_groups(self, scope: Scope, rows: RowsByDevice, grouping: Grouping, budget: ValueBudget) -> RowsByDevice:
         """Aggregate sessions and other groups whose borders depend on the rows."""
         control, kind = None, None
         if scope.control is not None and len(rows):
-            control = Batch(rows.rows, scope.layout, rows.ends).column(scope.control)
+            control = Batch(rows.rows, scope.layout, budget, rows.ends).column(scope.control)
             kind = kind_of(scope.control, scope.kinds)
             if (is_kept := kept_rows(grouping, control)) is not None:
                 rows, control = rows.where(is_kept), control.where(is_kept)
         times = rows.rows.times
         groups = row_groups(grouping, times, control, kind, rows.ends)
-        columns = aggregate_batch(rows, scope.layout, scope.aggregates, scope.rules, self._finder.context, groups)
+        batch = Batch(rows.rows, scope.layout, budget, rows.ends)
+        columns = aggregate_batch(batch, scope.layout, scope.aggregates, scope.rules, self._finder.context, groups)
         results = Rows(times[groups.starts], (*columns, Column(times[groups.lasts])))
         return RowsByDevice(results, groups.starts.searchsorted(rows.ends))
 

@@ -16,9 +16,11 @@ from iotdb_cluster.server.query.aggregate.aggregate_scan import class_aggregator
 from iotdb_cluster.server.query.aggregate.operators import Accumulators, Input, results_of, window_steps
 from iotdb_cluster.server.query.aggregate.scan_plan import Members
 from iotdb_cluster.server.query.aggregate.source_choice import can_scan_condition
+from iotdb_cluster.server.query.context import BatchTooLarge
 from iotdb_cluster.server.query.functions.aggregates import MERGEABLE
 from iotdb_cluster.server.query.functions.evaluation import Batch
 from iotdb_cluster.server.query.functions.options import ExpressionRefused
+from iotdb_cluster.server.query.functions.value_memory import ValueBudget
 from iotdb_cluster.server.query.functions.windows import Grid, Groups
 from iotdb_cluster.server.query.operators.streams import Step
 from iotdb_cluster.server.query.plan.class_rows import ClassReader, ClassRows
@@ -134,17 +136,18 @@ class MergedClasses:
                 done = alone.stop
                 continue
             offered = slice(done, min(len(devices), done + offers.count))
+            budget = ValueBudget(context)
             try:
-                batch = await reader.read(devices[offered], class_of[offered])
+                batch = await reader.read(devices[offered], class_of[offered], budget)
                 # Nothing is added before all arguments are known, because a refused batch is read again.
-                arguments = [_arguments_of(part, of_share[part.scope]) for part in batch.parts]
-            except ExpressionRefused:
+                arguments = [_arguments_of(part, of_share[part.scope], budget) for part in batch.parts]
+            except (ExpressionRefused, BatchTooLarge):
                 offers.shrink(offered.stop - offered.start)
                 continue
             for part, of_calls in zip(batch.parts, arguments, strict=True):
                 _add_by_time(part, of_calls, of_share[part.scope])
             done += batch.device_count
-            offers.note(batch.device_count, batch.share)
+            offers.note(batch.device_count, max(batch.share, budget.share))
         return {group: accumulators.results() for group, accumulators in of_group.items()}
 
     @cached_property
@@ -174,9 +177,11 @@ def _sample_of(share: Scope) -> str:
     return split_series(share.series[0].path)[0]
 
 
-def _arguments_of(part: ClassRows, accumulators: Accumulators) -> list[tuple[int, tuple[Column, ...]]]:
+def _arguments_of(
+    part: ClassRows, accumulators: Accumulators, budget: ValueBudget
+) -> list[tuple[int, tuple[Column, ...]]]:
     """Evaluate the arguments of each call for the rows of some devices. Returns them with the index of the call."""
-    batch = Batch(part.rows.rows, part.scope.layout, part.rows.ends)
+    batch = Batch(part.rows.rows, part.scope.layout, budget, part.rows.ends)
     return [(feed.call, accumulators.arguments(batch, feed)) for feed in part.scope.feeds] if len(part.rows) else []
 
 

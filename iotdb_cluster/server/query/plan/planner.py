@@ -10,17 +10,18 @@ from iotdb_cluster.server.query.aggregate.fill_at_time import filled_row
 from iotdb_cluster.server.query.aggregate.select_last import MANY_SERIES, LastSeries, steps_of_few, steps_of_many
 from iotdb_cluster.server.query.answer import Answer
 from iotdb_cluster.server.query.context import QueryContext
-from iotdb_cluster.server.query.functions.evaluation import Layout, needs_all_rows
+from iotdb_cluster.server.query.functions.evaluation import needs_all_rows
 from iotdb_cluster.server.query.functions.options import ExpressionRefused
 from iotdb_cluster.server.query.functions.sql_types import kind_of, stored_as
 from iotdb_cluster.server.query.node_parts import NodeParts
-from iotdb_cluster.server.query.operators.evaluate import evaluate, filter_rows
+from iotdb_cluster.server.query.operators.evaluate import Evaluated, filter_rows
 from iotdb_cluster.server.query.operators.fill import fill_gaps
 from iotdb_cluster.server.query.operators.sort import NEWEST_FIRST, SortColumn, materialize
 from iotdb_cluster.server.query.operators.streams import (
     Computed,
     Concat,
     Limit,
+    Mapped,
     Pages,
     RowStream,
     Step,
@@ -117,7 +118,7 @@ class QueryPlanner:
         if more := binder.device_patterns(catalog):
             catalog = {**catalog, **_readable(await self._catalog.matching(more, self._rules), may_read)}
         self._context.check()
-        bound = _bind(binder, self._with_tags(query, catalog), may_read, require)
+        bound = _bind(binder, self._with_tags(query, catalog), may_read, require, self._context.spare_bytes)
         require(series.path for scope in bound.scopes for series in scope.series)
         return bound
 
@@ -147,7 +148,7 @@ class QueryPlanner:
             else:
                 sample[pattern] = SeriesRun(first.devices[:1], first.measurements[:1], first.group).series
                 sources.append(chain([first], runs))
-        bound = _bind(binder, sample, may_read, require)
+        bound = _bind(binder, sample, may_read, require, self._context.spare_bytes)
 
         def permitted(batch: Sequence[SeriesRun]) -> Sequence[SeriesRun]:
             require(path for run in batch for path in run.paths)
@@ -182,7 +183,7 @@ def _operation_of(bound: BoundQuery) -> str:
     return "FILL" if bound.query.fill_at else "QUERY"
 
 
-def _bind(binder: Binder, catalog: Catalog, may_read: MayRead, require: Require) -> BoundQuery:
+def _bind(binder: Binder, catalog: Catalog, may_read: MayRead, require: Require, spare_bytes: int) -> BoundQuery:
     """Bind a query to the series that the user may see.
 
     If the query fails or finds nothing, `require` first gets its patterns that lie where the user sees nothing. So the
@@ -194,7 +195,7 @@ def _bind(binder: Binder, catalog: Catalog, may_read: MayRead, require: Require)
             require(pattern for pattern, found in catalog.items() if not found and not may_read(_fixed_part(pattern)))
 
     try:
-        bound = binder.bind(catalog)
+        bound = binder.bind(catalog, spare_bytes)
     except ExpressionRefused:
         require_hidden_patterns()
         raise
@@ -276,7 +277,7 @@ class _Plan:
         else:
             stream = self._ordered_rows(devices, order, types)
         if len(types) > len(shown):
-            stream = evaluate(stream, Layout((), {}), range(len(shown)), shown)
+            stream = Mapped(stream, shown, lambda rows: rows.select(range(len(shown))))
         return stream if devices is None and self._limit_chooses_windows(order) else self._limited(stream)
 
     def _ordered_rows(self, devices: DeviceScopes | None, order: RowOrder, types: DataTypes) -> RowStream:
@@ -387,7 +388,7 @@ class _Plan:
         if scope.needs_all_rows:
             stream = materialize(stream, self._context)
         if scope.having is not None:
-            stream = filter_rows(stream, scope.result_layout, scope.having)
+            stream = filter_rows(stream, scope.result_layout, scope.having, self._context)
         return self._outputs(scope, stream, types, is_sparse=self._bound.drops_empty_rows(scope))
 
     def _plain(self, scope: Scope, types: DataTypes, limit: int | None, span: Span | None = None) -> RowStream:
@@ -409,7 +410,7 @@ class _Plan:
         if not is_sparse and scope.projection == list(range(len(stream.data_types))):
             return stream
         needed = range(len(scope.labels), len(scope.labels) + len(scope.outputs)) if is_sparse else None
-        return evaluate(stream, scope.result_layout, scope.projection, types, needed)
+        return Evaluated(stream, scope.result_layout, scope.projection, types, self._context, needed)
 
     # ---- ORDER BY TIME DESC
 

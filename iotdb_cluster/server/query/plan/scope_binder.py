@@ -2,8 +2,10 @@
 
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
+from functools import cache
 from math import prod
 
+from iotdb_cluster.server.query.context import QueryTooLarge
 from iotdb_cluster.server.query.functions.aggregates import AGGREGATES, kind_of_aggregate
 from iotdb_cluster.server.query.functions.constants import COMPARING, with_typed_constants
 from iotdb_cluster.server.query.functions.options import ExpressionRefused
@@ -33,6 +35,7 @@ from iotdb_cluster.sql.expressions import (
 )
 from iotdb_cluster.sql.rules import Rules
 from iotdb_cluster.sql.tree import ConditionGroups, Query
+from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.mixed_numbers import common_type
 from iotdb_cluster.types.paths import ROOT, node_of, nodes_of, series_path, split_series
 from iotdb_cluster.types.schema import DataType
@@ -48,6 +51,11 @@ _MOST_COMBINATIONS = 1000
 
 GROUP BY LEVEL reads the rows once for each pair.
 """
+
+_CALL_BYTES = 1_000
+_CHARACTER_BYTES = 3
+"""The memory of an expression that a wildcard repeats: for each operator or scalar function, and for each character of
+its text, which becomes the name of a column."""
 
 Choices = Callable[[Path], Sequence[Expression]]
 """A function that returns the series that a path stands for."""
@@ -65,9 +73,11 @@ class ScopeBinder:
     """Binds the expressions of a query to series, and builds scopes from them.
 
     A path with wildcards can match several series. Its expression is then expanded into one expression for each series.
+    These repetitions may take `spare_bytes` of memory.
     """
 
-    def __init__(self, query: Query, catalog: Catalog, rules: Rules) -> None:
+    def __init__(self, query: Query, catalog: Catalog, rules: Rules, spare_bytes: int) -> None:
+        self._spare_bytes = spare_bytes
         self.query = query
         self.rules = rules
         self.catalog = catalog
@@ -161,15 +171,37 @@ class ScopeBinder:
             return found
         if isinstance(expression, Call) and self._is_total(expression):
             groups = choices(Path(paths_in(expression)[0]))
+            self._charge_repeats(expression, len(groups))
             return [_without_nulls(with_series(expression, group)) for group in groups]
+        bound, most = self._with_times(expression, choices), 2 * MAX_MATCHES - self._made
+        if isinstance(bound, Call):
+            choices = cache(choices)
+            paths = [part for part in parts_of(bound) if isinstance(part, Path) and part != END_OF_GROUP]
+            # A path without series makes the product 0, but the other arguments are expanded nevertheless.
+            if (count := prod(len(choices(path)) or 1 for path in paths)) <= most:
+                self._charge_repeats(bound, count)
         try:
-            found = combinations(self._with_times(expression, choices), choices, 2 * MAX_MATCHES - self._made)
+            found = combinations(bound, choices, most)
         except OverflowError:
             raise ExpressionRefused(
                 f"{text_of(expression)[:200]} means more than {MAX_MATCHES} columns: select fewer series at once"
             ) from None
         self._made += len(found)
         return [_without_nulls(each) for each in found]
+
+    def _charge_repeats(self, expression: Expression, count: int) -> None:
+        """Count the memory of `count` expansions of an expression. Raises `QueryTooLarge` if they do not fit."""
+        if count <= 1:
+            return
+        text = text_of(expression)
+        calls = sum(isinstance(part, Call) and part.name not in AGGREGATES for part in parts_of(expression))
+        size_bytes = (count - 1) * (_CALL_BYTES * calls + _CHARACTER_BYTES * len(text))
+        self._spare_bytes -= size_bytes
+        if self._spare_bytes < 0:
+            raise QueryTooLarge(
+                f"{text[:200]} stands for {count:,} expressions, which need {size_bytes / MIB:,.1f} MB, more than "
+                "query_memory_limit_mb leaves: select fewer series at once, or add ALIGN BY DEVICE"
+            )
 
     def _is_total(self, call: Call) -> bool:
         """Tell whether GROUP BY LEVEL adds up a time-weighted call, in which a repeated path means one series."""
