@@ -18,5 +18,6 @@ CLUSTER_SEEDS = {
     217: "a follower with a full disk refused writes, so a node outside its group never found the leader",
     296: "an initial member was removed before it had bootstrapped its group, which then never had a majority",
     544: "a node that had not learned of its removal asked seed nodes that were all removed: nobody corrected its list",
+    90246: "a reader that had met a damaged file stayed open, so the files that the repair replaced were never removed",
     1000620: "a flipped bit in the footer of a data file went unnoticed, because the file was opened after the start",
 }

@@ -104,7 +104,11 @@ class MirroredReads:
             sources, times = Sources(finder.finder), time_range(*time_bounds(condition))
             rows = scan_rows(sources, series, times, [0]) if series else Computed(types, ())
             found = _open_points(asked, Mapped(rows, types, matching, sources.close), context)
-            await found.pages.read_ahead_to_end()
+            try:
+                await found.pages.read_ahead_to_end()
+            except BaseException:
+                found.close()
+                raise
             return found
 
         return await self._node.group_client.retry_while_moving(attempt, context.deadline)

@@ -10,7 +10,7 @@ from iotdb_cluster.cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.cluster.raft.events import CommitReported
 from iotdb_cluster.cluster.replication.runtime import unknown_group
 from iotdb_cluster.cluster.replication.waiting import NotLeader
-from iotdb_cluster.errors import NoReplica, RequestError, Unsupported
+from iotdb_cluster.errors import NoReplica, RequestError, SlotMoving, Unsupported
 from iotdb_cluster.protocol.payloads.batches import NO_MORE, encode_batch
 from iotdb_cluster.protocol.payloads.disputes import DisputeRequest
 from iotdb_cluster.protocol.payloads.filters import decode_filter
@@ -48,7 +48,11 @@ class DataService(RaftService):
             return self._node.readers.open(await self._mirrored.spread_points(asked, condition))
         # A series that does not exist has an empty reader (docs/internals/wire/cluster.md).
         source = member.store.reads.open_series(asked.path, condition)
-        check_held(member, slots_here(self._node, member, asked.path))
+        try:
+            check_held(member, slots_here(self._node, member, asked.path))
+        except SlotMoving:
+            source.close()
+            raise
         return self._node.readers.open(self._mirrored.local_points(asked, source))
 
     async def query_single_series_by_timestamp(self, request: structs.SingleSeriesQueryRequest, caller: Caller) -> int:
