@@ -14,6 +14,8 @@ from iotdb_cluster.types.schema import DataType, LogicalType
 TYPE_NAME = b"iotdb_type"
 """The key in the metadata of an Arrow field for the type of its series, as clients of Apache IoTDB 2 know it."""
 
+_IDS_OF_BYTES = frozenset(each.id for each in (pa.binary(), pa.large_binary(), pa.binary_view(), pa.binary(1)))
+
 
 def data_type_of(name: str, arrow: pa.DataType) -> DataType:
     """Return the smallest series type that holds all values of an Arrow type.
@@ -51,8 +53,7 @@ def type_name_of(field: pa.Field) -> str:
 
 def is_bytes(kind: pa.DataType) -> bool:
     """True for a type of bytes that need not be UTF-8."""
-    tests = (pa.types.is_binary, pa.types.is_large_binary, pa.types.is_binary_view, pa.types.is_fixed_size_binary)
-    return any(test(kind) for test in tests)
+    return kind.id in _IDS_OF_BYTES
 
 
 def is_text(kind: pa.DataType) -> bool:

@@ -13,7 +13,7 @@ import pyarrow as pa
 from numpy.typing import NDArray
 
 from iotdb_cluster.client.encoding.plain_values import plain_name
-from iotdb_cluster.client.tables.arrow import data_type_of, type_name_of
+from iotdb_cluster.client.tables.arrow import data_type_of, is_text, type_name_of
 from iotdb_cluster.client.tables.collisions import fingerprints
 from iotdb_cluster.client.tables.containers import (
     Cells,
@@ -37,7 +37,7 @@ from iotdb_cluster.storage.columns.mistaken_units import UNITS_NS, is_early
 from iotdb_cluster.storage.columns.values import NATIVE
 from iotdb_cluster.types.block import Block
 from iotdb_cluster.types.messages.wording import plural
-from iotdb_cluster.types.paths import check_device, node_of, stored_node, stored_path
+from iotdb_cluster.types.paths import check_device, nodes_named, stored_node, stored_path
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.schema import DataType, LogicalType, Properties, properties_of
 
@@ -96,8 +96,9 @@ class TableRows:
 
     def _block(self, span: slice, is_wanted: Mask) -> TableBlock | None:
         """Convert the wanted rows in `span` to a block, sorted by device. Returns None if none of them has a value."""
-        part, paths, places = self.arrow[span], self.devices, self.device_of[span]
-        if len(part) < len(self.arrow):
+        part, paths, places = self.arrow, self.devices, self.device_of[span]
+        if len(places) < len(part):
+            part = part[span]
             used, places = np.unique(places, return_inverse=True)
             paths = [paths[place] for place in used.tolist()]
         # Rows that are already sorted by device, such as those of a single device, need no copy.
@@ -207,7 +208,10 @@ def _device_names(cells: Cells) -> tuple[list[str], NDArray[Any]]:
     encoded = cells if pa.types.is_dictionary(cells.type) else cells.dictionary_encode()
     encoded = encoded.unify_dictionaries().combine_chunks()
     encoded = encoded.chunk(0) if isinstance(encoded, pa.ChunkedArray) else encoded
-    return list(map(plain_name, encoded.dictionary.to_pylist())), encoded.indices.to_numpy(zero_copy_only=False)
+    names = encoded.dictionary.to_pylist()
+    if encoded.dictionary.null_count or not is_text(encoded.dictionary.type):
+        names = list(map(plain_name, names))
+    return names, encoded.indices.to_numpy(zero_copy_only=False)
 
 
 def _devices(names: Sequence[str], codes: NDArray[Any], prefix: str | None) -> tuple[list[str], NDArray[Any]]:
@@ -219,7 +223,7 @@ def _devices(names: Sequence[str], codes: NDArray[Any], prefix: str | None) -> t
         paths = [stored_path(name) for name in names]
     else:
         above = stored_path(prefix)
-        paths = [f"{above}.{node_of(name)}" for name in names]
+        paths = [f"{above}.{node}" for node in nodes_named(names)]
     devices = sorted({paths[code] for code in np.flatnonzero(np.bincount(codes.astype(np.intp))).tolist()})
     for each in devices:
         check_device(each)

@@ -70,11 +70,14 @@ _FEW = 32
 
 def _list_writer(element: FieldType) -> Writer:
     write_item, kind, code = _writer(element), element.kind, FIXED.get(element.kind)
+    pack_length = LENGTH.pack
 
     def write(items: Sequence[Any], put: Put) -> None:
         put(LIST_HEAD.pack(kind, len(items)))
         if code is not None:
             put(struct.pack(f">{len(items)}{code}", *items))
+        elif write_item is _write_text:
+            put(b"".join([pack_length(len(data)) + data for data in map(str.encode, items)]))
         elif len(items) > _FEW and len(distinct := {id(item): item for item in items}) <= _FEW:
             # A response has a status for each row, but only a few different ones.
             pieces: dict[int, list[bytes]] = {key: [] for key in distinct}
