@@ -9,7 +9,7 @@ import pyarrow as pa
 from iotdb_cluster.apps.import_export.importer.cells.times import Parts, TimeReader, as_texts
 from iotdb_cluster.apps.import_export.importer.cells.values import begins_with_readings
 from iotdb_cluster.apps.import_export.importer.cells.zones import ABBREVIATION, is_zone_name, offset_in
-from iotdb_cluster.apps.import_export.importer.columns import is_series_heading
+from iotdb_cluster.apps.import_export.importer.columns import WHOLE, is_series_heading
 from iotdb_cluster.apps.import_export.importer.layout import Layout, quoted, shown, time_options
 from iotdb_cluster.apps.import_export.importer.stated_units import stated_unit
 from iotdb_cluster.apps.import_export.importer.time_columns import first_texts
@@ -118,8 +118,12 @@ def _mostly(verdicts: Sequence[object]) -> bool:
 
 
 def _taken(layout: Layout, place: int) -> str:
-    """Return the name of a column that is a part of the time. Without a heading, it cannot be a series as well."""
+    """Return the name of a column that is a part of the time.
+
+    It cannot be a series as well if it has no heading, or if the other series have whole paths and there is no prefix.
+    """
     name = layout.name_of(place)
-    if not layout.headings[place] and name not in layout.time_columns:
+    has_no_path = not layout.prefix and any(heading.startswith(WHOLE) for heading in layout.headings)
+    if (has_no_path or not layout.headings[place]) and name not in layout.time_columns:
         layout.skip_columns = [*layout.skip_columns, name]
     return name

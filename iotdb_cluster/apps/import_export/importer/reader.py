@@ -287,7 +287,7 @@ class Reader:
             cells = all_cells
             if len(readings.distinct) > 1:
                 cells = pc.if_else(pa.array(readings.of_key[keys[at]] == place), cells, None)
-            array, bad = self._converted(cells, reading)
+            array, bad = self._converted(cells, reading, self._zones_of(batch, at, reading))
             for cell in bad.nonzero()[0].tolist():
                 row = cell if isinstance(at, slice) else int(at[cell])
                 if row not in faults:
@@ -296,7 +296,12 @@ class Reader:
             if array.null_count < len(array):
                 yield Values(column, reading, array, at)
 
-    def _converted(self, cells: pa.Array, reading: Reading) -> tuple[pa.Array, Mask]:
+    def _zones_of(self, batch: Batch, at: Positions, reading: Reading) -> pa.Array | None:
+        """Return the zones of some rows, if the file has a column of zones, and the values are timestamps."""
+        zones = part_cells(self.layout, batch.columns).zones if reading.type_name == "TIMESTAMP" else None
+        return zones if zones is None or isinstance(at, slice) else zones.take(at)
+
+    def _converted(self, cells: pa.Array, reading: Reading, zones: pa.Array | None) -> tuple[pa.Array, Mask]:
         stored, no_value = STORED_AS[reading.type_name], self.layout.no_value
         if pa.types.is_binary(cells.type) and stored is DataType.TEXT:
             # Bytes need not be UTF-8, so they are not converted to strings.
@@ -304,7 +309,8 @@ class Reader:
         if stored is DataType.INT64 and (
             pa.types.is_timestamp(cells.type) or (reading.type_name == "TIMESTAMP" and cells.type == pa.string())
         ):
-            times, bad = TimeReader(self.times.zone, self.precision.value, self.precision).read_columns([cells])
+            reader = TimeReader(self.times.zone, self.precision.value, self.precision)
+            times, bad = reader.read_columns([cells], parts=Parts(zones))
             is_gap = kinds_of(cells, no_value, []) <= MARK if cells.type == pa.string() else bad
             return pa.array(times, mask=bad | is_gap), bad & ~is_gap
         if stored is DataType.INT32 and (reading.type_name == "DATE" or pa.types.is_date(cells.type)):
