@@ -1,7 +1,6 @@
 """The interactive SQL prompt, with history, completion and paging."""
 
 import os
-import re
 from pathlib import Path
 
 from prompt_toolkit import PromptSession
@@ -13,15 +12,13 @@ from rich.console import Console
 from iotdb_cluster.cli.shell.completion import SqlCompleter
 from iotdb_cluster.cli.shell.statements import Quit, Statements
 from iotdb_cluster.client.base_session import READING, first_words
-from iotdb_cluster.client.interactive.script import is_complete
+from iotdb_cluster.client.interactive.script import is_complete, may_have_password
 from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.errors import ClusterError
 from iotdb_cluster.sql.rules import RULES
 
 HISTORY_VARIABLE = "IOTDB_HISTORY"
 HISTORY_FILE = "~/.iotdb_cluster_history"
-_MAY_HAVE_PASSWORD = re.compile(r"\b(?:CREATE|ALTER)\s+USER\b|\b(?:USER|PASSWORD)\b.*['\"]", re.IGNORECASE | re.DOTALL)
-"""Matches statements that may contain a password, even if they have a typing error."""
 
 
 class _PrivateHistory(FileHistory):
@@ -34,7 +31,7 @@ class _PrivateHistory(FileHistory):
             file.chmod(0o600)
 
     def append_string(self, string: str) -> None:
-        if not _MAY_HAVE_PASSWORD.search(string):
+        if not may_have_password(string):
             super().append_string(string)
 
 
