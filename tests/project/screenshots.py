@@ -20,8 +20,8 @@ from playwright.sync_api import Browser, Page, expect, sync_playwright
 from iotdb_cluster import Session
 from iotdb_cluster.client.jobs import JobReporter
 from tests.apps.backup.conftest import Server
+from tests.apps.gateway.console_rig import CHROMIUM, QUIET
 from tests.apps.gateway.rig import Http
-from tests.apps.gateway.test_console import CHROMIUM, QUIET
 from tests.client.internal import internal
 from tests.project.installing import local_cluster
 from tests.project.pages import PROJECT, ZONE

@@ -79,16 +79,16 @@ def csv_parts(result: Result, *, guard: bool = False) -> Iterator[bytes]:
 
     `guard` keeps a spreadsheet from evaluating strings as formulas.
     """
-    schema, tables = _tables(result, {BLOB: pa.string(), DATE: pa.string()})
+    schema, tables = tables_of(result, {BLOB: pa.string(), DATE: pa.string()})
     return csv_of(schema, tables, time_places=[0] if result.has_time else [], guard=guard)
 
 
 def arrow_parts(result: Result) -> Iterator[bytes]:
     """Yield the result in Arrow's stream format, with one record batch for each page."""
-    return written_parts(pa.ipc.new_stream, *_tables(result, {BLOB: pa.binary()}))
+    return written_parts(pa.ipc.new_stream, *tables_of(result, {BLOB: pa.binary()}))
 
 
-def _tables(result: Result, wanted: Mapping[str, pa.DataType]) -> tuple[pa.Schema, Iterator[pa.Table]]:
+def tables_of(result: Result, wanted: Mapping[str, pa.DataType]) -> tuple[pa.Schema, Iterator[pa.Table]]:
     """Return the Arrow schema of a result, and its pages as tables.
 
     `wanted` overrides the Arrow type for some IoTDB types, such as BLOB.

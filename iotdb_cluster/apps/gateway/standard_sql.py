@@ -14,6 +14,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 from starlette.responses import JSONResponse, Response
 
+from iotdb_cluster.apps.gateway.console.downloads import spreadsheet_csv
 from iotdb_cluster.apps.gateway.console.statements import exact_number
 from iotdb_cluster.apps.gateway.requests import Call, ErrorResponse, HttpRefused, StreamedResponse
 from iotdb_cluster.apps.gateway.rest.bodies import field_of, json_of
@@ -25,6 +26,7 @@ from iotdb_cluster.apps.standard_sql.protocol.arrow_client import ArrowClient
 from iotdb_cluster.apps.standard_sql.protocol.rows import text_cells
 from iotdb_cluster.client.connections.cluster_secrets import tls_for
 from iotdb_cluster.client.connections.statuses import is_transient
+from iotdb_cluster.client.encoding.pages import plain_floats
 from iotdb_cluster.errors import MalformedInput, RequestError
 from iotdb_cluster.machine_zones import machine_zone
 from iotdb_cluster.types.dates.posix_zones import posix_name
@@ -97,6 +99,11 @@ def query(call: Call) -> Response:
         return _json_result(schema, batches, limit if limit > 0 else None, _time_zone(call), client.warnings)
 
 
+def download(call: Call) -> Response:
+    """Handle POST `/api/standard_sql/download`, which returns the whole result as a download of the console."""
+    return StreamedResponse(call.gateway, _streamed(call, partial(_download_parts, time_zone=_time_zone(call))), CSV)
+
+
 def tables(call: Call) -> Response:
     """Handle GET `/api/standard_sql/tables`, which lists the tables that the user may see, with their columns."""
     columns: dict[tuple[str, str], list[dict[str, str]]] = {}
@@ -161,14 +168,23 @@ def _arrow_parts(schema: pa.Schema, batches: Batches) -> Iterator[bytes]:
 
 
 def _csv_parts(schema: pa.Schema, batches: Batches, *, time_zone: str, guard: bool) -> Iterator[bytes]:
-    """Yield a result as CSV. Numbers and booleans stay as they are, and other values are in PostgreSQL's text form."""
+    return csv_of(*_shown_tables(schema, batches, time_zone), guard=guard)
+
+
+def _download_parts(schema: pa.Schema, batches: Batches, *, time_zone: str) -> Iterator[bytes]:
+    places = [place for place, kind in enumerate(schema.types) if pa.types.is_timestamp(kind) and kind.tz]
+    return spreadsheet_csv(*_shown_tables(schema, batches, time_zone), places)
+
+
+def _shown_tables(schema: pa.Schema, batches: Batches, time_zone: str) -> tuple[pa.Schema, Iterator[pa.Table]]:
+    """Convert a result for CSV. Numbers and booleans stay as they are, and other values get PostgreSQL's text form."""
     shown = pa.schema([field if _is_plain(field.type) else field.with_type(pa.string()) for field in schema])
 
     def shown_table(batch: pa.RecordBatch) -> pa.Table:
         columns = [column if _is_plain(column.type) else _texts(column, time_zone) for column in batch.columns]
         return pa.table(columns, schema=shown)
 
-    return csv_of(shown, map(shown_table, batches), guard=guard)
+    return shown, map(shown_table, batches)
 
 
 def _json_result(
@@ -225,7 +241,7 @@ def _json_parts(batch: pa.RecordBatch, time_zone: str, max_bytes: int) -> Iterat
 
 def _json_values(column: pa.Array, time_zone: str) -> list[Any]:
     if _is_plain(column.type):
-        return [exact_number(value) for value in column.to_pylist()]
+        return [exact_number(value) for value in plain_floats(column).to_pylist()]
     values: list[Any] = _texts(column, time_zone).to_pylist()
     return values
 

@@ -1,22 +1,35 @@
 """The web console in a real browser. Each test is one visit; `test_console_routes` has the details of the routes."""
 
-import csv
 import re
 import shutil
 import subprocess
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from datetime import UTC, datetime
 from pathlib import Path
 from time import time_ns
-from typing import Any
 from urllib.parse import urlencode
 
 import pytest
-from playwright.sync_api import Browser, Locator, Page, Route, expect, sync_playwright
+from playwright.sync_api import Locator, Page, Route, expect
 
 from iotdb_cluster.client.jobs import JobReporter
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.types.helpers.sizes import MIB
+from tests.apps.gateway.console_rig import (
+    BEGIN,
+    HOUR_MS,
+    PROXY_NAME,
+    Visit,
+    browser,
+    chart_of,
+    counts,
+    downloaded,
+    hours,
+    log_in,
+    needs_chromium,
+    run,
+    visit,
+)
 from tests.apps.gateway.rig import ROOT, Http, gateway
 from tests.apps.standard_sql.port.rig import sql_port, write_works
 from tests.cli.outage_cases import OUTAGE_CASES
@@ -24,49 +37,8 @@ from tests.client.internal import internal
 from tests.nodes.rig import IP, RunningNode, free_ports, new_nodes, one_node, running, wait_for
 from tests.project.pages import PROJECT, blocks_in
 
-CHROMIUM = shutil.which("chromium") or shutil.which("google-chrome")
-QUIET = ["--disable-gpu", "--disable-background-networking", "--disable-component-update", "--disable-sync"]
-PROXY_NAME = "plant-proxy"
-"""The browser takes it for 127.0.0.1. Under such a name, it does not tell the site of a request, as in a plant."""
-
-pytestmark = [pytest.mark.process, pytest.mark.skipif(CHROMIUM is None, reason="needs chromium on the PATH")]
-
-
-Visit = Callable[..., Page]
-DEADLINE_MS = 60_000
-BEGIN = 1_700_000_000_000  # 2023-11-14 22:13:20 UTC
-HOUR_MS = 3_600_000
-expect.set_options(timeout=DEADLINE_MS)
-
-
-@pytest.fixture(scope="module")
-def browser() -> Iterator[Browser]:
-    with sync_playwright() as playwright:
-        started = playwright.chromium.launch(
-            executable_path=CHROMIUM,
-            args=[*QUIET, "--no-proxy-server", f"--host-resolver-rules=MAP {PROXY_NAME} 127.0.0.1"],
-        )
-        yield started
-        started.close()
-
-
-@pytest.fixture
-def visit(browser: Browser) -> Iterator[Visit]:
-    """Opens pages in contexts of their own. No script may fail, and the content security policy may block nothing."""
-    errors: list[str] = []
-
-    def opened(http: Http, path: str = "/", **options: Any) -> Page:
-        page = browser.new_context(**{"timezone_id": "UTC", **options}).new_page()
-        page.set_default_timeout(DEADLINE_MS)
-        page.on("pageerror", lambda error: errors.append(str(error)))
-        page.on("console", lambda line: errors.extend([line.text] * ("Content Security Policy" in line.text)))
-        page.goto(http.url + path)
-        return page
-
-    yield opened
-    for context in browser.contexts:
-        context.close()
-    assert [] == errors
+__all__ = ["browser", "visit"]
+pytestmark = [pytest.mark.process, needs_chromium]
 
 
 @pytest.fixture(scope="module")
@@ -84,15 +56,6 @@ def machine(session: Session, new_name: Callable[[], str]) -> str:
     return device
 
 
-def chart_of(device: str, *names: str) -> str:
-    return "/#data?" + urlencode([("series", f"{device}.{name}") for name in names])
-
-
-def counts(page: Page) -> Locator:
-    """The column Points below the chart."""
-    return page.locator(".legend td.number:nth-child(3)")
-
-
 def find(page: Page, text: str, name: str) -> Locator:
     """The row of the only series that a search finds."""
     page.get_by_label("Find a series").fill(f"{text} {name}")
@@ -105,17 +68,6 @@ def series_in_view(page: Page, count: int) -> Locator:
     series = page.locator(".tree .series")
     series.nth(count - 1).evaluate("row => row.scrollIntoView()")
     return series
-
-
-def run(page: Page, sql: str) -> None:
-    page.get_by_label("SQL", exact=True).fill(sql)
-    page.get_by_role("button", name="Run").click()
-
-
-def log_in(page: Page, user: str, password: str) -> None:
-    page.get_by_label("User").fill(user)
-    page.get_by_label("Password").fill(password)
-    page.keyboard.press("Enter")
 
 
 # -- data
@@ -331,12 +283,6 @@ def test_lines_and_bands_break_at_an_outage_until_their_values_are_held(
     assert [True] * 4 == painted(page, 0)
 
 
-def hours(first: int, last: int) -> str:
-    """The part of an address for a range, in hours after `BEGIN`."""
-    ends = [datetime.fromtimestamp(BEGIN / 1000 + 3_600 * hour, UTC) for hour in (first, last)]
-    return f"&from={ends[0]:%FT%TZ}&to={ends[1]:%FT%TZ}"
-
-
 def green_at(page: Page, share: float, panel: int = 0) -> list[float]:
     """The heights at which a panel is clearly green, near a share of its width. The bottom is 0, and the top is 1."""
     script = """(panel, share) => {
@@ -382,14 +328,7 @@ def test_held_values_are_steps_from_the_value_before_the_range_with_a_weighted_m
     assert [True] * 4 == painted(page, 0)
 
 
-def downloaded(page: Page) -> list[list[str]]:
-    with page.expect_download() as download:
-        page.get_by_role("button", name="Download CSV").click()
-    with download.value.path().open(newline="") as file:
-        return list(csv.reader(file))[1:]
-
-
-def test_a_set_point_from_before_the_range_is_in_the_chart_and_in_the_download(
+def test_a_set_point_from_before_the_range_is_in_the_chart_and_if_held_in_the_download(
     visit: Visit, http: Http, session: Session, database: str
 ) -> None:
     oven, note = f"root.{database}.oven", 'a "b",\nc'
@@ -399,8 +338,8 @@ def test_a_set_point_from_before_the_range_is_in_the_chart_and_in_the_download(
     page = visit(http, chart_of(oven, "target", "actual", "note") + hour, timezone_id="Europe/Berlin")
     expect(page.locator(".panel .keys", has_text="target")).to_contain_text("last value 860, from 2023-11-13 23:13:20")
     expect(page.locator(".zone")).to_have_text("Europe/Berlin")
-    times = [f"2023-11-14T23:13:{second}.000+01:00" for second in (20, 21, 22)]
-    assert [[times[0], "860", "", ""], [times[1], "", "855.5", ""], [times[2], "", "", note]] == downloaded(page)
+    times = [[f"2023-11-14T23:13:{second}.000", "UTC+01:00"] for second in (20, 21, 22)]
+    assert [[*times[1], "", "855.5", ""], [*times[2], "", "", note]] == downloaded(page)
 
     page.get_by_label("Hold values of target").click()
     page.get_by_label("Keep the choice for target").click()
@@ -408,7 +347,7 @@ def test_a_set_point_from_before_the_range_is_in_the_chart_and_in_the_download(
     other = visit(http, chart_of(oven, "target", "actual") + hour, timezone_id="Europe/Berlin")
     expect(other.get_by_label("Hold values of target")).to_have_attribute("aria-pressed", "true")
     expect(counts(other)).to_have_text(["0", "1"])
-    assert [[times[0], "860", ""], [times[1], "860", "855.5"]] == downloaded(other)
+    assert [[*times[0], "860", ""], [*times[1], "860", "855.5"]] == downloaded(other)
     other.get_by_label("Hold values of target").click()
     other.reload()
     expect(counts(other)).to_have_text(["0", "1"])
@@ -430,10 +369,10 @@ def test_a_download_has_the_figures_of_each_whole_interval_of_the_local_clock(
 
     interval.select_option("Per hour")
     assert [
-        ["2024-10-27T00:00:00.000+02:00", "0", "0.5", "1", "20", "80", "100", "'=b,c"],
-        ["2024-10-27T01:00:00.000+02:00", "2", "2.5", "3", "100", "100", "100", ""],
-        ["2024-10-27T02:00:00.000+02:00", "4", "4.5", "5", "60", "60", "60", "d"],
-        ["2024-10-27T02:00:00.000+01:00", "6", "6.5", "7", "60", "60", "60", ""],
+        ["2024-10-27T00:00:00.000", "UTC+02:00", "0", "0.5", "1", "20", "80", "100", "'=b,c"],
+        ["2024-10-27T01:00:00.000", "UTC+02:00", "2", "2.5", "3", "100", "100", "100", ""],
+        ["2024-10-27T02:00:00.000", "UTC+02:00", "4", "4.5", "5", "60", "60", "60", "d"],
+        ["2024-10-27T02:00:00.000", "UTC+01:00", "6", "6.5", "7", "60", "60", "60", ""],
     ] == downloaded(page)
     for name, start, figures in (
         ("day", "2024-10-27", ["0", "24.5", "49"]),
@@ -441,7 +380,7 @@ def test_a_download_has_the_figures_of_each_whole_interval_of_the_local_clock(
         ("month", "2024-10-01", ["0", "25.5", "51"]),
     ):
         interval.select_option(f"Per {name}")
-        assert [[f"{start}T00:00:00.000+02:00", *figures]] == [row[:4] for row in downloaded(page)]
+        assert [[f"{start}T00:00:00.000", "UTC+02:00", *figures]] == [row[:5] for row in downloaded(page)]
 
     page.get_by_label("From").fill("2024-01-01")
     page.keyboard.press("Enter")

@@ -29,6 +29,7 @@ def test_the_page_may_load_nothing_from_elsewhere(http: Http) -> None:
         "GET /api/search",
         "POST /api/sql",
         "POST /api/sql/split",
+        "POST /api/sql/download",
         "POST /api/uploads",
         "PUT /api/uploads/1",
         "DELETE /api/uploads/1",
@@ -96,6 +97,9 @@ def test_a_search_finds_aliases_tags_and_attributes(http: Http, session: Session
     assert {"TT101": ["inlet 1"]} == search("INLET")
     assert {"TT101": ["north", 'Öl in the 2" pipe']} == search('öl 2" north tt1')
     assert {"TT101": [], "TT102": []} == search("tt1")
+    assert {"TT101": ["hall=north"]} == search("hall=north") == search('Hall = "north"')
+    assert {} == search("floor=north")
+    assert ["TT101"] == list(search('"the pipe"')) == list(search("north, inlet")) == list(search("north,inlet"))
     assert {} == search("description") == search("inlet tt102")
 
 
@@ -146,7 +150,38 @@ def test_the_dialect_is_the_current_one_unless_the_request_names_another(
 def test_a_script_is_split_by_the_rules_of_its_dialect(
     http: Http, dialect: str, text: str, expected: list[str]
 ) -> None:
-    assert expected == http.post("/api/sql/split", text, dialect=dialect).json["statements"]
+    statements = http.post("/api/sql/split", text, dialect=dialect).json["statements"]
+    assert expected == [statement["sql"] for statement in statements]
+
+
+@pytest.mark.parametrize(
+    ("text", "only_reads", "has_password"),
+    [
+        ("/* all */ SELECT* FROM root.a WHERE s = 'poured into the tank'", True, False),
+        ("SELECT user, password FROM root.a WHERE user = 'anna'", True, False),
+        ("SELECT user FROM root.a WHERE state = 'unfinished", False, False),
+        ("EXPLAIN SELECT s INTO root.b(s) FROM root.a", True, False),
+        ("SELECT s INTO root.b(s) FROM root.a", False, False),
+        ("CREATE TIMESERIES root.a.user TEXT TAGS(kind='login')", False, False),
+        ("CREATE USER anna 'secret'", False, True),
+        ("SET PASSWORD 'secret'", False, True),
+        ("CRATE USER anna 'secret'", False, True),
+        ("SELECT s FROM root.a\nALTER USER anna SET PASSWORD 'secret'", False, True),
+        ("-- ALTER USER anna SET PASSWORD 'secret'\nLIST USER", True, True),
+    ],
+)
+def test_the_parser_tells_what_only_reads_and_what_has_a_password(http, text, only_reads, has_password):
+    script = http.post("/api/sql/split", text).json
+    assert ([only_reads], has_password) == (
+        [each["only_reads"] for each in script["statements"]],
+        script["has_password"],
+    )
+
+
+def test_a_download_of_a_missing_series_fails_even_if_the_request_would_skip_it(http, session, database):
+    session.insert_row(f"root.{database}.d", 1, ["s"], [1.5])
+    response = http.post("/api/sql/download", f"SELECT s, gone FROM root.{database}.d", skip_missing="true")
+    assert "gone" in response.json["message"]
 
 
 def test_a_script_that_cannot_be_split_is_refused(http: Http) -> None:

@@ -14,8 +14,8 @@ from iotdb_cluster.apps.gateway.influx.calls import Collectors
 from iotdb_cluster.apps.gateway.requests import Gateway
 from iotdb_cluster.apps.gateway.settings import GatewaySettings
 from iotdb_cluster.tls import Certificates, Tls
+from tests.apps.gateway.console_rig import CHROMIUM, QUIET
 from tests.apps.gateway.rig import ROOT, gateway
-from tests.apps.gateway.test_console import CHROMIUM, QUIET
 from tests.certificates import issued
 from tests.nodes.rig import IP
 

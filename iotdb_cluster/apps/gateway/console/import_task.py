@@ -17,6 +17,8 @@ class ImportTask(NamedTuple):
     options: dict[str, Any]
     """The options of the importer, as the client sent them."""
     skip_bad: bool
+    overwrite: bool
+    """If True, the import may replace stored points by other values."""
     is_dry_run: bool
 
     nodes: list[str]

@@ -17,6 +17,7 @@ from dataclasses import asdict
 from functools import partial
 from pathlib import Path
 
+from iotdb_cluster.apps.gateway.console.import_forecast import check_effects
 from iotdb_cluster.apps.gateway.console.import_task import OUT_OF_MEMORY, Event, ImportTask
 from iotdb_cluster.apps.import_export.importer.importer import open_import
 from iotdb_cluster.apps.import_export.importer.layout import ImportOptions
@@ -24,7 +25,7 @@ from iotdb_cluster.apps.import_export.importer.loader import load
 from iotdb_cluster.apps.import_export.importer.parts import Progress
 from iotdb_cluster.client.connections.cluster_secrets import tls_flags
 from iotdb_cluster.client.internal_session import InternalSession, TransferSession
-from iotdb_cluster.errors import ClusterError
+from iotdb_cluster.errors import ClusterError, RequestError
 
 NICENESS = 5
 """The amount by which the process lowers its priority, so that collectors' writes go first when CPU time is short."""
@@ -121,13 +122,16 @@ def _outcome_of(task: ImportTask) -> Event:
                 unpacked_max_bytes=task.unpacked_max_bytes,
             ) as job,
         ):
-            outcome["layouts"] = list(map(asdict, job.layouts))
-            if job.refusal is not None:
-                outcome["error"] = job.refusal.message
-            elif not task.is_dry_run:
+            try:
+                if job.refusal is not None:
+                    raise job.refusal
+                check_effects(job, task, session, unit_session, partial(report, "comparing"))
+            finally:
+                outcome["layouts"] = list(map(asdict, job.layouts))
+            if not task.is_dry_run:
                 outcome["result"] = asdict(load(job, session, on_progress=partial(report, "writing")))
     except ClusterError as error:
-        outcome["error"] = str(error)
+        outcome["error"] = error.message if isinstance(error, RequestError) else str(error)
     except OSError as error:
         outcome["error"] = f"{task.name}: the gateway cannot use its temporary files: {error.strerror or error}"
     return outcome

@@ -99,7 +99,7 @@ class Imports:
         self._queue = ImportQueue(max(1, min(IMPORTS_AT_ONCE, read_memory().nominal_mb // MACHINE_MB_PER_IMPORT)))
 
     def run(self, call: Call) -> Response:
-        """Handle POST `/api/uploads/{id}/import?dry_run=&skip_bad=`, whose body has the importer's options as JSON.
+        """Handle POST `/api/uploads/{id}/import?dry_run=&skip_bad=&overwrite=` with the importer's options as JSON.
 
         The response is JSON Lines: progress, then the outcome. The import stops when the client disconnects.
         """
@@ -139,6 +139,7 @@ def _task_of(call: Call, upload: Upload) -> ImportTask:
         path=upload.file.name,
         options=json_of(call),
         skip_bad=call.parameter("skip_bad") == "true",
+        overwrite=call.parameter("overwrite") == "true",
         is_dry_run=call.parameter("dry_run") == "true",
         nodes=[address_text(node) for node in settings.nodes],
         user=account.user,

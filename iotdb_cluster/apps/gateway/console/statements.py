@@ -5,6 +5,8 @@ JavaScript would round it.
 """
 
 import math
+from collections.abc import Generator
+from dataclasses import asdict
 from http import HTTPStatus
 from itertools import islice
 from typing import Any
@@ -12,15 +14,16 @@ from typing import Any
 import pyarrow as pa
 from starlette.responses import JSONResponse, Response
 
-from iotdb_cluster.apps.gateway.requests import Call, HttpRefused
-from iotdb_cluster.apps.gateway.result_formats import JSON_MAX_BYTES, shown_bytes
+from iotdb_cluster.apps.gateway.console.downloads import download_of
+from iotdb_cluster.apps.gateway.requests import Call, HttpRefused, StreamedResponse
+from iotdb_cluster.apps.gateway.result_formats import CSV, JSON_MAX_BYTES, shown_bytes
 from iotdb_cluster.apps.standard_sql.errors import PgError
 from iotdb_cluster.apps.standard_sql.protocol.tokens import split_statements
-from iotdb_cluster.client.base_session import FETCH_ROWS
+from iotdb_cluster.client.base_session import FETCH_ROWS, first_words
 from iotdb_cluster.client.connections.statuses import is_transient
 from iotdb_cluster.client.interactive.advice import message_with_hints, notes_for
 from iotdb_cluster.client.interactive.confirmations import confirmation_for
-from iotdb_cluster.client.interactive.script import statements_in
+from iotdb_cluster.client.interactive.script import Traits, may_have_password, statements_in, traits_of
 from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.types.dialect import SqlDialect
@@ -51,19 +54,43 @@ def run(call: Call) -> Response:
         return JSONResponse(_advised(session, sql, limit, is_confirmed=call.parameter("confirmed") == "true"))
 
 
-def split(call: Call) -> Response:
-    """Handle POST `/api/sql/split?dialect=`, which splits the script in the body without running it.
+def download(call: Call) -> Response:
+    """Handle POST `/api/sql/download`, which returns the whole result of the query in the body as CSV.
 
-    The response lists the `statements`, without the comments between them.
+    The session is always guarded, so a series that does not exist is an error, and not a missing column.
     """
+
+    def parts() -> Generator[bytes, None, None]:
+        with call.session(for_user_sql=True, is_guarded=True) as session:
+            yield from download_of(session, _text_of(call))
+
+    return StreamedResponse(call.gateway, parts(), CSV)
+
+
+def split(call: Call) -> Response:
+    """Handle POST `/api/sql/split?dialect=`, which splits and describes the script in the body without running it.
+
+    The response lists the `statements`, each with its `sql` and its `Traits`, without the comments between them.
+    `has_password` is true if the script may contain a password, so that the console must not store it.
+    """
+    dialect = call.parameter("dialect", SqlDialect.CURRENT)
     with call.session():
         text = _text_of(call)
     if len(call.body) > SCRIPT_MAX_BYTES:
         raise _too_long(f"{SCRIPT_MAX_BYTES:,} bytes")
-    statements = _statements_of(text, call.parameter("dialect", SqlDialect.CURRENT))
+    statements = _statements_of(text, dialect)
     if len(statements) > STATEMENTS_MAX_COUNT:
         raise _too_long(f"{STATEMENTS_MAX_COUNT:,} statements")
-    return JSONResponse({"statements": statements})
+    described = [{"sql": sql, **asdict(_traits_of(sql, dialect, call.account.user))} for sql in statements]
+    has_password = may_have_password(text, SqlDialect.CURRENT if dialect == STANDARD else SqlDialect(dialect))
+    return JSONResponse({"statements": described, "has_password": has_password})
+
+
+def _traits_of(sql: str, dialect: str, user: str) -> Traits:
+    if dialect == STANDARD:
+        # The PostgreSQL port refuses all writes.
+        return Traits(only_reads=True, changes_session=first_words(sql)[0] == "SET")
+    return traits_of(sql, SqlDialect(dialect), user)
 
 
 def _statements_of(text: str, dialect: str) -> list[str]:

@@ -20,7 +20,8 @@ TIMEOUT_MS = 20_000
 It is shorter than that of queries, so that the console soon shows why the tree is empty.
 """
 _CACHED_LABELS = 4_096
-_WORD = re.compile(r"[^\s*/]+")
+_WORD = re.compile(r"[^\s*/,;]+")
+_QUOTES = "\"'\u201c\u201d\u201e\u2018\u2019"
 _INNER_PUNCTUATION = re.compile(r"(?<=[^\W_])[\W_]+(?=[^\W_])")
 _DIGITS = re.compile(r"[0-9]+")
 
@@ -57,14 +58,16 @@ def search(call: Call) -> Response:
     attributes. In the response, `labels` lists the labels that contain a word which the path lacks, so that the user
     sees why a series was found.
 
-    Whitespace, `*` and `/` separate words. Other punctuation inside a word matches any punctuation, so `TI-4711` finds
-    `TI_4711`.
+    Whitespace, `*`, `/`, commas and semicolons separate words, and quotes around them are ignored. Other punctuation
+    inside a word matches any punctuation, so `TI-4711` finds `TI_4711`. If the text has `=`, the labels of tags and
+    attributes are `key=value`.
     """
-    words = [_pattern_of(word) for word in _WORD.findall(_folded(call.parameter("text")))]
+    text = "=".join(part.strip() for part in _folded(call.parameter("text")).split("="))
+    words = [_pattern_of(word.strip(_QUOTES)) for word in _WORD.findall(text)]
     matches: dict[str, list[str]] = {}
     # Only the current dialect lists labels.
     with call.session(timeout_ms=TIMEOUT_MS, for_user_sql=True) as session:
-        for path, labels in _labelled_series(session):
+        for path, labels in _labelled_series(session, with_keys="=" in text):
             missing = _words_outside(path, words)
             if all(any(word.search(_folded(label)) for label in labels) for word in missing):
                 matches[path] = [label for label in labels if any(word.search(_folded(label)) for word in missing)]
@@ -73,7 +76,7 @@ def search(call: Call) -> Response:
     return JSONResponse({"rows": page, "total": len(paths)})
 
 
-def _labelled_series(session: InternalSession) -> Iterator[tuple[str, list[str]]]:
+def _labelled_series(session: InternalSession, *, with_keys: bool) -> Iterator[tuple[str, list[str]]]:
     # Similar devices have the same labels, so their JSON is parsed once.
     labels_of = lru_cache(_CACHED_LABELS)(_labels_of)
     with session.query("SHOW TIMESERIES") as listed:
@@ -84,11 +87,12 @@ def _labelled_series(session: InternalSession) -> Iterator[tuple[str, list[str]]
                 for name in ("Alias", "Tags", "Attributes")
             ]
             for path, alias, tags, attributes in zip(paths, *columns, strict=True):
-                yield path, labels_of(alias, tags, attributes)
+                yield path, labels_of(alias, tags, attributes, with_keys=with_keys)
 
 
-def _labels_of(alias: str | None, tags: str | None, attributes: str | None) -> list[str]:
-    values = [value for pairs in (tags, attributes) if pairs for value in json.loads(pairs).values()]
+def _labels_of(alias: str | None, tags: str | None, attributes: str | None, *, with_keys: bool) -> list[str]:
+    pairs = [pair for text in (tags, attributes) if text for pair in json.loads(text).items()]
+    values = [f"{key}={value}" if with_keys else value for key, value in pairs]
     return [name_of(alias), *values] if alias else values
 
 

@@ -12,6 +12,7 @@ from typing import IO
 
 from starlette.responses import JSONResponse, Response
 
+from iotdb_cluster.apps.gateway.console.grants import WRITE_PRIVILEGES, granted_paths, user_text
 from iotdb_cluster.apps.gateway.requests import Call, HttpRefused
 from iotdb_cluster.errors import Busy
 from iotdb_cluster.system.temporary_files import temporary_root
@@ -24,7 +25,6 @@ IDLE_S = 3_600
 """The time in seconds after which an unused upload expires. Each new upload removes the expired ones."""
 FREE_SPACE_PARTS = 4
 """The divisor that limits uploads to a fraction of the free disk space, because the node may use the same disk."""
-WRITE_PRIVILEGES = frozenset({"WRITE_DATA", "INSERT_TIMESERIES", "ALL"})
 
 
 @dataclass(slots=True)
@@ -126,16 +126,13 @@ class Uploads:
 
 
 def require_write_privilege(call: Call) -> None:
-    """Raise `HttpRefused` 403 unless the user may write somewhere. The nodes check the paths of an import later."""
+    """Raise `HttpRefused` 403 unless the user may write somewhere. The paths of an import are checked later."""
     account = call.account._replace(uses_current_dialect=True)
-    name = account.user.replace("`", "``")
-    with (
-        call.gateway.sessions.of(account, call.gateway.settings.query_timeout_ms, call.client) as session,
-        session.query(f"LIST PRIVILEGES OF USER `{name}`") as grants,
-    ):
-        privileges = {privilege for _role, _path, privilege, _may_grant in grants}
-    if privileges.isdisjoint(WRITE_PRIVILEGES):
-        text = f"an upload needs a privilege to write: as root, run GRANT WRITE_DATA ON root.PATH.** TO USER `{name}`"
+    with call.gateway.sessions.of(account, call.gateway.settings.query_timeout_ms, call.client) as session:
+        writable = granted_paths(session, account.user, WRITE_PRIVILEGES)
+    if not writable:
+        name = user_text(account.user)
+        text = f"an upload needs a privilege to write: as root, run GRANT WRITE_DATA ON root.PATH.** TO USER {name}"
         raise HttpRefused(HTTPStatus.FORBIDDEN, text)
 
 

@@ -3,7 +3,7 @@
 
 import { isAbort, request, run, toNs, user } from "./api.js";
 import { problemList } from "./cluster.js";
-import { ago, counted, duration, failed, h, loading, number, time } from "./dom.js";
+import { ago, counted, duration, failed, h, isoTime, loading, number, time } from "./dom.js";
 import { backticked } from "./paths.js";
 import { listing, rowCount } from "./table.js";
 
@@ -29,7 +29,7 @@ export function adminPage(place, signal) {
   const bodies = Object.fromEntries(Object.keys(SECTIONS).map((name) => [name, h("div", {}, loading())]));
   const updated = h("span", { class: "hint" });
   const button = h("button", { onclick: refresh }, "Refresh");
-  const privileges = new Map(); // By user, the cells that somebody has opened. They survive a refresh.
+  const privileges = new Map(); // By user, the cell with the privileges. An open one stays open after a refresh.
   let timer;
   place.append(
     h("div", { class: "title" }, h("h1", {}, "Administration"), updated, button),
@@ -111,7 +111,7 @@ async function backup({ cluster }) {
   const ages = samplesOf(await cluster, "backup_age_seconds").map(({ value }) => value);
   if (!ages.length) return h("p", { class: "note" }, "This cluster has no backup yet. Make one with ", h("code", {}, "iotdb-cluster backup DIRECTORY"), ".");
   const ns = BigInt(Math.round(Date.now() / 1000 - Math.max(0, Math.min(...ages)))) * 1000000000n;
-  return plain(h("b", {}, ago(ns)), ` (${time(ns).slice(0, -3)})`);
+  return plain(h("b", {}, ago(ns)), ` (${time(ns)})`);
 }
 
 async function queries({ cluster, signal }) {
@@ -121,7 +121,7 @@ async function queries({ cluster, signal }) {
     // The node that has applied the most knows the latest run.
     return lags.length ? duration(Math.min(...lags)) : "–";
   };
-  const localTime = (iso, otherwise) => (iso === null ? otherwise : h("span", { class: "moment" }, iso.replace(/T(\d\d:\d\d:\d\d).*/, " $1")));
+  const localTime = (iso, otherwise) => (iso === null ? otherwise : h("span", { class: "moment" }, isoTime(iso.replace(/\.\d+/, ""))));
   const errors = ({ LastError, WaitingExpiry }) => [LastError, WaitingExpiry && `The expiry of ${WaitingExpiry} waits for this query.`].filter(Boolean);
   const queryRow = (row) => [
     [h("b", {}, row.CQId), h("code", { class: "long" }, row.Query)],
@@ -160,14 +160,15 @@ async function users({ signal, privileges }) {
     if (error.code !== NO_PERMISSION) throw error;
     return { rows: [{ User: user() }], notes: [h("p", { class: "hint" }, "You may see only your own account.")] };
   });
-  const cellOf = (name) => {
-    if (privileges.get(name)?.open) return privileges.get(name);
-    const list = h("div", {});
-    const load = async () => list.replaceChildren(...[await privilegesOf(name, signal).catch(explained)].flat().filter(Boolean));
-    privileges.set(name, h("details", { ontoggle: ({ target }) => target.open && load() }, h("summary", { "aria-label": `Privileges of ${name}` }, "Show"), list));
-    return privileges.get(name);
+  const cellOf = async (name) => {
+    const load = async () => cell.lastChild.replaceChildren(...[await privilegesOf(name, signal).catch(explained)].flat().filter(Boolean));
+    const cell = privileges.get(name) ?? h("details", { ontoggle: () => cell.open && load() }, h("summary", { "aria-label": `Privileges of ${name}` }, "Show"), h("div", {}));
+    privileges.set(name, cell);
+    if (cell.open) await load();
+    return cell;
   };
-  return [...notes, listing(["User", "Privileges"], rows.map(({ User }) => [User, cellOf(User)]), "users")];
+  const cells = await Promise.all(rows.map(({ User }) => cellOf(User)));
+  return [...notes, listing(["User", "Privileges"], rows.map(({ User }, at) => [User, cells[at]]), "users")];
 }
 
 async function privilegesOf(name, signal) {

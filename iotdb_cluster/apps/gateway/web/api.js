@@ -17,6 +17,16 @@ let perMs = Number(sessionStorage.getItem("perMs") ?? 1);
 export const user = () => (account ? new TextDecoder().decode(Uint8Array.from(atob(account), (c) => c.charCodeAt(0))).split(":")[0] : null);
 export const isLoginNeeded = async () => (await request("GET", "/api/login")).is_needed;
 
+function useAccount(name, password) {
+  account = btoa(String.fromCharCode(...new TextEncoder().encode(`${name}:${password}`)));
+}
+
+// Continues the login after the user has changed their own password.
+export function usePassword(password) {
+  useAccount(user(), password);
+  sessionStorage.setItem("account", account);
+}
+
 // Several clusters may lie below the paths of one proxy, and share the storage of the browser. So each visit asks for the unit.
 export async function checkLogin() {
   perMs = PER_MS[(await request("GET", LOGIN)).timestamp_precision];
@@ -25,7 +35,7 @@ export async function checkLogin() {
 
 export async function logIn(name, password) {
   const before = account;
-  account = btoa(String.fromCharCode(...new TextEncoder().encode(`${name}:${password}`)));
+  useAccount(name, password);
   try {
     await checkLogin();
   } catch (error) {
@@ -41,9 +51,9 @@ export function logOut() {
 }
 
 // A plain object as `body` is sent as JSON. `path` starts at the console's own, which a proxy may have put below another.
-async function send(method, path, { parameters, body, dialect = "current", accept = "application/json", signal, keepalive } = {}) {
+async function send(method, path, { parameters, body, dialect = "current", signal, keepalive } = {}) {
   const sentAccount = account;
-  const headers = { Authorization: `Basic ${sentAccount}`, Accept: accept, "Time-Zone": ZONE, Sql: dialect };
+  const headers = { Authorization: `Basic ${sentAccount}`, Accept: "application/json", "Time-Zone": ZONE, Sql: dialect };
   const isJson = body?.constructor === Object;
   if (isJson) headers["Content-Type"] = "application/json";
   let response;
@@ -54,10 +64,7 @@ async function send(method, path, { parameters, body, dialect = "current", accep
     throw new RequestError(0, { message: "The gateway does not respond." });
   }
   // If the user has logged in again meanwhile, this response is about the old login.
-  if (response.status === 401 && path !== LOGIN && sentAccount && sentAccount === account) {
-    logOut();
-    dispatchEvent(new Event("logged-out"));
-  }
+  if (response.status === 401 && path !== LOGIN && sentAccount && sentAccount === account) dispatchEvent(new Event("login-refused"));
   return response;
 }
 
@@ -110,15 +117,13 @@ export function typed(value, type) {
 
 export const NUMERIC = new Set(["INT32", "INT64", "FLOAT", "DOUBLE"]);
 
-export const download = (sql, name, dialect) => saveResponse("/rest/v2/query", { body: { sql }, dialect }, name);
-
 export const saveResponse = async (path, options, name) => saveFile(await csvOf(path, options), name);
 
-// A result as a Blob of CSV. With the guard, a spreadsheet does not take a string such as "=1+1" for a formula.
+// The response of a route for downloads, as a Blob.
 export async function csvOf(path, options) {
-  const response = await send("POST", path, { ...options, parameters: { ...options.parameters, guard: true }, accept: "text/csv" });
+  const response = await send("POST", path, options);
   if (!response.headers.get("Content-Type")?.startsWith("text/csv")) await json(response);
-  return response.blob();
+  return response.blob().catch(() => { throw new RequestError(0, { message: "The connection broke off before the end of the file." }); });
 }
 
 export function saveFile(blob, name) {

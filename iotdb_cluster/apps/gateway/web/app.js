@@ -1,17 +1,19 @@
 // The frame of the console: login, pages, theme.
 
-import { pageName } from "./address.js";
+import { claimAddress, pageName } from "./address.js";
 import { adminPage } from "./admin.js";
 import { checkLogin, isLoginNeeded, logIn, logOut, user } from "./api.js";
 import { clusterPage, watchCluster } from "./cluster.js";
-import { dataPage, forgetView } from "./data.js";
+import { dataPage } from "./data.js";
 import { h, icon, loading } from "./dom.js";
-import { forgetImport, importPage } from "./import.js";
-import { forgetStatements, sqlPage } from "./sql.js";
+import { forgetImport, importPage, mayStopImport } from "./import.js";
+import { sqlPage } from "./sql.js";
+import { closeStorage, isStorageOpen, openStorage } from "./storage.js";
 import { forgetTree } from "./tree.js";
 
 // A page gets its element, and a signal that aborts when the user leaves it.
 const PAGES = { data: ["Data", dataPage], sql: ["SQL", sqlPage], import: ["Import", importPage], cluster: ["Cluster", clusterPage], admin: ["Admin", adminPage] };
+const LOGIN_ENDED = "Log in again: your session has ended, or the password was changed.";
 let frame = new AbortController();
 let page = new AbortController();
 
@@ -34,7 +36,9 @@ function toggleTheme() {
 function showLogin(message = "") {
   page.abort();
   frame.abort();
-  const name = h("input", { id: "user", autocomplete: "username", value: user() ?? "root", required: true });
+  claimAddress();
+  document.title = "iotdb-cluster";
+  const name = h("input", { id: "user", autocomplete: "username", value: "root", required: true });
   const password = h("input", { id: "password", type: "password", autocomplete: "current-password" });
   const problem = h("p", { class: "problem", role: "alert" }, message);
   const button = h("button", { class: "primary", type: "submit" }, "Log in");
@@ -43,8 +47,7 @@ function showLogin(message = "") {
     button.disabled = true;
     problem.textContent = "";
     try {
-      await logIn(name.value, password.value);
-      showFrame();
+      await enter(name.value, password.value);
     } catch (error) {
       problem.textContent = error.message.replace("WRONG_LOGIN_PASSWORD: ", "");
       password.select();
@@ -63,15 +66,31 @@ function showLogin(message = "") {
   password.focus();
 }
 
-// Another user may log in next.
-function leave(message) {
-  forgetImport();
-  logOut();
-  forgetStatements();
+async function enter(name, password) {
+  await logIn(name, password);
+  openStorage();
+  showFrame();
+}
+
+// Shows the login form. Another user may log in next, so the tab keeps nothing in view.
+function leave(reason = "") {
+  const stopped = forgetImport() ? "An import has stopped before the end of its file. Import the file again to add the rest." : "";
   forgetTree();
-  forgetView();
-  history.replaceState(null, "", `#${pageName()}`);
-  showLogin(message);
+  logOut();
+  showLogin(`${reason} ${stopped}`.trim());
+}
+
+function logOutOfAllTabs() {
+  if (!mayStopImport()) return;
+  closeStorage(localStorage, sessionStorage);
+  leave();
+}
+
+function followOtherTabs() {
+  if (isStorageOpen()) return;
+  // The user may have logged in again since then, and what that login has stored must stay.
+  closeStorage(sessionStorage);
+  leave("You have logged out in another tab.");
 }
 
 // -- pages
@@ -86,7 +105,7 @@ function showFrame() {
       h("div", { class: "tools" },
         health,
         h("button", { class: "quiet", title: "Light or dark", "aria-label": "Light or dark", onclick: toggleTheme }, icon("theme")),
-        h("button", { class: "quiet", title: `Log out ${user()}`, "aria-label": "Log out", onclick: () => leave() }, icon("leave")))),
+        h("button", { class: "quiet", title: `Log out ${user()}`, "aria-label": "Log out", onclick: logOutOfAllTabs }, icon("leave")))),
     h("main", { id: "page" }));
   frame = new AbortController();
   watchCluster(health, frame.signal);
@@ -94,6 +113,7 @@ function showFrame() {
 }
 
 function showPage() {
+  claimAddress();
   const place = document.getElementById("page");
   const chosen = Object.hasOwn(PAGES, pageName()) ? pageName() : "data";
   // A page that is open follows the address itself.
@@ -113,16 +133,20 @@ function showPage() {
 // -- start
 
 addEventListener("hashchange", showPage);
-addEventListener("logged-out", () => leave("Log in again: your session has ended, or the password was changed."));
+addEventListener("login-refused", () => leave(LOGIN_ENDED));
+// A page that the Back button brings out of the browser's cache has missed the events of the storage.
+for (const name of ["storage", "pageshow"]) addEventListener(name, () => document.getElementById("page") && followOtherTabs());
 setTheme(localStorage.getItem("theme"));
 document.body.replaceChildren(h("main", { class: "login" }, loading("Connecting")));
-if (user()) {
+if (user() && !isStorageOpen()) {
+  followOtherTabs();
+} else if (user()) {
   // The password may have changed since the last visit, so check the saved login first.
-  checkLogin().then(showFrame, (error) => (error.status === 401 ? showLogin() : showFrame()));
+  checkLogin().then(showFrame, (error) => (error.status === 401 ? leave(LOGIN_ENDED) : showFrame()));
 } else {
   // A new installation still has the default password. Then the console opens without the login form.
   // The console asks before it tries that password, because each wrong try would count as a failed login.
   isLoginNeeded()
-    .then((isNeeded) => (isNeeded ? showLogin() : logIn("root", "root").then(showFrame)))
+    .then((isNeeded) => (isNeeded ? showLogin() : enter("root", "root")))
     .catch((error) => showLogin(error.status === 401 ? "" : error.message));
 }

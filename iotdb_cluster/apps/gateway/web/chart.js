@@ -10,6 +10,7 @@ import { ZONE, toMs, toNs } from "./api.js";
 import { AUTOMATIC, limitedExtent, scaleOf } from "./axis.js";
 import { Bands, LEAST_STATE_WIDTH } from "./bands.js";
 import { h, number, statistics, time } from "./dom.js";
+import { TIME_TICKS } from "./ticks.js";
 
 export const COLORS = ["#0e9f8e", "#e26d5a", "#5b7be2", "#d9a01f", "#a163d1", "#2fa3cf", "#7d9c2c", "#d45a93"];
 // A line needs this share of its panel's height. Series of one name are meant to be compared, so they need less.
@@ -24,16 +25,6 @@ const LEAST_SWIPE = 12;
 const BAND_HEIGHT = 26;
 const TIME_AXIS_HEIGHT = 40;
 const FONT = "12px system-ui, sans-serif";
-// The labels of times, by the least distance in seconds between two of them: the text, and what the second line says in the first
-// label and where a year, month, day, hour, minute or second begins. Names of months, because 5/1 is January for some.
-const TIMES = [
-  [31536e3, "{YYYY}", null, null, null, null, null, null, 1],
-  [2419200, "{MMM}", "\n{YYYY}", null, null, null, null, null, 1],
-  [86400, "{D} {MMM}", "\n{YYYY}", null, null, null, null, null, 1],
-  [60, "{HH}:{mm}", "\n{D} {MMM} {YYYY}", null, "\n{D} {MMM}", null, null, null, 1],
-  [1, "{HH}:{mm}:{ss}", "\n{D} {MMM} {YYYY}", null, "\n{D} {MMM}", null, null, null, 1],
-  [0.001, ":{ss}.{fff}", "\n{D} {MMM} {YYYY} {HH}:{mm}", null, "\n{D} {MMM} {HH}:{mm}", null, "\n{HH}:{mm}", null, 1],
-];
 // A label is centred on its time, so half of the last one may lie beyond the plot.
 const TIME_LABEL_WIDTH = 68;
 // The axis of values is as wide as its widest label and this margin, but not narrower than LEAST_INDENT.
@@ -149,11 +140,12 @@ export class Chart {
     const padding = isStates ? 0 : 7;
     const plot = new uPlot({
       width: this.width, height: height + (hasTimeAxis ? TIME_AXIS_HEIGHT : 0), series: [{}, ...series], bands,
-      padding: [padding, TIME_LABEL_WIDTH / 2, hasTimeAxis ? 0 : padding, () => (isStates ? this.indent : 0)],
+      // A band has no axis of values, and neither has a panel without points.
+      padding: [padding, TIME_LABEL_WIDTH / 2, hasTimeAxis ? 0 : padding, (_, side, hasAxis) => (hasAxis[side] ? 0 : this.indent)],
       legend: { show: false },
       scales: { x: { range: [range.from / 1000, range.to / 1000] }, y: scale },
       axes: [
-        { ...axis, space: TIME_LABEL_WIDTH, size: hasTimeAxis ? TIME_AXIS_HEIGHT : 0, values: hasTimeAxis ? TIMES : (_, ticks) => ticks.map(() => "") },
+        { ...axis, ...TIME_TICKS, space: TIME_LABEL_WIDTH, size: hasTimeAxis ? TIME_AXIS_HEIGHT : 0, values: hasTimeAxis ? TIME_TICKS.values : (_, ticks) => ticks.map(() => "") },
         { ...axis, show: !isStates, size: () => this.indent, space: 26, values: (_, ticks) => this.fittedLabels(ticks) },
       ],
       cursor: { y: false, drag: { x: true, y: false, setScale: false }, points: marker, sync: { key: "chart", filters: { pub: (type) => type === "mousemove" } } },

@@ -1,15 +1,16 @@
 // Page "Data": the tree of series, and a chart of those that the address names.
 
 import { address, pageName, parameters, remember } from "./address.js";
-import { isAbort, run, user } from "./api.js";
+import { isAbort, run } from "./api.js";
 import { AUTOMATIC, isManual, limitsForm, limitsIn, limitsText } from "./axis.js";
+import { HOUR } from "./calendar.js";
 import { COLORS, Chart } from "./chart.js";
 import { failed, h, icon, loading, number, redraw, statistics } from "./dom.js";
-import { saveChart, saveIntervals } from "./download.js";
-import { INTERVALS } from "./intervals.js";
+import { INTERVALS, saveChart, saveIntervals } from "./download.js";
 import { namesOf, selectOf, sqlPath } from "./paths.js";
 import { attributesOf, countOf, describe, newestTime, trackOf } from "./points.js";
 import { between, endSql, endText, isLive, parseEnd, rangeBar, resolve } from "./range.js";
+import { store, stored } from "./storage.js";
 import { Tree } from "./tree.js";
 
 const SHOWN_MAX = COLORS.length;
@@ -18,33 +19,22 @@ const REFRESH_MAX_MS = 300000;
 const FRAME_HEIGHT = 280;
 const LEGEND_ROW_HEIGHT = 35;
 const FIGURES = ["Points", "Min", "Mean", "Max"];
-const HOUR = 36e5;
 const WEEK = 6048e5;
 const LAST_HOUR = { from: "now-1h", to: "now" };
-// Several clusters may lie below the paths of one proxy.
-const LAST_VIEW = `last-view ${location.pathname}`;
-
-export const forgetView = () => localStorage.removeItem(LAST_VIEW);
-
-// The parameters of the view that this user had last, in any tab.
-function lastView() {
-  const [name, view] = JSON.parse(localStorage.getItem(LAST_VIEW) ?? "[]");
-  return new URLSearchParams(name === user() ? view : "");
-}
 
 // A choice in the address counts before the attribute `hold` of the series.
 const isAlwaysHeld = ({ attributes }) => attributes?.hold === "true";
 const isHeld = (series) => series.holdChoice ?? isAlwaysHeld(series);
 
 export function dataPage(place, signal) {
-  let shown = []; // {names, path, color, holdChoice, limits}, and after a load `attributes`, `summary`, `isLine` and `beginsEarlier`, or `error`
+  let shown = []; // {names, path, color, holdChoice, limits}, and after a load `attributes`, `summary` and `isLine`, or `error`
   let range = null;
   let isChosen = false; // The user chose the range. Otherwise it moves to where a new series has points.
   let isOneAxis = false;
   let work = new AbortController();
   let timer;
 
-  const tree = new Tree({ onChoose: toggle, signal });
+  const tree = new Tree({ onChoose: toggle, onFilled: () => shown.length || showFirst(), signal });
   const chart = new Chart({ onRange: (from, to) => choose(between(from, to)), heightAround: (tracks) => FRAME_HEIGHT + LEGEND_ROW_HEIGHT * tracks, signal });
   const bar = rangeBar({ onRange: choose, onAll: () => load({ isStep: true, findRange: wholeRange }) });
   const note = h("div", {});
@@ -55,13 +45,16 @@ export function dataPage(place, signal) {
   // The bar is outside the legend for the same reason: a refresh would close the list of intervals.
   const intervalChoice = h("select", { "aria-label": "Rows of the download" },
     h("option", {}, "Every point"),
-    h("optgroup", { label: "Minimum, mean and maximum" }, INTERVALS.map(({ text, sql }) => h("option", { value: sql }, `Per ${text}`))));
+    h("optgroup", { label: "Minimum, mean and maximum" }, INTERVALS.map(({ text, suffix }) => h("option", { value: suffix }, `Per ${text}`))));
   const oneAxis = h("button", { onclick: () => { isOneAxis = !isOneAxis; load({ isStep: true }); } }, "One axis");
+  const download = h("button", { onclick: saveCsv }, icon("download"), "Download CSV");
+  // What a click has led to. Unlike the note of the chart, it outlasts a refresh.
+  const outcome = h("div", { class: "outcome" });
   const actions = h("div", { class: "bar", hidden: true },
     h("button", { onclick: () => { location.hash = address("sql", [["sql", statement()]]); } }, icon("sql"), "Open in SQL"),
     oneAxis,
-    h("span", { class: "bar" }, h("button", { onclick: saveCsv }, icon("download"), "Download CSV"), intervalChoice));
-  place.append(tree.element, h("div", { class: "content" }, card, legend, actions));
+    h("span", { class: "bar" }, download, intervalChoice));
+  place.append(tree.element, h("div", { class: "content" }, card, legend, actions, outcome));
 
   function add(names) {
     const path = sqlPath(names);
@@ -120,7 +113,7 @@ export function dataPage(place, signal) {
     const held = shown.filter(({ holdChoice }) => holdChoice !== null).map(({ holdChoice, path }) => [holdChoice ? "join" : "line", path]);
     const axes = shown.filter(({ limits }) => isManual(limits)).map(({ limits, path }) => ["limits", limitsText(limits, path)]);
     remember("data", [...shown.map(({ path }) => ["series", path]), ...held, ...axes, ...ends, ["axis", isOneAxis && "one"]], isStep);
-    localStorage.setItem(LAST_VIEW, JSON.stringify([user(), shown.length ? String(parameters()) : ""]));
+    store("view", shown.length ? String(parameters()) : "");
     document.title = `${shown.map((series) => labelOf(series, shown)).join(", ") || "Data"} – iotdb-cluster`;
     bar.show(range);
   }
@@ -130,6 +123,8 @@ export function dataPage(place, signal) {
     if (!isRefresh) {
       save(isStep);
       axisEditor.replaceChildren();
+      outcome.querySelector(".failed")?.remove();
+      download.disabled = Boolean(findRange);
       tree.mark(shown);
       drawLegend();
       card.classList.toggle("busy", shown.length > 0);
@@ -142,10 +137,12 @@ export function dataPage(place, signal) {
         current.throwIfAborted();
         range = found;
         save(false);
+        download.disabled = false;
       }
       await draw(current);
     } catch (error) {
       if (isAbort(error)) return;
+      download.disabled = false;
       note.replaceChildren();
       chart.clear(failed(error, () => load({ findRange })));
     }
@@ -174,9 +171,7 @@ export function dataPage(place, signal) {
   async function loadTrack(series, ends, current) {
     series.attributes ??= await attributesOf(series.names, current);
     const track = await trackOf({ names: series.names, isHeld: isHeld(series) }, ends, chart.width, current);
-    const beginsInOutage = track.outages.some(({ from }) => from <= ends.from);
     series.isLine = !track.isStates;
-    series.beginsEarlier = (track.before ?? null) !== null && !beginsInOutage && ends.from < Date.now();
     return { ...track, unit: series.attributes.unit ?? "", limits: series.limits };
   }
 
@@ -196,7 +191,7 @@ export function dataPage(place, signal) {
       try {
         await run(`ALTER TIMESERIES ${series.path} UPSERT ATTRIBUTES(hold='${isHeld(series)}')`, { signal });
       } catch (error) {
-        if (!isAbort(error)) note.replaceChildren(failed(error));
+        if (!isAbort(error)) outcome.replaceChildren(failed(error));
         return;
       }
       Object.assign(series, { attributes: null, holdChoice: null });
@@ -254,15 +249,23 @@ export function dataPage(place, signal) {
     return `${selectOf(shown.map(({ names }) => names))}\nWHERE time >= ${endSql(range.from)} AND time < ${endSql(range.to)}`;
   }
 
-  function saveCsv() {
-    say("Downloading …");
-    const drawn = shown.filter(({ error }) => !error).map((series) => ({ ...series, isHeld: isHeld(series) }));
-    const series = drawn.length ? drawn : shown;
-    const ends = chart.shown?.range ?? resolve(range);
+  // Takes the series and the range as they are chosen at the click, whether or not the chart has arrived.
+  async function saveCsv() {
+    const ends = resolve(range);
     const name = shown[0].names.at(-1);
-    const interval = INTERVALS.find(({ sql }) => sql === intervalChoice.value);
-    const saving = interval ? saveIntervals(series, ends, interval, `${name}-${interval.sql}.csv`) : saveChart(series, ends, `${name}.csv`);
-    saving.then(() => say(null), (error) => note.replaceChildren(failed(error)));
+    const interval = INTERVALS.find(({ suffix }) => suffix === intervalChoice.value);
+    const withHold = async ({ names, holdChoice }) => ({ names, isHeld: isHeld({ holdChoice, attributes: await attributesOf(names) }) });
+    const progress = h("p", { class: "hint" }, "Downloading …");
+    outcome.replaceChildren(progress);
+    try {
+      if (bar.problem) throw new Error(bar.problem);
+      const series = await Promise.all(shown.map(withHold));
+      await (interval ? saveIntervals(series, ends, interval, `${name}-${interval.suffix}.csv`) : saveChart(series, ends, `${name}.csv`));
+      progress.remove();
+    } catch (error) {
+      outcome.replaceChildren(failed({ message: `Nothing was downloaded. ${error.message}` }));
+      outcome.scrollIntoView({ block: "nearest" });
+    }
   }
 
   // A first visit shows a chart at once.
@@ -280,7 +283,7 @@ export function dataPage(place, signal) {
   }
 
   function followAddress() {
-    const given = parameters().size ? parameters() : lastView();
+    const given = parameters().size ? parameters() : new URLSearchParams(stored("view") ?? "");
     shown = [];
     given.getAll("series").map(namesOf).forEach(add);
     shown.forEach(({ names }) => tree.reveal(names));

@@ -1,5 +1,7 @@
 // Creates elements without parsing HTML, so that names and values from the database are always plain text.
 
+import { isRepeated, offsetAt } from "./calendar.js";
+
 export function h(tag, properties = {}, ...children) {
   const element = document.createElement(tag);
   for (const [name, value] of Object.entries(properties)) {
@@ -47,6 +49,9 @@ export function debounced(action, ms) {
   let timer;
   return Object.assign(() => { clearTimeout(timer); timer = setTimeout(action, ms); }, { cancel: () => clearTimeout(timer) });
 }
+
+// Makes a listener for a button that starts and stops work. The second click of a double click would undo the first.
+export const singleClick = (action) => (event) => event.detail > 1 || action();
 
 const ICONS = {
   data: "M3 17l5-9 4 6 3-4 6 8",
@@ -124,8 +129,22 @@ export function bytes(value) {
 
 const pad = (value, width = 2) => String(value).padStart(width, "0");
 
-// `ns` is a BigInt, because a number would round it.
+// The offset of the browser's zone from UTC at a time, such as "+02:00".
+export function offsetText(ms) {
+  const offset = offsetAt(ms);
+  return `${offset < 0 ? "-" : "+"}${new Date(Math.abs(offset)).toISOString().slice(11, 16)}`;
+}
+
+// A time for people. It has its offset if the clock shows it twice. `ns` is a BigInt, because a number would round it.
 export function time(ns) {
+  const ms = Number(ns / 1000000n);
+  return localTime(ns) + (isRepeated(ms) ? offsetText(ms) : "");
+}
+
+// The same for a time in ISO 8601 that is in the browser's zone already.
+export const isoTime = (text) => text.replace(/T([\d:.]+)(Z|[+-][\d:]+)?$/, (_, clock, offset = "") => ` ${clock}${isRepeated(Date.parse(text)) ? offset : ""}`);
+
+export function localTime(ns) {
   const fraction = ((ns % 1000000000n) + 1000000000n) % 1000000000n;
   const date = new Date(Number((ns - fraction) / 1000000n));
   if (Number.isNaN(date.getTime())) return `${ns} ns`;

@@ -1,7 +1,7 @@
 // The two kinds of SQL behind one interface. A statement is {sql, dialect, database}, and its result is that of `run` in
 // api.js. Only standard SQL has a `database`: that of tables without a schema. Without one, all databases count.
 
-import { download, request, run, saveResponse } from "./api.js";
+import { request, run, saveResponse } from "./api.js";
 import { standardTracks, tracksOf } from "./tracks.js";
 
 export const DIALECTS = { current: "Current dialect", 2020: "2020 dialect", standard: "Standard SQL" };
@@ -12,10 +12,7 @@ const SHOWN_TYPES = [[/^(smallint|integer|bigint|real|double precision|numeric)$
 
 const iotdb = {
   run: ({ sql, dialect }, options) => run(sql, { dialect, advice: true, ...options }),
-  download: ({ sql, dialect }, name) => download(sql, name, dialect),
-  // Only such a statement may run without a click, or a second time: a link must not change data.
-  onlyReads: ({ sql }) => /^\s*(select|show|count|list|explain)\s/i.test(sql) && !/into\b/i.test(sql),
-  changesSession: ({ sql }) => /^\s*set\s+(?!ttl\b|storage\b)/i.test(sql),
+  download: ({ sql, dialect }, name) => saveResponse("/api/sql/download", { body: sql, dialect }, name),
   tracksOf,
 };
 
@@ -28,23 +25,23 @@ const standard = {
     const hints = (result.warnings ?? []).map((warning) => `warning: ${warning}`);
     return { ...result, types, typeNames: result.types, hints };
   },
-  download: ({ sql, database }, name) => saveResponse("/api/standard_sql", { body: { sql }, parameters: parametersOf(database) }, name),
-  onlyReads: () => true, // The PostgreSQL port refuses all writes.
-  changesSession: ({ sql }) => /^\s*set\s/i.test(sql),
+  download: ({ sql, database }, name) => saveResponse("/api/standard_sql/download", { body: { sql }, parameters: parametersOf(database) }, name),
   tracksOf: standardTracks,
 };
 
 export const engineOf = (statement) => (isStandard(statement) ? standard : iotdb);
 
-// The statements of a text, each with its `offset` in the text. The gateway splits it, because it knows the quotes
-// and comments of each dialect.
-export async function statementsOf({ sql, dialect, database }, signal) {
-  if (!sql.includes(";")) return [{ sql, dialect, database, offset: 0 }];
-  const { statements } = await request("POST", "/api/sql/split", { body: sql, parameters: { dialect }, signal });
+// The `statements` of a text, and whether it `hasPassword`. Each statement has its `offset` in the text, and what the
+// gateway's parser says of it: `only_reads`, `changes_session` and `new_password`.
+export async function parse({ sql, dialect, database }, signal) {
+  const { statements, has_password: hasPassword } = await request("POST", "/api/sql/split", { body: sql, parameters: { dialect }, signal });
   let end = 0;
-  return statements.map((each) => {
-    const offset = sql.indexOf(each, end);
-    end = offset + each.length;
-    return { sql: each, dialect, database, offset };
-  });
+  const located = (statement) => {
+    // A single statement keeps the comments before it, so that an error names the line of the editor.
+    if (!sql.includes(";")) return { ...statement, sql, dialect, database, offset: 0 };
+    const offset = sql.indexOf(statement.sql, end);
+    end = offset + statement.sql.length;
+    return { ...statement, dialect, database, offset };
+  };
+  return { statements: statements.map(located), hasPassword };
 }

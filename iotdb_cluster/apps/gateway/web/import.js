@@ -2,22 +2,30 @@
 
 import { address } from "./address.js";
 import { events, isAbort, request } from "./api.js";
-import { bytes, counted, debounced, failed, h, icon } from "./dom.js";
+import { bytes, counted, debounced, failed, h, icon, singleClick } from "./dom.js";
 import { LayoutForm } from "./layout.js";
 import { quoted } from "./paths.js";
 import { heading } from "./table.js";
 
 const TYPING_MS = 500;
 const SERIES_SHOWN = 4;
-const STEPS = { waiting: "Reading", reading: "Reading", writing: "Importing" };
+const STEPS = { waiting: "Reading", reading: "Reading", comparing: "Comparing with stored points", writing: "Importing" };
+// The ending of a format, and that of its compression. A number, as in sensor.1.csv, belongs to the name.
+const ENDING = /(\.[a-z]\w*)?(\.(gz|zip|bz2|xz|zst))?$/i;
 
 // The chosen file. Its upload and import continue while other pages are open.
 let current = null;
 
+// Returns true if that has stopped an import.
 export function forgetImport() {
+  const wasWriting = current?.isWriting;
   current?.close();
   current = null;
+  return wasWriting;
 }
+
+export const mayStopImport = () => !current?.isWriting || confirm(`Stop the import of ${current.file.name}? The rest of the file will not be stored.`);
+
 addEventListener("pagehide", forgetImport);
 addEventListener("beforeunload", (event) => current?.isWriting && event.preventDefault());
 
@@ -28,7 +36,7 @@ export function importPage(place, signal) {
   const draw = () => place.replaceChildren(input, drop, ...(current ? [current.element] : []));
 
   function open(file) {
-    if (current?.isWriting && !confirm(`Stop the import of ${current.file.name}?`)) return;
+    if (!mayStopImport()) return;
     forgetImport();
     current = new FileImport(file);
     draw();
@@ -48,8 +56,9 @@ class FileImport {
   constructor(file) {
     this.file = file;
     this.previewSoon = debounced(() => this.run(true), TYPING_MS);
-    this.form = new LayoutForm(() => { this.button.disabled = false; this.previewSoon(); });
-    this.button = h("button", { class: "primary", disabled: true, onclick: () => (this.isWriting ? this.work.abort() : this.run(false)) }, "Import");
+    // Only options whose preview has arrived can be imported.
+    this.form = new LayoutForm(() => { this.button.disabled = true; this.previewSoon(); });
+    this.button = h("button", { class: "primary", disabled: true, onclick: singleClick(() => (this.isWriting ? this.work.abort() : this.run(false))) }, "Import");
     this.progress = h("span", { class: "progress" });
     this.outcome = h("div", { class: "message" });
     this.preview = h("div", { class: "preview" });
@@ -96,18 +105,21 @@ class FileImport {
     const work = (this.work = new AbortController());
     this.setWriting(!isDryRun);
     this.showProgress("Reading");
+    const options = JSON.stringify(this.form.options);
     let points = 0;
     let outcome;
     try {
-      const { skip_bad = false, ...body } = this.form.options;
-      for await (outcome of events(`${this.path}/import`, { parameters: { dry_run: isDryRun, skip_bad }, body, signal: work.signal })) {
+      const { skip_bad = false, overwrite = false, ...body } = this.form.options;
+      for await (outcome of events(`${this.path}/import`, { parameters: { dry_run: isDryRun, skip_bad, overwrite }, body, signal: work.signal })) {
         points = outcome.step === "writing" ? outcome.points : points;
         if (outcome.step) this.showProgress(STEPS[outcome.step] + (points ? `: ${counted(points, "point")}` : ""), outcome.done, outcome.total);
       }
+      if (!outcome?.layouts) throw new Error("The gateway has stopped before the end of the file.");
     } catch (error) {
-      outcome = { error: isAbort(error) ? "Stopped." : error.message, isInterrupted: true };
+      outcome = { error: isAbort(error) ? "Stopped before the end of the file." : error.message, isInterrupted: true };
     }
-    if (work !== this.work) return;
+    // After a change of the options, another preview follows.
+    if (work !== this.work || options !== JSON.stringify(this.form.options)) return;
     this.setWriting(false);
     this.progress.replaceChildren();
     this.show(outcome, !isDryRun && (points > 0 || outcome.isInterrupted));
@@ -121,9 +133,12 @@ class FileImport {
 
   show({ layouts, error, result, isInterrupted }, mayHaveWritten) {
     // A file whose headings are not whole paths needs a place in the tree.
-    if (error?.includes("--prefix") && this.form.suggestPrefix(`root.files.${quoted(this.file.name.replace(/(\.\w+){1,2}$/, "") || "file")}`)) return this.run(true);
+    if (error?.includes("--prefix") && this.form.suggestPrefix(`root.files.${quoted(this.file.name.replace(ENDING, "") || "file")}`)) return this.run(true);
     if (layouts) {
-      this.form.show(layouts.at(error ? -1 : 0));
+      const layout = layouts.at(error ? -1 : 0);
+      const hasNewOptions = this.form.followHeadings(layout);
+      this.form.show(layout);
+      if (hasNewOptions) return this.run(true);
       this.preview.replaceChildren(...(error ? [] : layouts.flatMap((layout) => previewOf(layout, layouts.length > 1, this.form))));
     }
     this.button.disabled = Boolean(error) && !isInterrupted && !mayHaveWritten;
@@ -149,7 +164,7 @@ function resultOf({ points, bad, first_bad: firstBad, expired, unit_note: unitNo
   const series = (layout.preview.columns ?? []).filter((name) => name.startsWith("root.")).slice(0, SERIES_SHOWN);
   const left = bad ? [`Left out: ${counted(bad, "row")}, such as ${firstBad}`] : [];
   return [
-    h("p", { class: "card fine", role: "status" }, `${counted(points, "point")} imported. `, h("a", { href: address("data", [...series.map((path) => ["series", path]), ["below", !series.length && (layout.below || layout.prefix)]]) }, "Show the chart")),
+    h("p", { class: points && !expired.length ? "card fine" : "note", role: "status" }, `${counted(points, "point")} imported. `, h("a", { href: address("data", [...series.map((path) => ["series", path]), ["below", !series.length && (layout.below || layout.prefix)]]) }, "Show the chart")),
     h("p", {}, account),
     ...[...left, ...expired, unitNote].filter(Boolean).map((text) => h("p", { class: "note" }, form.explain(text))),
   ];

@@ -4,7 +4,8 @@ import { h } from "./dom.js";
 
 const TYPES = ["DOUBLE", "FLOAT", "INT64", "INT32", "BOOLEAN", "TEXT"];
 const ROLES = { time: "Time", device: "Device", series: "Series name", skip: "Skip" };
-const list = (text) => text.split(",").map((each) => each.trim());
+// A list has one item per line, because any other separator may be part of an item, as in -999,9.
+const list = (text) => text.split("\n").map((each) => each.trim());
 
 // By option: the label, and the values that are offered, or how to read what is typed.
 const MAIN = {
@@ -19,17 +20,18 @@ const MORE = {
   form: { label: "Form of CSV", choices: { plain: "usual", influx: "InfluxDB", iotdb: "IoTDB", tool: "IoTDB 0.10" } },
   header_line: { label: "Header line", type: "number", read: Number },
   skip_lines: { label: "Skip lines", example: "2, or 3-4,90-" },
-  names: { label: "Column names", example: "time, level, state", read: list },
-  no_value: { label: "No value", example: "-9999, error", read: list },
+  names: { label: "Column names", example: "time\nlevel", read: list },
+  no_value: { label: "No value", example: "-9999\nerror", read: list },
   start_time: { label: "Times count from", example: "2024-03-14 10:00" },
   year: { label: "Year of the first row", type: "number", read: Number },
   member: { label: "Sheet, file in a zip or list in JSON" },
   skip_bad: { label: "Leave out rows that cannot be read", type: "checkbox" },
   keep_last: { label: "Keep the last of rows with the same time", type: "checkbox" },
+  overwrite: { label: "Replace stored points", type: "checkbox" },
   same_units: { label: "Accept another spelling of a unit", type: "checkbox" },
 };
 // The importer's messages name flags of its command, some with a value. Most are called like their field.
-const FLAG = /--([a-z][a-z-]+)(?: '((?:[^']|'\\'')*)'(?!\\')|=([\w/+:-]+)| (ymd|dmy|mdy|\d+)\b| FILE| PATH)?/g;
+const FLAG = /--([a-z][a-z-]+)(?: '((?:[^']|'\\'')*)'(?!\\')|=([\w/+:-]+)| (ymd|dmy|mdy|\d+)\b| FILE| PATH| time,temperature,\.\.\.)?/g;
 const FIELD_OF_FLAG = { "bad-rows": "skip_bad", null: "no_value", sheet: "member" };
 const ROLE_OF_FLAG = { "time-column": "time", "device-column": "device", "series-column": "series", "skip-column": "skip", types: "type" };
 
@@ -37,6 +39,7 @@ export class LayoutForm {
   options = {};
   inputs = {};
   layout = null;
+  named = null; // The last layout with headings. The options name the columns as it does.
 
   constructor(onChange) {
     this.onChange = onChange;
@@ -56,9 +59,9 @@ export class LayoutForm {
     const options = (all) => Object.entries(all).map(([value, text]) => h("option", { value }, text));
     const input = choices
       ? h("select", { "aria-label": label, oninput }, options({ "": "automatic", ...choices }))
-      : h("input", { type, "aria-label": label, placeholder: example, list: offers && `offers-${key}`, spellcheck: "false", autocapitalize: "off", oninput });
+      : h(read === list ? "textarea" : "input", { type, "aria-label": label, placeholder: example, list: offers && `offers-${key}`, spellcheck: "false", autocapitalize: "off", oninput });
     this.inputs[key] = input;
-    return h("label", { class: type }, h("span", {}, label), input, offers && h("datalist", { id: `offers-${key}` }, options(offers)));
+    return h("label", { class: type }, h("span", {}, read === list ? `${label} (one per line)` : label), input, offers && h("datalist", { id: `offers-${key}` }, options(offers)));
   }
 
   // Fills in the prefix, once. False if it has been given already.
@@ -69,12 +72,31 @@ export class LayoutForm {
     return true;
   }
 
+  // Keeps the role of each column when the columns get other headings. If their number changes, the roles of the
+  // headings that are gone are dropped. Returns true if that has changed the options.
+  followHeadings(layout) {
+    const old = this.named;
+    if (layout?.headings.length) this.named = layout;
+    if (!old || this.named !== layout || old.file !== layout.file) return false;
+    const renamed = (name) => {
+      const at = old.headings.indexOf(name);
+      if (at < 0 || old.headings.length !== layout.headings.length) return at < 0 || layout.headings.includes(name) ? [name] : [];
+      return [layout.headings[at] || String(at + 1)];
+    };
+    const { options } = this;
+    const before = JSON.stringify(options);
+    for (const key of ["time_columns", "device_columns", "skip_columns"]) options[key] &&= options[key].flatMap(renamed);
+    options.series_column &&= renamed(options.series_column).join("");
+    options.types &&= Object.fromEntries(Object.entries(options.types).flatMap(([name, type]) => renamed(name).map((now) => [now, type])));
+    return JSON.stringify(options) !== before;
+  }
+
   // Shows what was detected in the fields that the user has left empty.
   show(layout) {
     this.element.hidden = false;
     if (!layout) return;
     for (const [key, { choices, offers, example = "", type }] of Object.entries({ ...MAIN, ...MORE })) {
-      const found = String(layout[key] || "");
+      const found = [layout[key] || ""].flat().join("\n");
       if (key in this.options || type === "checkbox") continue;
       if (choices) this.inputs[key].options[0].text = found ? `${choices[found] ?? found} (detected)` : "automatic";
       else this.inputs[key].placeholder = offers?.[found] || found || (example && `such as ${example}`);
@@ -148,7 +170,7 @@ export class LayoutForm {
     return [value === undefined ? label : `${label}: ${(offers ?? choices)?.[value] || value}`, () => {
       this.more.open ||= key in MORE;
       if (type === "checkbox") input.checked = true;
-      else if (value !== undefined) input.value = read === list && input.value ? `${input.value}, ${value}` : value;
+      else if (value !== undefined) input.value = read === list && input.value ? `${input.value}\n${value}` : value;
       else return input.focus();
       input.dispatchEvent(new Event("input"));
     }];

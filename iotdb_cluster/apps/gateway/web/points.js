@@ -1,11 +1,11 @@
 // Loads the points of one series for a chart, and only as many as its width can show.
 
 import { NUMERIC, run, toCluster, toMs } from "./api.js";
+import { DAY, HOUR, ofClock, ofDays, runsOf } from "./calendar.js";
 import { NEIGHBOURS, outagesOf, stretchAt, usualInterval } from "./outages.js";
 import { belowRoot, sqlPath } from "./paths.js";
 import { valueText } from "./table.js";
 
-const DAY = 864e5;
 const STEPS = [1, 2, 5, 10, 20, 50, 100, 200, 500, 1e3, 2e3, 5e3, 1e4, 15e3, 3e4, 6e4, 12e4, 3e5, 6e5, 9e5, 18e5, 36e5, 72e5, 108e5, 216e5, 432e5, DAY];
 const CHANGES_MAX = 5000;
 const CHANGE_POINTS_MAX = 200000; // The node reads all points into memory to find the changes.
@@ -26,6 +26,7 @@ function select(names, functions, rest, options) {
 
 const firstRow = (result) => result.columns.map((column) => column[0] ?? null);
 const within = ({ from, to }) => `WHERE time >= ${toCluster(from)} AND time < ${toCluster(to)}`;
+export const groupBy = ({ from, to, step }) => `GROUP BY ([${toCluster(from)}, ${toCluster(to)}), ${step})`;
 
 // The type of a series, and the times of its first and last point in milliseconds; null without points.
 export async function describe(names, signal) {
@@ -86,19 +87,29 @@ export async function trackOf({ names, isHeld }, range, width, signal) {
 const rawStretches = ({ times }) => times.map((time) => stretchAt(toMs(time)));
 const stateOf = (value, type) => (value === null || type === "BOOLEAN" ? value : valueText(value, type));
 
-// The windows that have points: their `times`, a column for each function, and their `stretches`.
+// The windows that have points: their `times` and `ends` within the range, a column for each function, and their `stretches`.
 async function windowsOf(names, functions, range, width, options) {
   const least = (range.to - range.from) / (width / 2);
   const step = STEPS.find((each) => each >= least) ?? Math.ceil(least / DAY) * DAY;
-  const groups = `${within(range)} GROUP BY ([${toCluster(Math.floor(range.from / step) * step)}, ${toCluster(range.to)}), ${step}ms)`;
-  const { times, columns: [firsts, lasts, counts, ...columns] } = await select(names, [...EXTENT, ...functions], groups, { ...options, limit: 2 * width });
+  const load = (run) => select(names, [...EXTENT, ...functions], `${within(range)} ${groupBy(run)}`, { ...options, limit: 2 * width });
+  const results = await Promise.all(runsOf(range, windowInterval(step)).map(load));
+  const [firsts, lasts, counts, ...columns] = results[0].columns.map((_, place) => results.flatMap((result) => result.columns[place]));
+  const bounds = [toCluster(range.from), ...results.flatMap(({ times }) => times).slice(1).map(BigInt), toCluster(range.to)];
   const filled = [...counts.keys()].filter((at) => counts[at]);
   return {
     step,
-    times: filled.map((at) => times[at]),
+    times: filled.map((at) => bounds[at]),
+    ends: filled.map((at) => bounds[at + 1]),
     columns: columns.map((column) => filled.map((at) => column[at])),
     stretches: filled.map((at) => ({ first: toMs(firsts[at]), last: toMs(lasts[at]), count: counts[at] })),
   };
+}
+
+// The nodes keep statistics for whole hours of UTC. In a zone such as India's, long windows begin at the next such hour.
+function windowInterval(step) {
+  const interval = step < DAY ? ofClock(step) : ofDays(step / DAY);
+  const next = (time) => Math.ceil(interval.next(Math.floor(time / HOUR) * HOUR) / HOUR) * HOUR;
+  return step < HOUR ? interval : { ...interval, next };
 }
 
 // The expression for the mean. The aggregates refuse integers beyond 2^53 without a CAST, which makes them slower.
@@ -107,7 +118,9 @@ export async function meanOf({ names, type, isHeld, before }, range, signal) {
   const needsCast = bounds.some((bound) => Math.abs(Number(bound)) >= 2 ** 53);
   return (path) => {
     const argument = needsCast ? `CAST(${path} AS DOUBLE)` : path;
-    return isHeld ? `time_weighted_avg(${argument}, 'max_gap'='${HELD_MAX_GAP}')` : `avg(${argument})`;
+    const mean = isHeld ? `time_weighted_avg(${argument}, 'max_gap'='${HELD_MAX_GAP}')` : `avg(${argument})`;
+    // As a DOUBLE, the FLOAT 20.1 is 20.100000381469727.
+    return type === "FLOAT" ? `CAST(${mean} AS FLOAT)` : mean;
   };
 }
 
@@ -133,16 +146,14 @@ async function lineOf(series, range, width, signal) {
 }
 
 // After a window, its last value holds, not its mean. That value also counts for the extremes of the next window.
-function heldWindows({ step, times, stretches, columns: [means, minima, maxima, lasts] }, initial) {
+function heldWindows({ times, ends, stretches, columns: [means, minima, maxima, lasts] }, initial) {
   const rows = times.flatMap((time, at) => {
     const previous = at ? lasts[at - 1] : initial;
     const held = stretches[at].first > toMs(time) ? previous : null;
     const last = lasts[at];
     // A window in the future has no time-weighted mean.
     const row = [time, means[at] ?? last, lesser(minima[at], held), greater(maxima[at], held)];
-    const end = BigInt(time) + toCluster(step);
-    const isFollowed = at + 1 < times.length && BigInt(times[at + 1]) === end;
-    return isFollowed ? [row] : [row, [end, last, last, last]];
+    return times[at + 1] === ends[at] ? [row] : [row, [ends[at], last, last, last]];
   });
   const column = (at) => rows.map((row) => row[at]);
   return { times: column(0), values: column(1), least: column(2), greatest: column(3) };

@@ -4,6 +4,8 @@ import { h, icon, time } from "./dom.js";
 
 const UNITS = { s: 1e3, m: 6e4, min: 6e4, h: 36e5, d: 864e5, w: 6048e5, y: 31536e6 };
 const RELATIVE = /^now(?:-(\d{1,9})(s|m|min|h|d|w|y))?$/;
+// In Grafana, a capital M means months.
+const MAYBE_MONTHS = /\d\s*M\s*$/;
 const ABSOLUTE = /^(\d{4})-(\d\d?)-(\d\d?)(?:[ T](\d\d?):(\d\d)(?::(\d\d)(?:\.(\d{1,3}))?)?)?(Z|[+-]\d\d:\d\d)?$/i;
 const PRESETS = [["15 min", "15m"], ["1 h", "1h"], ["6 h", "6h"], ["24 h", "24h"], ["7 d", "7d"], ["30 d", "30d"], ["1 y", "1y"]];
 const STEPS = [["left", "Earlier", -0.5, -0.5], ["minus", "Zoom out", -0.5, 0.5], ["plus", "Zoom in", 0.25, -0.25], ["right", "Later", 0.5, 0.5]];
@@ -12,6 +14,7 @@ const LIMIT_MS = 9e12;
 
 // Reads an end as users and addresses write it; null if it is none. A time without an offset is local.
 export function parseEnd(text) {
+  if (MAYBE_MONTHS.test(text)) return null;
   const relative = text.replace(/\s/g, "").toLowerCase();
   if (RELATIVE.test(relative)) return relative;
   const found = ABSOLUTE.exec(text.trim());
@@ -54,12 +57,12 @@ export function rangeBar({ onRange, onAll }) {
   function apply() {
     const typed = {};
     for (const [end, input] of Object.entries(inputs)) {
-      // An untouched end stays as it is: its local time may occur twice when the clocks are set back.
-      typed[end] = range && input.value === shown(range[end]) ? range[end] : parseEnd(input.value);
+      typed[end] = parseEnd(input.value);
       input.ariaInvalid = String(typed[end] === null);
     }
     const wrong = Object.keys(typed).find((end) => typed[end] === null);
-    if (wrong) problem.textContent = `“${inputs[wrong].value}” is not a time. Write 2024-03-04 08:00, now or now-6h.`;
+    if (wrong && MAYBE_MONTHS.test(inputs[wrong].value)) problem.textContent = `“${inputs[wrong].value}” could mean minutes or months. Write now-1min or now-30d.`;
+    else if (wrong) problem.textContent = `“${inputs[wrong].value}” is not a time. Write 2024-03-04 08:00, now or now-6h.`;
     else if (resolve(typed).from >= resolve(typed).to) problem.textContent = "The range must begin before it ends.";
     else if (typed.from !== range?.from || typed.to !== range?.to) onRange(typed);
     else problem.textContent = "";
@@ -74,12 +77,14 @@ export function rangeBar({ onRange, onAll }) {
   return {
     element: h("div", { class: "ranges", role: "group", "aria-label": "Range" },
       h("div", { class: "presets" }, presets, h("button", { onclick: onAll }, "All")), ends, h("div", { class: "steps" }, steps), problem),
+    // Why the typed range is not the chosen one, or an empty string.
+    get problem() { return problem.textContent; },
     show(chosen) {
       range = chosen;
       problem.textContent = "";
       for (const [end, input] of Object.entries(inputs)) {
         Object.assign(input, { value: range ? shown(range[end]) : "", ariaInvalid: "false" });
-        input.classList.toggle("milliseconds", input.value.includes("."));
+        input.style.setProperty("--characters", input.value.length);
       }
       presets.forEach((button) => { button.ariaPressed = String(range?.to === "now" && range.from === button.value); });
       steps.forEach((button) => { button.disabled = !range; });

@@ -1,5 +1,6 @@
 // The result of one statement as a table or a chart, with the buttons that belong to it.
 
+import { address } from "./address.js";
 import { NUMERIC, isAbort, toMs } from "./api.js";
 import { COLORS, Chart } from "./chart.js";
 import { counted, failed, h, icon, numbersApart } from "./dom.js";
@@ -21,9 +22,12 @@ export function resultView(statement, result, { limit, isChart, onView, onMore, 
   const body = h("div", {});
   const note = h("div", {});
   const tabs = [false, true].map((value) => h("button", { onclick: () => { onView(value); show(value); } }, value ? "Chart" : "Table"));
+  const link = h("a", { title: "Copy this link to share the statement" }, "Link");
   let view = new AbortController();
 
   function show(asChart) {
+    const { sql, dialect, database } = statement;
+    link.href = address("sql", [["sql", sql], ["dialect", dialect !== "current" && dialect], ["database", database], ["view", asChart && "chart"]]);
     view.abort();
     view = new AbortController();
     const current = AbortSignal.any([signal, view.signal]);
@@ -39,13 +43,14 @@ export function resultView(statement, result, { limit, isChart, onView, onMore, 
     engine.download(statement, "result.csv").then(() => note.replaceChildren(), (error) => note.replaceChildren(failed(error)));
   }
 
-  const mayRepeat = engine.onlyReads(statement);
+  const mayRepeat = statement.only_reads;
   const hasMore = result.is_cut && rowCount(result) === limit && limit < ROWS_MAX;
   show(isChart && hasChart);
   return [
     h("div", { class: "bar" },
       hasChart && tabs,
       h("span", { class: "gap" }),
+      mayRepeat && link,
       mayRepeat && hasMore && h("button", { onclick: () => onMore(limit * 10) }, `Show up to ${counted(limit * 10, "row")}`),
       mayRepeat && h("button", { onclick: saveCsv }, icon("download"), result.is_cut ? "Download all rows as CSV" : "Download CSV")),
     note,

@@ -1,32 +1,29 @@
 // Page "SQL": an editor with the schema beside it. Its statements run in order, until one fails.
+// A statement comes from the address only if a link has put it there, because the browser's history outlasts a logout.
 
 import { pageName, parameters, remember } from "./address.js";
-import { isAbort } from "./api.js";
-import { counted, failed, h, loading } from "./dom.js";
+import { isAbort, usePassword } from "./api.js";
+import { counted, debounced, failed, h, loading, singleClick } from "./dom.js";
 import { sqlEditor } from "./editor.js";
-import { DIALECTS, engineOf, isStandard, statementsOf } from "./engines.js";
+import { DIALECTS, engineOf, isStandard, parse } from "./engines.js";
 import { quoted, selectOf, sqlPath } from "./paths.js";
 import { resultView } from "./result.js";
+import { store, stored } from "./storage.js";
 import { rowCount } from "./table.js";
 import { Tables } from "./tables.js";
 import { Tree } from "./tree.js";
 
 const FIRST_ROWS = 1000;
 const HISTORY_MAX = 30;
+const TYPING_MS = 500;
 const WARNING = "warning: ";
 const SESSION_WARNING = `${WARNING}each statement has a session of its own here, so this SET does not affect the others`;
-const HAS_PASSWORD = /\b(create|alter)\b[^]*\buser\b/i;
 const EXAMPLES = ["SHOW DATABASES", "SHOW TIMESERIES root.** LIMIT 100", "SELECT LAST ** FROM root"].map((sql) => ({ sql, dialect: "current" }));
 
-const onlyReads = (statement) => engineOf(statement).onlyReads(statement);
+const onlyReads = (statement) => statement.only_reads;
 const status = (text) => h("p", { role: "status" }, text);
 const note = (text) => h("p", { class: "note", role: text.startsWith(WARNING) ? "alert" : "note" }, text);
-// Earlier releases stored plain strings, all in the 2020 dialect.
-const history = () => JSON.parse(localStorage.getItem("sql-history") ?? "[]").map((each) => (each.sql ? each : { sql: each, dialect: "2020" }));
-
-export function forgetStatements() {
-  for (const key of ["sql", "sql-draft", "sql-history"]) localStorage.removeItem(key);
-}
+const history = () => stored("history") ?? [];
 
 // A script is the text of the editor with its choices: {sql, dialect, database}. If it is only the selection, it also has
 // `selectedAt`, its offset in the editor. A step is the place of one of its statements.
@@ -34,7 +31,7 @@ export function sqlPage(place, signal) {
   const tree = new Tree({ onChoose: insertSeries, signal, showsTypes: true });
   const tables = new Tables({ onChoose: insertColumn, signal });
   const box = h("div", { class: "editor" });
-  const button = h("button", { class: "primary", onclick: () => (running ? running.abort() : runScript(toRun())), title: "Ctrl+Enter" }, "Run");
+  const button = h("button", { class: "primary", onclick: singleClick(() => (running ? running.abort() : runScript(toRun()))), title: "Ctrl+Enter" }, "Run");
   const dialect = h("select", { "aria-label": "Dialect", onchange: followDialect }, Object.entries(DIALECTS).map(([value, text]) => h("option", { value }, text)));
   const database = h("select", { class: "database", "aria-label": "Database", title: "The database of tables that are named without a schema", onchange: saveDraft });
   const past = h("select", { class: "past", "aria-label": "History" });
@@ -45,13 +42,30 @@ export function sqlPage(place, signal) {
   let running = null;
   let shown = new AbortController(); // It aborts when the output is replaced.
   let isChart = false;
+  let queried = null; // The script whose results the page shows, as JSON, if it only reads. It runs again after a reload.
 
   const choices = () => ({ dialect: dialect.value, database: isStandard({ dialect: dialect.value }) ? database.value : "" });
   const scriptOf = (text) => ({ sql: text.replace(/[;\s]+$/, ""), ...choices() });
   const typed = () => scriptOf(editor.text);
   const toRun = () => (editor.selection ? { ...scriptOf(editor.selection), selectedAt: editor.before.length } : typed());
   const hasOwnText = () => editor.text.trim() && EXAMPLES.every(({ sql }) => sql !== editor.text);
-  function saveDraft() { localStorage.setItem("sql-draft", JSON.stringify({ sql: HAS_PASSWORD.test(editor.text) ? "" : editor.text, ...choices() })); }
+  const draft = () => ({ sql: editor.text, ...choices(), isChart, wasQueried: queried === JSON.stringify(typed()) });
+  const shareSoon = debounced(shareDraft, TYPING_MS);
+
+  // This tab keeps the draft at once. The storage of all tabs is on disk, and gets it only if it has no password.
+  function saveDraft() {
+    store("draft", draft(), sessionStorage);
+    shareSoon();
+  }
+
+  async function shareDraft() {
+    const checked = draft();
+    // A text that cannot be checked stays in this tab. Its error will show when it runs.
+    const { hasPassword } = await parse(checked, signal).catch(() => ({}));
+    if (signal.aborted || checked.sql !== editor.text) return;
+    if (hasPassword) store("draft", null, sessionStorage);
+    else if (hasPassword === false) store("draft", { ...checked, wasQueried: false });
+  }
 
   function open(script) {
     dialect.value = Object.hasOwn(DIALECTS, script.dialect) ? script.dialect : "current";
@@ -100,14 +114,8 @@ export function sqlPage(place, signal) {
 
   function addToHistory(script) {
     const all = [script, ...history().filter(({ sql }) => sql !== script.sql)];
-    localStorage.setItem("sql-history", JSON.stringify(all.filter(({ sql }) => !HAS_PASSWORD.test(sql)).slice(0, HISTORY_MAX)));
+    store("history", all.slice(0, HISTORY_MAX));
     drawHistory();
-  }
-
-  // A selection stays out of the address, because a reload would replace the whole draft by it.
-  function save({ sql, dialect, database, selectedAt }, isStep) {
-    const pairs = [["sql", sql], ["dialect", dialect !== "current" && dialect], ["database", database], ["view", isChart && "chart"]];
-    remember("sql", HAS_PASSWORD.test(sql) || selectedAt !== undefined ? [] : pairs, isStep);
   }
 
   // Runs `work` with a signal that the button Stop aborts. Earlier work is stopped.
@@ -128,20 +136,22 @@ export function sqlPage(place, signal) {
     shown = new AbortController();
     const list = h("div", {}, loading("Running"));
     output.replaceChildren(list);
-    save(script, !isFromLink);
     stoppable(async (stop) => {
       try {
-        const statements = await statementsOf(script, stop);
+        const { statements, hasPassword } = await parse(script, stop);
+        queried = statements.every(onlyReads) ? JSON.stringify(script) : null;
+        saveDraft();
         list.replaceChildren();
         if (!statements.length) list.append(status("There is no statement."));
         else if (isFromLink && !statements.every(onlyReads)) list.append(status("This statement has not run, because it may change data. Check it, then press Run."));
-        else await runInOrder(script, statements, list, stop);
+        else if ((await runInOrder(script, statements, list, stop)) && !hasPassword && !signal.aborted) addToHistory(script);
       } catch (error) {
         list.replaceChildren(isAbort(error) ? status("Stopped") : failed(error));
       }
     });
   }
 
+  // Returns how many statements have succeeded.
   async function runInOrder(script, statements, list, stop) {
     const lifetime = AbortSignal.any([signal, shown.signal]);
     let done = 0;
@@ -153,8 +163,8 @@ export function sqlPage(place, signal) {
     }
     const left = statements.length - done - 1;
     if (left > 0) list.append(note(`${counted(left, "later statement has", "later statements have")} not run.`));
-    if (done) addToHistory(script);
     if (!statements.slice(0, done + 1).every(onlyReads)) tree.reload();
+    return done;
   }
 
   // True if the statement has succeeded.
@@ -170,6 +180,7 @@ export function sqlPage(place, signal) {
         message.replaceChildren(status("The statement has not run."));
         return (await ask(statement, result.confirm, stop)) && runStep(step, limit, stop, true);
       }
+      if (statement.new_password) usePassword(statement.new_password);
       showResult(step, result, limit, performance.now() - begun);
       return true;
     } catch (error) {
@@ -179,15 +190,15 @@ export function sqlPage(place, signal) {
   }
 
   function showResult(step, result, limit, ms) {
-    const { script, statement, message, answer } = step;
-    const hints = engineOf(statement).changesSession(statement) ? [...result.hints, SESSION_WARNING] : result.hints;
+    const { statement, message, answer } = step;
+    const hints = statement.changes_session ? [...result.hints, SESSION_WARNING] : result.hints;
     message.replaceChildren(status(summaryOf(result, ms)), ...hints.map(note));
     if (!result.columns || !rowCount(result)) return;
     step.view = new AbortController();
     answer.append(...resultView(statement, result, {
       limit,
       isChart,
-      onView: (chosen) => { isChart = chosen; save(script, false); },
+      onView: (chosen) => { isChart = chosen; saveDraft(); },
       onMore: (more) => running || stoppable((stop) => runStep(step, more, stop)),
       signal: AbortSignal.any([step.lifetime, step.view.signal]),
     }));
@@ -216,16 +227,16 @@ export function sqlPage(place, signal) {
 
   function followAddress() {
     const given = parameters();
-    const sql = given.get("sql");
-    isChart = given.get("view") === "chart";
-    if (sql === null) return open(JSON.parse(localStorage.getItem("sql-draft")) ?? EXAMPLES[0]);
-    open({ sql, dialect: given.get("dialect"), database: given.get("database") });
-    runScript(typed(), { isFromLink: true });
+    const linked = given.has("sql") && { ...Object.fromEntries(given), isChart: given.get("view") === "chart", wasQueried: true };
+    const script = linked || (stored("draft", sessionStorage) ?? stored("draft") ?? EXAMPLES[0]);
+    remember("sql", []);
+    isChart = Boolean(script.isChart);
+    open(script);
+    if (script.wasQueried) runScript(typed(), { isFromLink: true });
   }
 
-  addEventListener("hashchange", () => pageName() === "sql" && followAddress(), { signal });
-  // Coming back to this page shows the draft, which may be newer than the last statement that ran.
-  signal.addEventListener("abort", () => typed().sql !== history()[0]?.sql && document.querySelector("[data-page=sql]")?.setAttribute("href", "#sql"));
+  addEventListener("hashchange", () => pageName() === "sql" && parameters().has("sql") && followAddress(), { signal });
+  signal.addEventListener("abort", shareSoon.cancel);
   drawHistory();
   followAddress();
 }

@@ -1,17 +1,20 @@
 // Tables. On a phone, one that is too wide is stacked: each value gets a line of its own, beside its column's name.
 
 import { NUMERIC, toNs } from "./api.js";
-import { day, h, time } from "./dom.js";
+import { day, h, isoTime, time } from "./dom.js";
 
 const ROWS_AT_ONCE = 200;
 const TIME_TYPES = new Set(["TIMESTAMP", "ISO_TIME"]);
+// A name may have dots inside its quotes. Only the 2020 dialect has double quotes.
+const NAME = /(?:`(?:[^`]|``)+`|"[^"]*"|[^.`"(\s]+)/.source;
+const SERIES = new RegExp(`^root\\.(${NAME}(?:\\.${NAME})*)\\.(${NAME})$`);
 
 export const rowCount = (result) => (result.times ?? result.columns[0] ?? []).length;
 
 // A value with all its digits. An ISO_TIME is in the browser's zone already.
 export function valueText(value, type) {
   if (type === "TIMESTAMP") return time(toNs(value));
-  if (type === "ISO_TIME") return value.replace(/T([\d:.]+)[+-]?[\d:]*$/, " $1");
+  if (type === "ISO_TIME") return isoTime(value);
   return type === "DATE" ? day(value) : String(value);
 }
 
@@ -23,7 +26,7 @@ function cell(value, type, name) {
 
 // The series' name stands out, and the rest of its path is above it.
 export function heading(name, type, typeName = type) {
-  const [, device, last] = /^root\.([^(]+)\.(`(?:[^`]|``)+`|[^.\s]+)$/.exec(name) ?? [];
+  const [, device, last] = SERIES.exec(name) ?? [];
   return h("th", { title: typeName ? `${name} (${typeName})` : name, class: NUMERIC.has(type) ? "number" : "" }, device ? [h("small", {}, device), last] : name.replaceAll("(root.", "("));
 }
 

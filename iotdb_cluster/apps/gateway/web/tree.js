@@ -46,8 +46,9 @@ class Listing {
 
 export class Tree {
   // `onChoose` gets the names of a series. With `showsTypes`, rows have the type instead of the newest value.
-  constructor({ onChoose, signal, showsTypes = false }) {
-    Object.assign(this, { onChoose, signal, showsTypes });
+  // `onFilled` is called when a tree that was empty gets its first row.
+  constructor({ onChoose, onFilled, signal, showsTypes = false }) {
+    Object.assign(this, { onChoose, onFilled, signal, showsTypes });
     this.listings = new Map();
     this.newest = new Map(); // by path: the newest point that is not in the future
     this.ahead = new Map(); // by path: the last one of the points in the future
@@ -64,7 +65,7 @@ export class Tree {
       return this.matches?.pending;
     });
     this.element = sideBar("Series", [input, this.list], this.refreshSoon);
-    const timer = setInterval(() => showsTypes || this.refresh(), REFRESH_MS);
+    const timer = setInterval(() => { this.reloadEmpty(); if (!showsTypes) this.refresh(); }, REFRESH_MS);
     signal.addEventListener("abort", () => { clearInterval(timer); search.cancel(); this.refreshSoon.cancel(); });
     this.draw();
   }
@@ -73,6 +74,13 @@ export class Tree {
   reload() {
     this.listings.clear();
     this.search(this.matches?.parameters.text);
+  }
+
+  // Whoever looks at an empty tree or database waits for the first points.
+  reloadEmpty() {
+    for (const [path, listing] of this.listings) {
+      if (listing.total === 0 && !listing.pending && !document.hidden) listing.more().then(() => path === "root" && listing.total && this.onFilled?.());
+    }
   }
 
   search(text) {

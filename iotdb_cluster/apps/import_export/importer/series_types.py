@@ -91,6 +91,8 @@ class SeriesTypes:
             if kinds or layout.types or survey.reader.readings
         }
         all_series |= {field.series for field in fields}
+        self.series = self._detected.keys() | {field.series for field in fields}
+        """The paths of all series for which the files have a value."""
         self.existing = _existing_types(session, all_series) if session else {}
         # A series hides an alias with the same name.
         aliased = _series_by_alias(alias_session, all_series - self.existing.keys()) if alias_session else {}

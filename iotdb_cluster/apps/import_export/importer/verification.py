@@ -47,6 +47,8 @@ class Verdict:
     They do not count as `missing`.
     """
     examples: list[str] = field(default_factory=list)
+    first_different: str = ""
+    """The example of the first point that the cluster has with another value."""
     bad: BadRows = field(default_factory=lambda: BadRows(None))
     """The rows that an import would refuse before it sends them."""
 
@@ -129,6 +131,8 @@ class _Comparison:
         missing = absent.compress(~self._are_expired(absent))
         verdict.examples += map(self._example_of, missing[: max(0, EXAMPLES_MAX - verdict.missing)])
         verdict.examples += map(self._example_of, different[: max(0, EXAMPLES_MAX - verdict.different)])
+        if len(different) and not verdict.different:
+            verdict.first_different = self._example_of(different[0])
         verdict.missing += len(missing)
         verdict.different += len(different)
         verdict.expired += len(absent) - len(missing)
