@@ -3,10 +3,11 @@
 import pytest
 
 from iotdb_cluster.cluster.raft.effects import SaveEntries
+from iotdb_cluster.cluster.raft.events import Received
 from iotdb_cluster.cluster.raft.messages import AppendRequest, Heartbeat, HeartbeatAnswer, Verdict
 from iotdb_cluster.types.entries import Entry, EntryKind
 from iotdb_cluster.types.identity import EntryId, NodeId
-from tests.cluster.raft.group import BOOTSTRAP, Group, entry
+from tests.cluster.raft.group import BOOTSTRAP, Call, Group, entry
 
 OLD = [entry(1, 2, "a"), entry(1, 3, "b"), entry(1, 4, "c")]
 
@@ -35,6 +36,17 @@ def test_a_real_conflict_replaces_what_is_there_and_everything_behind_it() -> No
     assert Verdict.AGREE is append(group, EntryId(1, 2), entry(2, 3, "new"))
     assert [(2, 1), (3, 2)] == group.positions(2)
     assert [(entry(2, 3, "new"),)] == [e.entries for e in group.members[2].of(SaveEntries)]
+
+
+def test_a_step_that_appends_and_then_overwrites_from_an_earlier_index_saves_from_there() -> None:
+    group = follower()
+    of_old_leader = AppendRequest(2, EntryId(1, 4), (entry(2, 5, "d"),))
+    replacing = (entry(3, 3, "x"), entry(3, 4, "y"), entry(3, 5, "z"))
+    of_new_leader = AppendRequest(3, EntryId(1, 2), replacing)
+    group.step(2, *[Received(each, Call(NodeId(0), NodeId(2), each)) for each in (of_old_leader, of_new_leader)])
+    assert [replacing] == [e.entries for e in group.members[2].of(SaveEntries)]
+    group.restart(2)
+    assert [(2, 1), (3, 3), (4, 3), (5, 3)] == group.positions(2)
 
 
 def test_a_delayed_append_that_matches_truncates_nothing() -> None:

@@ -144,3 +144,12 @@ def test_each_selected_series_of_its_device_ends_a_run(node, new_name, count):
         runs = "count_if(press.running, keep = 1, 'ignoreNull'='false')"
         for between in ("press.heat*", "oven.heat"):
             assert 2 == rows(session, f"SELECT {runs}, stddev({between}), stddev(press.bar) FROM {db}")[0][0]
+
+
+@pytest.mark.parametrize(
+    "function", ["diff(w)", "difference(w)", "time_difference(w)", "diff(w, 'ignoreNull'='false')"]
+)
+def test_a_function_of_earlier_rows_in_where_begins_anew_with_each_device(ask, function):
+    """The first row of a device has no difference. Across a border, that of `w` would be -5."""
+    found = values_by_device(ask("w", f"WHERE {function} != 0"))
+    assert {device: [2, 3, 4, 5, 6] for device in POINTS} == found
