@@ -4,7 +4,7 @@ No function has a Python loop over rows or devices.
 """
 
 from collections.abc import Iterator, Sequence
-from itertools import chain
+from itertools import chain, pairwise
 
 import numpy as np
 from numpy.typing import NDArray
@@ -34,6 +34,47 @@ Selection = tuple[Block, Positions]
 def chosen_rows(block: Block, rows: Positions) -> Block:
     """Select rows of a block by their ascending positions."""
     return _source_of((block,)).block(*devices_of_rows(block, rows), rows)
+
+
+def row_ranges(block: Block, ends: Sequence[int]) -> Iterator[Selection]:
+    """Divide a block into consecutive ranges of rows with these ascending ends. Each costs only what it holds."""
+    source = _source_of((block,)) if isinstance(block.columns, CellList | NumberColumns) else None
+    for low, high in pairwise([0, *ends]):
+        rows = np.arange(low, high)
+        devices, row_ends = devices_of_rows(block, rows)
+        if source is not None:
+            yield source.block(devices, row_ends, rows), rows
+            continue
+        times = memoryview(block.times)[_TIME_BYTES * low : _TIME_BYTES * high]
+        columns = tuple([_column_range(column, block.rows, low, high) for column in block.table])
+        yield Block(devices, packed(row_ends), times, columns, block.rules), rows
+
+
+def _column_range(column: BlockColumn, height: int, low: int, high: int) -> BlockColumn:
+    values: Packed
+    if width := _width_of(column):
+        values = memoryview(column.values)[width * low : width * high]
+    else:
+        ends, texts = text_buffers(column.values, height)
+        begin = ends.item(low - 1) if low else 0
+        values = (ends[low:high] - begin).tobytes() + texts[begin : ends[high - 1]]
+    present = None
+    if column.present is not None:
+        bits = np.unpackbits(np.frombuffer(column.present, np.uint8)[low // 8 : (high + 7) // 8], bitorder="little")
+        present = np.packbits(bits[low % 8 :][: high - low], bitorder="little").tobytes()
+    return BlockColumn(column.name, column.data_type, values, present, column.props)
+
+
+def rows_with_values(block: Block) -> Positions | None:
+    """Return the positions of a table's rows that have a value in some column, or None if all rows have one."""
+    bits = 0
+    for column in block.table:
+        if column.present is None:
+            return None
+        bits |= int.from_bytes(column.present, "little")
+    anywhere = np.frombuffer(bits.to_bytes(block.rows // 8 + 1, "little"), np.uint8)
+    has_value = np.unpackbits(anywhere, count=block.rows, bitorder="little")
+    return None if has_value.all() else np.flatnonzero(has_value)
 
 
 def devices_of_rows(block: Block, rows: Positions) -> tuple[tuple[str, ...], Ends]:

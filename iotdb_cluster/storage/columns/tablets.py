@@ -1,6 +1,7 @@
 """Reads tablets: rows of one device, by column. On the wire they are big-endian, and each text follows its length."""
 
 import struct
+from array import array
 from collections.abc import Sequence
 from itertools import repeat
 from typing import NamedTuple, cast
@@ -8,11 +9,10 @@ from typing import NamedTuple, cast
 import numpy as np
 
 from iotdb_cluster.errors import MalformedInput, ValueRefused
-from iotdb_cluster.storage.columns.blocks import packed_texts
-from iotdb_cluster.storage.columns.values import unpacked_column
 from iotdb_cluster.types.block import WIDE_NUMBERS, Block, BlockColumn, ColumnHead, NumberColumns, Packed
 from iotdb_cluster.types.plans import InsertPlan, TabletPlan
 from iotdb_cluster.types.schema import WIDTH_BYTES, DataType
+from iotdb_cluster.types.write_limits import check_field_count
 from iotdb_cluster.types.write_rules import V2020_WRITES, WriteRules
 
 _LENGTH = struct.Struct(">i")
@@ -30,6 +30,7 @@ class Tablet(NamedTuple):
     values: bytes
 
     def check_counts(self) -> None:
+        check_field_count(len(self.measurements))
         if self.rows < 0 or len(self.times) != 8 * self.rows:
             raise MalformedInput(f"{self.device}: {len(self.times)} bytes of times for {self.rows} rows")
         if len(self.types) != len(self.measurements):
@@ -68,13 +69,24 @@ def _end_of_texts(data: bytes, at: int, count: int) -> int:
 
 
 def block_values(column: Packed, data_type: DataType, rows: int) -> Packed:
-    """Convert a tablet's column from its big-endian wire format to the format of a block's column."""
+    """Convert a column of `split_columns` from its big-endian wire format to the format of a block's column."""
     if data_type is DataType.TEXT:
-        return packed_texts(unpacked_column(column, data_type, rows, "texts").tolist())
+        return _packed_texts(bytes(column), rows)
     numbers = bytearray(column)
     # `astype` would hand the interpreter lock to another thread.
     np.frombuffer(numbers, _NUMBERS[data_type]).byteswap(inplace=True)
     return memoryview(numbers)
+
+
+def _packed_texts(data: bytes, count: int) -> bytes:
+    """Convert texts like `packed_texts`, but keep no object for each. For short ones, that would take gigabytes."""
+    ends, content, at = array("i"), bytearray(), 0
+    for _ in range(count):
+        begin = at + 4
+        at = begin + _LENGTH.unpack_from(data, at)[0]
+        content += data[begin:at]
+        ends.append(len(content))
+    return b"".join((ends, content))
 
 
 def number_block(
@@ -98,6 +110,15 @@ def names_of(plan: InsertPlan | TabletPlan) -> tuple[str, tuple[str, ...]]:
     if not plan.measurements or None in plan.measurements:
         raise ValueRefused(f"{plan.device}: the insert has no measurements, or one without a name")
     return plan.device, cast(tuple[str, ...], plan.measurements)
+
+
+def first_row_of(plan: TabletPlan) -> TabletPlan:
+    """Return a tablet with only the first row of another one, which must have rows."""
+    columns = [
+        column[: WIDTH_BYTES.get(data_type) or _LENGTH.size + _LENGTH.unpack_from(column)[0]]
+        for data_type, column in zip(plan.data_types, plan.columns, strict=True)
+    ]
+    return TabletPlan(plan.device, plan.measurements, plan.data_types, 1, plan.times[:8], tuple(columns))
 
 
 def block_of_tablet(plan: TabletPlan) -> Block:

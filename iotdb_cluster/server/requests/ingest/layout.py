@@ -27,6 +27,7 @@ from iotdb_cluster.types.helpers.frozen import value
 from iotdb_cluster.types.paths import check_device, stored_nodes, stored_path
 from iotdb_cluster.types.plans import InsertPlan
 from iotdb_cluster.types.schema import WIDTH_BYTES, DataType
+from iotdb_cluster.types.write_limits import ROW_FIELDS_MAX, field_count_error
 from iotdb_cluster.types.write_rules import CURRENT_TEXT_WRITES, EXACT_TEXT_WRITES, V2020_WRITES, WriteRules
 
 Positions = NDArray[np.int64]
@@ -229,7 +230,11 @@ def layout_of(
     """Arrange the rows of a request in blocks. Row i has `counts[i]` values and the columns of shape `shape_of[i]`.
 
     A shape is a list of columns. `errors` has the numbers of the shapes whose rows are refused, each with its error.
+    Rows with too many fields are refused, too.
     """
+    if len(shapes.numbers) > ROW_FIELDS_MAX:
+        widths = enumerate(shapes.lengths.tolist())
+        errors = {**errors, **{shape: error for shape, width in widths if (error := field_count_error(width))}}
     rows: list[int] | None = None
     refusals: Refusals = []
     if errors or not (are_checked and counts.all()):

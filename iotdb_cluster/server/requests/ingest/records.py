@@ -27,6 +27,7 @@ from iotdb_cluster.types.helpers.bounded_cache import BoundedCache
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.paths import stored_nodes
 from iotdb_cluster.types.schema import ALIGNED, LOGICAL_TYPE, WIDTH_BYTES, DataType, LogicalType
+from iotdb_cluster.types.write_limits import field_count_error
 from iotdb_cluster.types.write_rules import CURRENT_WRITES
 
 TYPES = {int(each): (each, ()) for each in DataType} | {
@@ -267,6 +268,8 @@ def block_of_record(
     device: str, time: int, measurements: Sequence[str], values: bytes, *, is_aligned: bool
 ) -> RowBlocks:
     """Convert a single typed record to a block. This is ten times as fast as `blocks_of_records`."""
+    if error := field_count_error(len(measurements)):
+        return RowBlocks(1, (), [(error, (0,))])
     found = find_values(values, [0], [len(values)], [len(measurements)])
     kind = columns_of(measurements, None if found.odd else found.types, is_aligned=is_aligned)
     try:

@@ -3,18 +3,21 @@
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from dataclasses import dataclass
 from functools import partial
+from itertools import chain, repeat
 from typing import cast
 
 import numpy as np
 
-from iotdb_cluster.clock import Deadline
+from iotdb_cluster.clock import Deadline, RequestProgress
 from iotdb_cluster.cluster.datagroup.planning import check_first
 from iotdb_cluster.cluster.metagroup.view import ClusterView
 from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.cluster.replication.group_client import GroupClient
 from iotdb_cluster.cluster.replication.waiting import Outcome
 from iotdb_cluster.errors import (
+    NO_EFFECT_CODES,
     BlockMustBeSplit,
+    OutcomeUnknown,
     PathIllegal,
     PathNotFound,
     RequestError,
@@ -22,7 +25,7 @@ from iotdb_cluster.errors import (
     SlotMoving,
     StorageGroupUnknown,
 )
-from iotdb_cluster.pending import gather
+from iotdb_cluster.pending import gather, pause
 from iotdb_cluster.protocol.payloads.incarnations import named_incarnations
 from iotdb_cluster.protocol.payloads.moves import named_slots
 from iotdb_cluster.protocol.payloads.plans import decode_plan, encode_plan
@@ -37,6 +40,7 @@ from iotdb_cluster.server.requests.ingest.parts import (
     single_part,
 )
 from iotdb_cluster.server.requests.ingest.prepared_writes import PreparedRow
+from iotdb_cluster.server.requests.ingest.steps import is_one_step, steps_of
 from iotdb_cluster.server.requests.ingest.ttl_refusals import with_ttl
 from iotdb_cluster.types import paths
 from iotdb_cluster.types.block import are_inside, database_runs
@@ -48,6 +52,14 @@ _UNKNOWN_ROUNDS_MAX = 3
 
 That happens if the group does not know their database, as after a DROP, or demands that their block be split.
 """
+
+_PARTS_AT_ONCE = 250
+"""The most parts that a data group gets in one call. It applies them without a pause."""
+
+_REPEATED = (SlotMoving, StorageGroupUnknown)
+
+_FLUSH_WAIT_MAX_MS = 1_000
+_FLUSH_POLL_MS = 20
 
 
 @dataclass(slots=True)
@@ -151,16 +163,48 @@ class Router:
 
         This is the way in for every protocol. The columns have types, or are still strings, which the leader of the
         group converts. The rows of a device take effect in their order. Missing databases and series are created, if
-        the settings allow it.
+        the settings allow it. A large request is written in steps.
         """
         refused = {row: error for error, positions in rows.refusals for row in positions}
-        insert = _Insert(rows.blocks, refused, deadline)
+        if is_one_step(rows.blocks):
+            return refused | await self._insert_step(rows.blocks, deadline)
+        failure: RequestError | None = None
+        for number, step in enumerate(steps_of(rows.blocks)):
+            if failure is not None:
+                refused |= dict.fromkeys(_rows_in(step), failure)
+                continue
+            await self._wait_for_flush()
+            errors = await self._insert_step(step, deadline)
+            failure = next(filter(_is_interruption, errors.values()), None)
+            if failure is None:
+                self._note_progress()
+            else:
+                # A later step must not overtake this one. And a tablet has one status, although a part may be written.
+                if number or len(errors) < len(_rows_in(step)) or not all(map(_had_no_effect, errors.values())):
+                    failure = OutcomeUnknown(f"this large request may be written in part: {failure.message}")
+                errors = {row: failure if _is_interruption(error) else error for row, error in errors.items()}
+            refused |= errors
+        return refused
+
+    async def _insert_step(self, blocks: Sequence[PlacedBlock], deadline: Deadline) -> Refused:
+        insert = _Insert(blocks, {}, deadline)
         try:
             while insert.unsent:
                 await self._group_client.retry_while_moving(partial(self._attempt, insert), deadline)
         except RequestError as failure:
             insert.refuse(insert.unsent, failure)
         return insert.refused
+
+    async def _wait_for_flush(self) -> None:
+        """Wait briefly while a flush on this node is behind, because short strings take ten times their size there."""
+        for _ in range(_FLUSH_WAIT_MAX_MS // _FLUSH_POLL_MS):
+            if not self._context.admission.is_flush_behind():
+                return
+            await pause(Deadline.after(self._context.clock, _FLUSH_POLL_MS))
+
+    def _note_progress(self) -> None:
+        """Restart the timeout of the request, which has finished another piece of its work."""
+        RequestProgress.current().note(self._context.clock.now_ms())
 
     async def _attempt(self, insert: _Insert) -> None:
         """Send the unsent rows once. Raises `SlotMoving` if some must wait while their data moves between groups."""
@@ -266,11 +310,12 @@ class Router:
                 new.setdefault(".".join(paths.nodes_of(devices[low])[:2]), []).append(low)
             else:
                 places.setdefault(database, []).extend(range(low, high))
-        for path, members in new.items():
-            own = given.of_devices(members)
+        shares = given.divided([np.array(members, np.intp) for members in new.values()]) if new else []
+        for (path, members), own in zip(new.items(), shares, strict=True):
             try:
                 plan = encode_plan(BlockPlan(path, own.block))
                 places[await self._create_database(path, plan, insert.deadline)] = members
+                self._note_progress()
             except RequestError as refusal:
                 insert.refuse([own], refusal)
         return places
@@ -278,18 +323,41 @@ class Router:
     async def _send(self, parts: Sequence[GroupPart], deadline: Deadline) -> list[tuple[GroupPart, Outcome]]:
         """Send each part (the rows for one log entry) to its data group, all groups at once, and return the outcomes.
 
-        The parts for one group travel together, so that its log is synced once.
+        Up to `_PARTS_AT_ONCE` parts for one group travel together, so that its log is synced once.
         """
         state = self._cluster.ready_state()
         parts_by_group = by_group(parts)
 
         async def send(group: GroupId, own: Sequence[GroupPart]) -> list[tuple[GroupPart, Outcome]]:
-            plans = [part.plan(state) for part in own]
-            try:
-                outcomes = await self._group_client.leader(group, plans, deadline, may_share=len(parts_by_group) == 1)
-            except RequestError as failure:
-                return [(part, failure) for part in own]
+            outcomes: list[Outcome] = []
+            while len(outcomes) < len(own):
+                plans = [part.plan(state) for part in own[len(outcomes) : len(outcomes) + _PARTS_AT_ONCE]]
+                try:
+                    latest = await self._group_client.leader(group, plans, deadline, may_share=len(parts_by_group) == 1)
+                except RequestError as failure:
+                    return list(zip(own, chain(outcomes, repeat(failure)), strict=False))
+                outcomes += latest
+                if len(outcomes) < len(own):
+                    # The remaining parts must not overtake one that will be sent again.
+                    if again := next((each for each in latest if isinstance(each, _REPEATED)), None):
+                        return list(zip(own, chain(outcomes, repeat(again)), strict=False))
+                    self._note_progress()
             return list(zip(own, outcomes, strict=True))
 
         answers = await gather([send(group, own) for group, own in parts_by_group.items()])
         return [pair for answer in answers for pair in answer]
+
+
+def _rows_in(blocks: Sequence[PlacedBlock]) -> list[int]:
+    """Return the distinct positions that the rows of these blocks have in their request."""
+    rows: list[int] = np.unique(np.concatenate([each.rows for each in blocks])).tolist()
+    return rows
+
+
+def _had_no_effect(error: RequestError) -> bool:
+    return error.code in NO_EFFECT_CODES
+
+
+def _is_interruption(error: RequestError) -> bool:
+    """Tell whether an error says that a data group was not available, rather than that it has refused rows."""
+    return _had_no_effect(error) or error.code == OutcomeUnknown.code

@@ -13,6 +13,7 @@ from iotdb_cluster.storage.columns.values import Value, converted, rounding_erro
 from iotdb_cluster.types.dates.datetimes import date_number
 from iotdb_cluster.types.paths import series_path, stored_nodes, stored_path
 from iotdb_cluster.types.schema import DataType, LogicalType
+from iotdb_cluster.types.write_limits import field_count_error
 from iotdb_cluster.types.write_rules import BLOB_TEXT, CURRENT_WRITES
 
 
@@ -31,11 +32,17 @@ async def blocks_of_texts(
 
     The four lists must have the same length.
     """
+    refusals: Refusals = [
+        (error, [row]) for row, own in enumerate(measurements) if (error := field_count_error(len(own)))
+    ]
+    if refusals:
+        measurements, texts = list(measurements), list(texts)
+        for _, (row,) in refusals:
+            measurements[row] = texts[row] = ()
     devices, names = list(map(stored_path, devices)), list(map(stored_nodes, measurements))
     paths = [[series_path(device, name) for name in own] for device, own in zip(devices, names, strict=True)]
     types = await _types_of(paths, texts, finder)
     rows: list[TypedRow] = []
-    refusals: Refusals = []
     for row, (device, time) in enumerate(zip(devices, times, strict=True)):
         kinds = [types.get(path) for path in paths[row]]
         cells = _typed_cells(names[row], kinds, texts[row], is_aligned=is_aligned)

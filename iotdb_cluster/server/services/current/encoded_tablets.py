@@ -20,6 +20,7 @@ from iotdb_cluster.server.requests.ingest.records import TYPES
 from iotdb_cluster.storage.columns.tablets import Tablet, split_columns
 from iotdb_cluster.types.block import Packed
 from iotdb_cluster.types.schema import WIDTH_BYTES, Compression, DataType, Encoding
+from iotdb_cluster.types.write_limits import check_field_count
 
 GORILLA = 8
 """The number that current clients use for the GORILLA encoding. In the 2020 interface, it is 6."""
@@ -59,6 +60,7 @@ def plain_tablet(tablet: Tablet, encodings: Sequence[int], compression: int, max
     Raises `RequestError` for invalid data, and if the decoded timestamps or values would exceed `max_bytes`.
     """
     rows, types = tablet.rows, tablet.types
+    check_field_count(len(types))
     if rows <= 0 or len(encodings) != len(types) + 1 or not TYPES.keys() >= set(types):
         raise MalformedInput(f"{tablet.device}: {rows} rows of the types {types} with the encodings {encodings}")
     stored = [TYPES[each][0] for each in types]

@@ -15,8 +15,7 @@ from iotdb_cluster.server.requests.ingest.layout import (
 from iotdb_cluster.server.requests.ingest.records import TYPES, columns_of
 from iotdb_cluster.server.requests.permissions import INSERT_TIMESERIES, Permissions
 from iotdb_cluster.storage.columns.arrangement import OWN_TABLE_VALUES
-from iotdb_cluster.storage.columns.block_rows import chosen_rows, kind_of
-from iotdb_cluster.storage.columns.blocks import rows_of
+from iotdb_cluster.storage.columns.block_rows import chosen_rows, kind_of, rows_with_values
 from iotdb_cluster.storage.columns.rearrangement import rearranged
 from iotdb_cluster.storage.columns.tablets import Tablet, block_values, number_block, split_columns
 from iotdb_cluster.types.block import WIDE_NUMBERS, Block, BlockColumn
@@ -78,8 +77,8 @@ def _read(tablet: Tablet, *, is_aligned: bool) -> Block:
     ]
     times = block_values(tablet.times, DataType.INT64, rows)
     block = Block((device,), rows.to_bytes(4, "little"), times, tuple(columns), CURRENT_WRITES)
-    if rows and None not in bits:
-        block = chosen_rows(block, np.flatnonzero(rows_of(block).has_value()))
+    if rows and columns and (filled := rows_with_values(block)) is not None:
+        block = chosen_rows(block, filled)
     return block
 
 

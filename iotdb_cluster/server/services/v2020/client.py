@@ -15,8 +15,8 @@ import structlog
 from iotdb_cluster.clock import Deadline
 from iotdb_cluster.cluster.controllers.own_node import OwnNode
 from iotdb_cluster.cluster.metagroup.databases.tag_keys import PathKeys
-from iotdb_cluster.errors import MalformedInput, RequestError, RowsNotWritten, StatusCode, TooManySeries
-from iotdb_cluster.protocol.payloads.plans import decode_plan, encode_plan
+from iotdb_cluster.errors import RequestError, RowsNotWritten, StatusCode, TooManySeries
+from iotdb_cluster.protocol.payloads.plans import encode_plan
 from iotdb_cluster.protocol.rpc.dispatch import PartsRefused
 from iotdb_cluster.protocol.wire import structs
 from iotdb_cluster.protocol.wire.codec import EncodedResult
@@ -44,7 +44,8 @@ from iotdb_cluster.server.services.convert import ordinal, refused_rows, status,
 from iotdb_cluster.server.services.jobs import job_status_of
 from iotdb_cluster.server.services.prepared_calls import PreparedCalls, PreparedRequest
 from iotdb_cluster.server.services.v2020.row_batches import RowBatch, answer_to_rows, rows_of_request
-from iotdb_cluster.server.services.v2020.values import first_reply, next_reply, tablet_plan
+from iotdb_cluster.server.services.v2020.tablets import write_tablet
+from iotdb_cluster.server.services.v2020.values import block_of_client, first_reply, next_reply, tablet_plan
 from iotdb_cluster.sql import statements as sql
 from iotdb_cluster.storage.columns.tablets import Tablet
 from iotdb_cluster.storage.columns.values import may_not_fit
@@ -54,9 +55,10 @@ from iotdb_cluster.types.devices import STRONG_READS
 from iotdb_cluster.types.dialect import NODE_FORMAT, ClientProtocol
 from iotdb_cluster.types.formats import NEWEST_FORMAT
 from iotdb_cluster.types.messages.wording import warning_text
-from iotdb_cluster.types.plans import BlockPlan, PlanKind
+from iotdb_cluster.types.plans import PlanKind
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.schema import Compression, DataType, Encoding, TimeseriesSchema
+from iotdb_cluster.types.write_limits import check_field_count
 from iotdb_cluster.version import INTERFACE_VERSION
 
 log = structlog.get_logger()
@@ -244,6 +246,7 @@ class ClientService(ClientCalls[structs.TSStatus]):
                 raise error
             return self._row_written
         checked = self._node.cluster.state
+        check_field_count(len(request.measurements))
         device = await self._writable(session, request)
         prefers_double = self._clients.prefers_double(session)
         plan = row_plan(device, request.timestamp, request.measurements, request.values, prefers_double=prefers_double)
@@ -271,9 +274,7 @@ class ClientService(ClientCalls[structs.TSStatus]):
         codes = [int(StatusCode.SUCCESS_STATUS)] * rows
         try:
             if rows:
-                await self._writes.of(session).execute(
-                    PlanKind.BATCHINSERT, device, encode_plan(plan), self._deadline()
-                )
+                await write_tablet(self._writes.of(session), device, plan, self._deadline())
         except RowsNotWritten as partly:
             for error, positions in partly.refusals:
                 if error.code != StatusCode.OUT_OF_TTL_ERROR:
@@ -310,13 +311,9 @@ class ClientService(ClientCalls[structs.TSStatus]):
         blocks: list[PlacedBlock] = []
         count = 0
         for data in request.blocks:
-            plan = decode_plan(data)
-            if not isinstance(plan, BlockPlan):
-                raise MalformedInput("what should be a block is another plan")
-            if plan.block.rules.passes_waiting_expiry:
-                raise MalformedInput("a block has the rules of continuous queries, which are not for clients")
-            begin, count = count, count + plan.block.rows
-            blocks.append(PlacedBlock(plan.block, np.arange(begin, count), data))
+            block = block_of_client(data)
+            begin, count = count, count + block.rows
+            blocks.append(PlacedBlock(block, np.arange(begin, count), data))
         rows = RowBlocks(count, blocks, [])
         if refused := await self._clients.insert_rows(rows, session):
             raise _blocks_refused(refused)

@@ -3,16 +3,21 @@
 from collections.abc import Sequence
 
 from iotdb_cluster.errors import MalformedInput
+from iotdb_cluster.protocol.payloads.blocks import count_columns
+from iotdb_cluster.protocol.payloads.plans import decode_plan
 from iotdb_cluster.protocol.wire import structs
 from iotdb_cluster.server.query.answer import Answer
 from iotdb_cluster.server.query.result_bytes import packed_column, packed_rows
 from iotdb_cluster.server.query.rows import Rows
 from iotdb_cluster.server.services.convert import ordinal, status
+from iotdb_cluster.storage.columns.cell_lists import CellArrays
 from iotdb_cluster.storage.columns.tablets import Tablet, split_columns
+from iotdb_cluster.types.block import Block, CellList
 from iotdb_cluster.types.messages.wording import warning_text
 from iotdb_cluster.types.paths import stored_nodes
-from iotdb_cluster.types.plans import TabletPlan
+from iotdb_cluster.types.plans import BlockPlan, TabletPlan
 from iotdb_cluster.types.schema import DataType
+from iotdb_cluster.types.write_limits import ROW_FIELDS_MAX, check_field_count
 
 
 def tablet_plan(tablet: Tablet) -> TabletPlan:
@@ -24,6 +29,21 @@ def tablet_plan(tablet: Tablet) -> TabletPlan:
     if end != len(values):
         raise MalformedInput(f"{len(values) - end} bytes behind the last column")
     return TabletPlan(device, stored_nodes(names), data_types, rows, times, columns)
+
+
+def block_of_client(data: bytes) -> Block:
+    """Decode a block of `insertBlocks`. Raises `MalformedInput` if it is invalid, or a row has too many fields."""
+    may_be_too_wide = len(data) > ROW_FIELDS_MAX
+    if may_be_too_wide:
+        check_field_count(count_columns(data))
+    plan = decode_plan(data)
+    if not isinstance(plan, BlockPlan):
+        raise MalformedInput("what should be a block is another plan")
+    if plan.block.rules.passes_waiting_expiry:
+        raise MalformedInput("a block has the rules of continuous queries, which are not for clients")
+    if may_be_too_wide and isinstance(plan.block.columns, CellList):
+        check_field_count(int(CellArrays.of(plan.block.columns).counts.max()))
+    return plan.block
 
 
 def first_reply(query_id: int, answer: Answer, pages: Sequence[Rows]) -> structs.TSExecuteStatementResp:

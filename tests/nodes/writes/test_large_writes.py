@@ -1,0 +1,108 @@
+"""Rows with too many fields are refused on every way in, and many small values are written in steps."""
+
+import struct
+
+import pytest
+
+from iotdb_cluster.client.session import Session
+from iotdb_cluster.protocol.payloads.plans import encode_plan
+from iotdb_cluster.server.requests.ingest import layout, router, steps
+from iotdb_cluster.server.services.v2020 import tablets, values
+from iotdb_cluster.types import write_limits
+from iotdb_cluster.types.schema import DataType
+from tests.nodes.current_client import DOUBLE, TEXT, current_session, packed, packed_value
+from tests.nodes.current_client import IDL as CURRENT
+from tests.nodes.rig import IDL, LoggedIn, code, said, stock
+from tests.nodes.writes.test_bad_blocks import records
+from tests.nodes.writes.test_many_databases import entries
+from tests.storage.timeseries.timeseries_model import block, sparse_block
+
+T = 1_700_000_000_000
+LIMIT = 5
+NAMES = [f"s{number}" for number in range(LIMIT + 1)]
+REFUSAL = f"more than {LIMIT} fields"
+
+
+@pytest.fixture
+def low_limit(monkeypatch):
+    for module in (write_limits, layout, values):
+        monkeypatch.setattr(module, "ROW_FIELDS_MAX", LIMIT)
+
+
+@pytest.fixture
+def small_steps(monkeypatch):
+    monkeypatch.setattr(steps, "STEP_COST", 1_000)
+    monkeypatch.setattr(tablets, "STEP_COST", 1_000)
+
+
+def insert_batch(session, device, names, types, times, columns):
+    return session.insert_batch(device, names, types, len(times), struct.pack(f">{len(times)}q", *times), columns)
+
+
+def rows_of(node, sql):
+    with Session([node.client_address]) as session:
+        return [tuple(row) for row in session.query(sql)]
+
+
+def test_current_clients_cannot_write_too_many_fields(node, new_name, low_limit):
+    database = new_name()
+    device, count = f"{database}.d", len(NAMES)
+    texts = CURRENT.TSInsertStringRecordReq(
+        sessionId=0, prefixPath=device, measurements=NAMES, values=["1"] * count, timestamp=T
+    )
+    with current_session(node) as session:
+        for status in (
+            session.insert_packed(device, T, NAMES, packed_value(DOUBLE, 1) * count),
+            session.insert_tablet(device, NAMES, [DOUBLE] * count, [T], packed(DOUBLE, 1) * count),
+            session.client.insertStringRecord(texts),
+        ):
+            assert REFUSAL in str(status)
+        assert (database,) not in [row[:1] for row in rows_of(node, "SHOW DATABASES")]
+        rows = [(device, T, dict.fromkeys(NAMES, 1.0)), (device, T + 1, dict.fromkeys(NAMES[:LIMIT], 2.0))]
+        refused, written = session.client.insertRecords(records(rows)).subStatus
+    assert (True, 200) == (REFUSAL in refused.message, written.code)
+    assert [(T + 1, *[2.0] * LIMIT)] == rows_of(node, f"SELECT * FROM {device}")
+
+
+def test_old_clients_and_our_own_cannot_write_too_many_fields(node, session, new_name, low_limit):
+    database = new_name()
+    device, count = f"{database}.d", len(NAMES)
+    row = device, T, NAMES, ["1"] * count
+    assert REFUSAL in said(session.insert_row(*row))[1]
+    assert REFUSAL in said(session.insert_rows(row).statusList[0])[1]
+    assert REFUSAL in str(insert_batch(session, device, NAMES, [DOUBLE] * count, [T], packed(DOUBLE, 1) * count))
+    for block_of in (block, sparse_block):
+        plan = block_of(database, [(device, T, {(name, DataType.INT32): 1 for name in NAMES})])
+        with stock("ClientExtension", node.client_address) as client:
+            request = IDL.InsertBlocksRequest(sessionId=LoggedIn(client).id, blocks=[encode_plan(plan)])
+            assert REFUSAL in said(client.insertBlocks(request).status)[1]
+    assert (database,) not in [row[:1] for row in rows_of(node, "SHOW DATABASES")]
+
+
+@pytest.mark.parametrize("is_old", [False, True])
+def test_a_tablet_of_many_strings_takes_several_entries(node, session, new_name, small_steps, is_old):
+    device, times = f"{new_name()}.d", [T + row % 2_500 for row in range(3_000)]
+    columns = b"".join(packed(TEXT, b"%d" % row) for row in range(3_000)) + struct.pack(">3000d", *range(3_000))
+    tablet, before = (device, ["s", "n"], [TEXT, DOUBLE], times, columns), entries(node)
+    with current_session(node) as current:
+        assert 200 == (code(insert_batch(session, *tablet).status) if is_old else current.insert_tablet(*tablet).code)
+    assert entries(node) >= before + 2 + 3
+    latest = {time: (time, str(row), row) for row, time in enumerate(times)}
+    assert list(latest.values()) == rows_of(node, f"SELECT s, n FROM {device}")
+
+
+def test_an_old_tablet_of_many_strings_is_still_refused_whole_for_a_wrong_type(node, session, new_name, small_steps):
+    device = f"{new_name()}.d"
+    assert 200 == code(session.insert(device, 1, n="1.5"))
+    columns = packed(TEXT, b"x") * 6_000
+    answer = insert_batch(session, device, ["s", "n"], [TEXT, TEXT], range(T, T + 3_000), columns)
+    assert "the tablet has TEXT values" in said(answer.status)[1]
+    assert [(1,)] == rows_of(node, f"SELECT count(*) FROM {device}")
+
+
+def test_parts_for_many_databases_travel_in_several_calls(node, new_name, monkeypatch):
+    monkeypatch.setattr(router, "_PARTS_AT_ONCE", 2)
+    rows = [(f"{new_name()}.d", T, ["v"], [float(number)]) for number in range(5)]
+    with Session([node.client_address]) as session:
+        session.insert_rows(rows)
+    assert [[(T, own[0])] for *_, own in rows] == [rows_of(node, f"SELECT v FROM {device}") for device, *_ in rows]
