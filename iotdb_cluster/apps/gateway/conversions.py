@@ -6,10 +6,11 @@ conversions at once would not finish sooner.
 
 import threading
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 
 from iotdb_cluster.errors import Busy
 from iotdb_cluster.system.admission import SMALL_REQUEST_BYTES
+from iotdb_cluster.system.switch_interval import SHORT_INTERVAL
 from iotdb_cluster.types.helpers.sizes import MIB
 
 BATCH_MAX_BYTES = 2 * MIB
@@ -36,13 +37,15 @@ class Conversions:
         if size_bytes <= SMALL_REQUEST_BYTES:
             yield
             return
-        permits = self._batches if size_bytes <= BATCH_MAX_BYTES else self._larger_bodies
+        is_batch = size_bytes <= BATCH_MAX_BYTES
+        permits = self._batches if is_batch else self._larger_bodies
         if not permits.acquire(timeout=self._wait_s):
             raise Busy(
                 f"the request has waited for {self._wait_s:.0f} s behind other large bodies, and had no effect: "
                 "try again soon, or send smaller batches"
             )
         try:
-            yield
+            with nullcontext() if is_batch else SHORT_INTERVAL:
+                yield
         finally:
             permits.release()

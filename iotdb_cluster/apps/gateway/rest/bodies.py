@@ -1,5 +1,6 @@
 """Reads the JSON of a request, and checks the types of its fields."""
 
+import gc
 import json
 from collections.abc import Mapping
 from http import HTTPStatus
@@ -26,7 +27,7 @@ def json_of(call: Call, kind: type[Any] = dict) -> Any:
     """
     check_shape(call.body, call.gateway.settings.body_max_bytes)
     try:
-        found = json.loads(call.body.decode())
+        found = _parsed(call.body.decode())
         if b"\\u" in call.body:
             # An escape such as \ud800 is half a character. Python accepts it in JSON, but cannot encode the text.
             json.dumps(found, ensure_ascii=False).encode()
@@ -36,6 +37,15 @@ def json_of(call: Call, kind: type[Any] = dict) -> Any:
         wanted = "an object" if kind is dict else "a list"
         raise HttpRefused(HTTPStatus.BAD_REQUEST, f"the body is a JSON {type(found).__name__}, not {wanted}")
     return found
+
+
+def _parsed(text: str) -> Any:
+    """Parse JSON without garbage collections. No other thread runs meanwhile, and they would triple that time."""
+    gc.disable()
+    try:
+        return json.loads(text)
+    finally:
+        gc.enable()
 
 
 _REQUIRED = object()

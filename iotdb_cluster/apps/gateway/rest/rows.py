@@ -134,7 +134,8 @@ class JsonRows:
 
 def _packed_column(column: _Column, name: str, kind: str, values: Sequence[Any]) -> bytes:
     """Convert the values of a tablet's column, without its nulls, to the 8 bytes that `MixedRows` has for each."""
-    numbers, convert = array(column.code), column.convert
+    numbers: array[Any] = array(column.code)
+    convert = column.convert
     for value in values:
         if value is not None:
             try:
