@@ -723,6 +723,8 @@ service ClientExtension extends rpc.TSIService {
   binary backupRead(1: i64 sessionId, 2: i32 node, 3: string path, 4: i64 offset)
   /** Since format 10. Passes a request of `dispute` on to a node. Only the main account may replace points. */
   binary relayDispute(1: i64 sessionId, 2: i32 node, 3: binary request)
+  /** Since format 13. A step of `iotdb-cluster rename`, for the main account. See protocol/payloads/renames.py. */
+  binary renameStep(1: i64 sessionId, 2: binary request)
   void backupStep(1: i64 sessionId, 2: binary step, 3: i32 groupLimit)
   void restorePlans(1: i64 sessionId, 2: string source, 3: list<binary> plans)
   /** Since format 5. Creates a live database and series in it, if they are missing. Returns those that get no alias. */

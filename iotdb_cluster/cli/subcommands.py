@@ -59,6 +59,7 @@ _GROUPS = {
             Kind.CLIENT, "file_commands:export", "Write series as CSV, JSON, Parquet or line protocol."
         ),
         "read": Subcommand(Kind.CLIENT, "file_commands:read", "Print a series as CSV, which `import` takes again."),
+        "rename": Subcommand(Kind.CLIENT, "rename_command:rename", "Rename or move a series, a device or a database."),
     },
     "Set up": {
         "init": Subcommand(Kind.LOCAL, "node_commands:init", "Write the configuration for one machine or several."),

@@ -268,6 +268,7 @@ SERVICES: dict[str, Any] = {
         'backupPeriods': (((1, 'sessionId', 10, False, None), (2, 'node', 8, False, None), (3, 'request', ('binary',), False, None)), ((0, 'success', ('binary',), False, None),)),
         'backupRead': (((1, 'sessionId', 10, False, None), (2, 'node', 8, False, None), (3, 'path', 11, False, None), (4, 'offset', 10, False, None)), ((0, 'success', ('binary',), False, None),)),
         'relayDispute': (((1, 'sessionId', 10, False, None), (2, 'node', 8, False, None), (3, 'request', ('binary',), False, None)), ((0, 'success', ('binary',), False, None),)),
+        'renameStep': (((1, 'sessionId', 10, False, None), (2, 'request', ('binary',), False, None)), ((0, 'success', ('binary',), False, None),)),
         'backupStep': (((1, 'sessionId', 10, False, None), (2, 'step', ('binary',), False, None), (3, 'groupLimit', 8, False, None)), ()),
         'restorePlans': (((1, 'sessionId', 10, False, None), (2, 'source', 11, False, None), (3, 'plans', ('list', ('binary',)), False, None)), ()),
         'mergeSchema': (((1, 'sessionId', 10, False, None), (2, 'database', 11, False, None), (3, 'plans', ('list', ('binary',)), False, None), (4, 'groupLimit', 8, False, None), (5, 'isDryRun', 2, False, None)), ((0, 'success', ('list', 11), False, None),)),

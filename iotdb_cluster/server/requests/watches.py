@@ -22,13 +22,14 @@ log = structlog.get_logger()
 class DatabaseWatch:
     """One watch in all data groups of a database. A plan names it by `token`."""
 
-    def __init__(self, node: NodeParts, database: str) -> None:
+    def __init__(self, node: NodeParts, database: str, token: str | None = None) -> None:
+        """Prepare a new watch, or continue with the one that has `token`."""
         state = node.cluster.ready_state()
         state.require(Feature.WATCHES)
         self._node = node
         self._incarnation = state.incarnation_of(database)
         self.database = database
-        self.token = f"{node.context.draw(0, (1 << 63) - 1):x}"
+        self.token = token or f"{node.context.draw(0, (1 << 63) - 1):x}"
 
     def region_plan(self, plan: Plan, device: str | None = None) -> RegionPlan:
         """Address a plan to the watched database, or only to the data group of one of its devices."""
@@ -48,6 +49,23 @@ class DatabaseWatch:
             raise ChangeRunning(f"{self.database} was dropped meanwhile")
         return [outcome for outcome in outcomes if outcome is not None]
 
+    async def begin(self, paths: Sequence[str], first: int, last: int, *, is_exclusive: bool) -> None:
+        """Begin the watch, as `watching` does. With `is_exclusive`, all earlier watches on any of its series end."""
+        step = WatchStep.BEGIN_EXCLUSIVE if is_exclusive else WatchStep.BEGIN
+        plan = WatchPlan(self.database, step, self.token, tuple(paths), first, last)
+        # A group without the database has no watch then, so it refuses the change if it gets the database meanwhile.
+        await self.send_all([self.region_plan(plan)], StorageGroupUnknown)
+
+    @asynccontextmanager
+    async def ending(self) -> AsyncIterator[None]:
+        """Return a context manager that ends the watch when its block succeeds, or raises a `RequestError`."""
+        try:
+            yield
+        except RequestError:
+            await self.end()
+            raise
+        await self.end()
+
     async def end(self) -> None:
         """End the watch. A failure is only logged, because a watch that stays refuses no write."""
         try:
@@ -64,22 +82,12 @@ async def watching(
     paths: Sequence[str],
     first: int = LEAST_TIME,
     last: int = GREATEST_TIME,
-    *,
-    is_exclusive: bool = False,
 ) -> AsyncIterator[DatabaseWatch]:
     """Watch the series at and below `paths` for writes at times from `first` to `last`, until the block is left.
 
-    A strongly consistent read that begins inside the block sees every write that the watch does not note. With
-    `is_exclusive`, all earlier watches on any of these series end.
+    A strongly consistent read that begins inside the block sees every write that the watch does not note.
     """
     watch = DatabaseWatch(node, database)
-    step = WatchStep.BEGIN_EXCLUSIVE if is_exclusive else WatchStep.BEGIN
-    begin = watch.region_plan(WatchPlan(database, step, watch.token, tuple(paths), first, last))
-    # A group without the database has no watch then, so it refuses the change if it gets the database meanwhile.
-    await watch.send_all([begin], StorageGroupUnknown)
-    try:
+    await watch.begin(paths, first, last, is_exclusive=False)
+    async with watch.ending():
         yield watch
-    except RequestError:
-        await watch.end()
-        raise
-    await watch.end()

@@ -1,7 +1,8 @@
-"""Handles the calls of `iotdb-cluster backup`, `restore`, `publish` and `resolve`.
+"""Handles the calls of `iotdb-cluster backup`, `restore`, `publish`, `resolve` and `rename`.
 
-The privilege BACKUP allows the calls that read. Only the main account may restore, or choose between replicas that
-differ. The called node passes the calls on to the members of the data groups, so a command needs only one client port.
+The privilege BACKUP allows the calls that read. Only the main account may restore, rename, or choose between
+replicas that differ. The called node passes the calls on to the members of the data groups, so a command needs only one
+client port.
 """
 
 from collections.abc import Sequence
@@ -41,11 +42,13 @@ from iotdb_cluster.protocol.payloads.periods import decode_message
 from iotdb_cluster.protocol.payloads.plans import decode_plan, target_of
 from iotdb_cluster.protocol.payloads.reader import read_all
 from iotdb_cluster.protocol.payloads.records import encode_record
+from iotdb_cluster.protocol.payloads.renames import RenameRequest
 from iotdb_cluster.protocol.wire import structs
 from iotdb_cluster.server.query.context import CONSISTENCY_STRONG, QueryContext
 from iotdb_cluster.server.requests.audit import audited
 from iotdb_cluster.server.requests.lost_files import record_lost_files, report_changes
 from iotdb_cluster.server.requests.permissions import Permissions
+from iotdb_cluster.server.requests.renames import RenameStep
 from iotdb_cluster.server.requests.series_copies import create_copies, send_by_region
 from iotdb_cluster.server.requests.sessions import Session
 from iotdb_cluster.server.requests.statements.continuous_queries import add_query
@@ -188,6 +191,11 @@ class BackupService:
         except RequestError as error:
             return encode_record(RelayedResponse(failure=error.message or str(error)))
         return encode_record(RelayedResponse(body))
+
+    async def rename_step(self, session_id: int, request: bytes, session: Session) -> bytes:
+        self._admitted(session, restores=True)
+        step = RenameStep(self._node, self._parts.writes, decode_message(RenameRequest, request))
+        return encode_record(await step.respond(session))
 
     def _offering_node(self, identifier: int) -> Node:
         node = self._context.address_book.find(NodeId(identifier))

@@ -138,7 +138,7 @@ def test_the_extension_adds_the_same_calls_to_both_services_and_queries_to_that_
 def test_the_extension_adds_to_the_client_port_what_a_client_may_do_without() -> None:
     for_devices = {"schemaVersion", "listDevices", "scanDevices", "queryDevices"}
     for_backups = {"backupCatalog", "backupOffer", "backupRead", "backupStep", "restorePlans", "mergeSchema"}
-    for_backups |= {"backupPeriods", "relayDispute"}
+    for_backups |= {"backupPeriods", "relayDispute", "renameStep"}
     for_pipes = {"pipeView", "pipeStep", "pipeSchema", "pipeTallies", "pipeSeries", "pipeRows", "pipeRemovals"}
     assert {
         "report",

@@ -14,6 +14,8 @@ RETRY_MS = 250
 class SimulatedClient:
     """Takes the place of a `ThriftClient`. Virtual time passes while a call waits."""
 
+    progressed_at_s = 0.0
+
     def __init__(self, scene, address, service, **_):
         self._scene = scene
         self._connection = scene.clients[0].caller.connect(*address, service)

@@ -1,0 +1,93 @@
+"""Sends the requests of a rename to a cluster."""
+
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import contextmanager
+
+from iotdb_cluster.apps.backup.live_database import LiveDatabase
+from iotdb_cluster.apps.backup.sources import CALL_TIMEOUT_MS, ClusterCalls, state_of
+from iotdb_cluster.client.calls.device_calls import DeviceCalls
+from iotdb_cluster.client.calls.sql_calls import SqlCalls
+from iotdb_cluster.cluster.metagroup.state import MetaState
+from iotdb_cluster.errors import CommandRefused
+from iotdb_cluster.protocol.payloads.periods import decode_message
+from iotdb_cluster.protocol.payloads.plans import encode_plan
+from iotdb_cluster.protocol.payloads.records import encode_record
+from iotdb_cluster.protocol.payloads.renames import RenameAction, RenameRequest, RenameResponse
+from iotdb_cluster.protocol.payloads.schemas import decode_schemas
+from iotdb_cluster.types.paths import WILDCARD, series_path
+from iotdb_cluster.types.patterns import BELOW
+from iotdb_cluster.types.plans import ChangePropertiesPlan
+from iotdb_cluster.types.schema import TimeseriesSchema
+
+_DEVICES_AT_ONCE = 200
+_CHANGES_AT_ONCE = 100
+
+Schemas = dict[str, TimeseriesSchema]
+"""Series by their paths."""
+
+
+class WrittenMeanwhile(CommandRefused):
+    """A change was refused, because its series were written or changed since they were read."""
+
+
+class RenameCalls:
+    """The requests with which a rename reads and changes a cluster. All may be repeated, and all reads are strong."""
+
+    def __init__(self, calls: ClusterCalls) -> None:
+        self._calls = calls
+        self.devices = DeviceCalls(calls.logins)
+        self.pause = calls.pause
+
+    def state(self) -> MetaState:
+        return state_of(self._calls)
+
+    def database(self, path: str) -> LiveDatabase:
+        return LiveDatabase(self._calls, path)
+
+    def execute(self, statement: str) -> None:
+        SqlCalls(self._calls.logins, CALL_TIMEOUT_MS).start(statement, 1, is_query=False, repeatable=True)
+
+    def step(self, request: RenameRequest) -> RenameResponse:
+        """Send a request. Raises `WrittenMeanwhile` if a data group has refused it because of its watch."""
+        response = decode_message(RenameResponse, self._calls.call("renameStep", encode_record(request)))
+        if response.refusal:
+            raise WrittenMeanwhile(response.refusal)
+        return response
+
+    def matching(self, patterns: Iterable[str]) -> Schemas:
+        """Return the series that match patterns of the current dialect, by their names or their aliases."""
+        distinct, found = tuple(dict.fromkeys(patterns)), Schemas()
+        for low in range(0, len(distinct), _DEVICES_AT_ONCE):
+            response = self.step(RenameRequest(RenameAction.LIST, paths=distinct[low : low + _DEVICES_AT_ONCE]))
+            found |= {schema.path: schema for schema in decode_schemas(response.schemas)}
+        return found
+
+    def series_of(self, devices: Iterable[str]) -> Schemas:
+        return self.matching(series_path(device, WILDCARD) for device in devices)
+
+    def devices_below(self, path: str) -> tuple[str, ...]:
+        """Return the devices at and below a path."""
+        return self.devices.devices(path + BELOW).paths
+
+    def series_below(self, *paths: str) -> Schemas:
+        """Return the series at and below some paths."""
+        wanted = set(paths)
+        found = {path: schema for path, schema in self.matching(paths).items() if path in wanted}
+        return found | self.series_of(device for path in paths for device in self.devices_below(path))
+
+    def change_properties(self, changes: Sequence[ChangePropertiesPlan]) -> None:
+        for low in range(0, len(changes), _CHANGES_AT_ONCE):
+            plans = tuple(map(encode_plan, changes[low : low + _CHANGES_AT_ONCE]))
+            self.step(RenameRequest(RenameAction.CHANGE_PROPERTIES, plans=plans))
+
+    @contextmanager
+    def watching_exclusively(self, database: str, paths: Sequence[str]) -> Iterator[str]:
+        """Watch the series at and below some paths, end all other watches on them, and yield the token."""
+        token = self.step(RenameRequest(RenameAction.WATCH, database, tuple(paths), is_exclusive=True)).token
+        ending = RenameRequest(RenameAction.END, database, token=token)
+        try:
+            yield token
+        except CommandRefused:
+            self.step(ending)
+            raise
+        self.step(ending)

@@ -1,0 +1,57 @@
+"""The request and the response of `renameStep`, the call with which `iotdb-cluster rename` works on a cluster."""
+
+from dataclasses import dataclass
+from enum import IntEnum
+from typing import Annotated
+
+from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
+
+
+class RenameAction(IntEnum):
+    """What a node is asked to do. The numbers are on the wire."""
+
+    LIST = 0
+    """Return the `schemas` of the series that match the patterns in `paths`."""
+    WATCH = 1
+    """Begin a watch on `paths` from the time `first` to `last`, and return its `token`."""
+    WRITE = 2
+    """Write the block in `plans` under the watch `token`, and end the watch."""
+    DELETE = 3
+    """Delete the series at and below `paths` under the watch `token`."""
+    END = 4
+    """End the watch `token`."""
+    CHANGE_PROPERTIES = 5
+    """Execute `plans`, each of which changes the properties of a series."""
+    DROP = 6
+    """Drop the database, if it has no series."""
+    RECOMPUTE = 7
+    """Make the continuous queries that read the database check all their results."""
+    LIST_BUSY_QUERIES = 8
+    """Return the `names` of the continuous queries that have windows to compute.
+
+    All changes so far of the databases in `paths` count.
+    """
+
+
+@dataclass(frozen=True)
+class RenameRequest:
+    action: Annotated[RenameAction, 1]
+    database: Annotated[str, 2] = ""
+    paths: Annotated[tuple[str, ...], 3] = ()
+    token: Annotated[str, 4] = ""
+    first: Annotated[int, 5] = LEAST_TIME
+    last: Annotated[int, 6] = GREATEST_TIME
+    is_exclusive: Annotated[bool, 7] = False
+    """True if a new watch ends all others on its series."""
+    plans: Annotated[tuple[bytes, ...], 8] = ()
+
+
+@dataclass(frozen=True)
+class RenameResponse:
+    refusal: Annotated[str, 1] = ""
+    """Why a data group has refused the change because of its watch, if one has. Other groups may have applied it."""
+    token: Annotated[str, 2] = ""
+    schemas: Annotated[bytes, 3] = b""
+    names: Annotated[tuple[str, ...], 4] = ()
+    has_expired_rows: Annotated[bool, 5] = False
+    """True if some rows were not written, because they have expired."""

@@ -1,0 +1,181 @@
+"""Carries out the steps of `iotdb-cluster rename` that no statement offers (`apps/rename` has the whole procedure).
+
+Each step may be repeated, also at another node: the only state between two steps is a watch in the data groups.
+"""
+
+from contextlib import nullcontext
+from dataclasses import replace
+from functools import partial
+from typing import TypeVar, assert_never
+
+import numpy as np
+
+from iotdb_cluster.cluster.controllers.retention.pending_windows import PendingWindows
+from iotdb_cluster.cluster.metagroup.derived.continuous_query_steps import PointsChanged
+from iotdb_cluster.cluster.metagroup.member import continuous_query_plan
+from iotdb_cluster.errors import ChangeRunning, MalformedInput, OutOfTtl, PathNotFound, RowsNotWritten
+from iotdb_cluster.protocol.payloads.plans import decode_plan
+from iotdb_cluster.protocol.payloads.renames import RenameAction, RenameRequest, RenameResponse
+from iotdb_cluster.protocol.payloads.schemas import encode_schemas
+from iotdb_cluster.server.query.context import CONSISTENCY_STRONG, QueryContext
+from iotdb_cluster.server.query.node_parts import NodeParts
+from iotdb_cluster.server.query.scan.catalog import CatalogReader
+from iotdb_cluster.server.requests.audit import audited
+from iotdb_cluster.server.requests.ingest.layout import PlacedBlock
+from iotdb_cluster.server.requests.lost_files import report_changes
+from iotdb_cluster.server.requests.sessions import Session
+from iotdb_cluster.server.requests.watches import DatabaseWatch
+from iotdb_cluster.server.requests.writes import Writes
+from iotdb_cluster.types.buckets import buckets_of
+from iotdb_cluster.types.formats import Feature
+from iotdb_cluster.types.identity import META_GROUP
+from iotdb_cluster.types.paths import check_database, check_device, check_series, is_prefix
+from iotdb_cluster.types.plans import (
+    BlockPlan,
+    ChangePropertiesPlan,
+    DeleteTimeseriesPlan,
+    PlanKind,
+    WatchedBlockPlan,
+    WatchPlan,
+    WatchStep,
+    open_database_plan,
+)
+from iotdb_cluster.types.spans import ALL_TIMES
+from iotdb_cluster.types.write_rules import RESULT_WRITES
+
+_Plan = TypeVar("_Plan", BlockPlan, ChangePropertiesPlan)
+
+_AUDITED = {RenameAction.DELETE: "DeleteRenamed", RenameAction.DROP: "DropRenamed"}
+
+
+class RenameStep:
+    """Executes one request of a rename. The caller has checked that the session is that of the main account."""
+
+    def __init__(self, node: NodeParts, writes: Writes, request: RenameRequest) -> None:
+        self._node = node
+        self._writes = writes
+        self._request = request
+
+    async def respond(self, session: Session) -> RenameResponse:
+        node, request = self._node, self._request
+        await node.cluster.catch_up(node.context.write_deadline())
+        node.cluster.ready_state().require(Feature.WATCHES)
+        action, login = _AUDITED.get(request.action), session.login
+        try:
+            with (
+                audited(action, request.database, login.user, login.address, request.paths) if action else nullcontext()
+            ):
+                return await self._execute() or RenameResponse()
+        except ChangeRunning as refusal:
+            # As an error, it would make the client repeat the call, although only a new watch can help.
+            return RenameResponse(refusal=refusal.message)
+
+    async def _execute(self) -> RenameResponse | None:
+        node, request = self._node, self._request
+        match request.action:
+            case RenameAction.LIST:
+                catalog = await CatalogReader(node, self._strong_reads()).named(request.paths)
+                schemas = {series.path: series.schema for found in catalog.values() for series in found}
+                return RenameResponse(schemas=encode_schemas(schemas.values()))
+            case RenameAction.WATCH:
+                watch = self._watch()
+                await watch.begin(request.paths, request.first, request.last, is_exclusive=request.is_exclusive)
+                return RenameResponse(token=watch.token)
+            case RenameAction.WRITE:
+                return await self._write()
+            case RenameAction.DELETE:
+                watch = self._watch()
+                plans = [watch.region_plan(DeleteTimeseriesPlan(path, watch=watch.token)) for path in request.paths]
+                await watch.send_all(plans, PathNotFound)
+            case RenameAction.END:
+                await self._watch().end()
+            case RenameAction.CHANGE_PROPERTIES:
+                for data in request.plans:
+                    path = _decoded(data, ChangePropertiesPlan).path
+                    check_series(path)
+                    await self._writes.execute(PlanKind.CHANGE_PROPERTIES, path, data, node.context.write_deadline())
+            case RenameAction.DROP:
+                await self._drop_if_empty()
+            case RenameAction.RECOMPUTE:
+                check_database(request.database)
+                report = continuous_query_plan(PointsChanged(request.database, (ALL_TIMES,)))
+                await node.group_client.one(META_GROUP, report, node.context.write_deadline())
+            case RenameAction.LIST_BUSY_QUERIES:
+                return RenameResponse(names=await self._busy_queries())
+            case _:
+                assert_never(request.action)
+        return None
+
+    def _strong_reads(self) -> QueryContext:
+        return QueryContext(0, self._node.context.clock, self._node.context.settings, CONSISTENCY_STRONG)
+
+    async def _busy_queries(self) -> tuple[str, ...]:
+        node, deadline = self._node, self._node.context.write_deadline()
+        for database in sorted(set(self._request.paths) & set(node.cluster.ready_state().databases)):
+            report = partial(report_changes, node, self._strong_reads(), database, deadline, starts_recording=False)
+            await node.group_client.retry_while_moving(report, deadline)
+        await node.cluster.catch_up(deadline)
+        queries = node.cluster.ready_state().continuous_queries
+        pending = PendingWindows(queries, node.precision, node.now())
+        return tuple(query.name for query in queries.queries if pending.is_behind(query))
+
+    def _watch(self) -> DatabaseWatch:
+        """Return the watch that the request names, or else a new one. Check that its paths lie in its database."""
+        database = self._request.database
+        if database not in self._node.cluster.ready_state().databases:
+            raise ChangeRunning(f"{database} was dropped meanwhile")
+        for path in self._request.paths:
+            check_device(path)
+            if not is_prefix(database, path):
+                raise MalformedInput(f"{path} does not lie in {database}")
+        # The token of a new watch is never the caller's, so a repeated request cannot revive a watch that has ended.
+        is_new = self._request.action in (RenameAction.WATCH, RenameAction.DROP)
+        if not (is_new or self._request.token):
+            raise MalformedInput(f"{self._request.action.name} needs the token of a watch")
+        return DatabaseWatch(self._node, database, None if is_new else self._request.token)
+
+    async def _write(self) -> RenameResponse:
+        watch = self._watch()
+        blocks = [_decoded(data, BlockPlan) for data in self._request.plans]
+        if [plan.database for plan in blocks] != [watch.database]:
+            raise MalformedInput(f"a write needs one block of {watch.database}")
+        # Expired points that wait for a continuous query must arrive, or it would compute their windows without them.
+        block = replace(blocks[0].block, rules=RESULT_WRITES)
+        # Each bucket gets a plan, because the database may be spread, or its buckets may move, at any time.
+        places_by_bucket: dict[int, list[int]] = {}
+        for place, bucket in enumerate(buckets_of(block.devices)):
+            places_by_bucket.setdefault(bucket, []).append(place)
+        whole = PlacedBlock(block, np.arange(block.rows))
+        parts = [whole.of_devices(places).block for places in places_by_bucket.values()]
+        plans = [
+            watch.region_plan(WatchedBlockPlan(watch.database, part, watch.token), part.devices[0]) for part in parts
+        ]
+        async with watch.ending():
+            outcomes = await watch.send_all(plans, RowsNotWritten)
+        errors = [error for each in outcomes if isinstance(each, RowsNotWritten) for error, _ in each.refusals]
+        for error in errors:
+            if error.code != OutOfTtl.code:
+                raise error
+        return RenameResponse(has_expired_rows=bool(errors))
+
+    async def _drop_if_empty(self) -> None:
+        """Drop the database unless it has a series. It is sealed first, so that it cannot get one before the DROP."""
+        database = self._request.database
+        if database not in self._node.cluster.ready_state().databases:
+            return
+        watch = self._watch()
+        # A group that has never had a series of the database must refuse the first one, too.
+        await watch.send(open_database_plan(database))
+        try:
+            await watch.send(WatchPlan(database, WatchStep.SEAL, watch.token))
+        except ChangeRunning:
+            await watch.end()
+            raise
+        await self._writes.databases.drop([database], self._node.context.write_deadline())
+
+
+def _decoded(data: bytes, kind: type[_Plan]) -> _Plan:
+    plan = decode_plan(data)
+    if not isinstance(plan, kind):
+        raise MalformedInput(f"this step of a rename needs a {kind.__name__}")
+    return plan

@@ -1,0 +1,163 @@
+"""`iotdb-cluster rename` moves the results of continuous queries, even if their raw points have expired."""
+
+from itertools import count
+
+import pytest
+
+from tests.sim.cluster.query_scene import COARSE, COARSE_MS, FINE, FINE_MS
+from tests.sim.cluster.rename_scene import KILLED, Killed, RenameScene, at_call, run_rename
+
+OLD, NEW = "root.raw.old", "root.raw.new"
+MINUTES = 6
+
+
+def plant(*queries, nodes=1, devices=("old", "other")):
+    """Each device has a point every four seconds. The first two minutes and half a window have expired."""
+    scene = RenameScene(nodes)
+    for device in devices:
+        scene.write(device, range(scene.start, scene.start + MINUTES * COARSE_MS, 4_000))
+    scene.run(*queries)
+    scene.come_to_rest()
+    scene.expire_before("root.raw", scene.start + 2 * COARSE_MS + FINE_MS // 2)
+    scene.come_to_rest()
+    return scene
+
+
+def check_results(scene, device="old", new="new"):
+    scene.come_to_rest()
+    assert scene.sums(device, FINE_MS) == scene.points(f"root.fine.{new}")
+    assert scene.sums(device, COARSE_MS) == scene.points(f"root.coarse.{new}")
+    assert [] == [path for path in scene.schema() if f".{device}." in path]
+
+
+def test_two_tiers_follow():
+    scene = plant(FINE, COARSE)
+    output = scene.rename(OLD, NEW)
+    assert "36 results in 1 series of fine from root.fine.old.s to root.fine.new.s" in output
+    check_results(scene)
+    assert scene.points("root.raw.other") == scene.points(NEW)
+    assert [] == scene.problems()
+
+
+def test_points_that_expire_meanwhile_change_no_result():
+    scene = plant(FINE, COARSE)
+    scene.expire_before("root.fine", scene.start + COARSE_MS + FINE_MS)
+    scene.rename(OLD, NEW, before_call=at_call("WRITE", lambda: scene.run_ms(13_000), 0))
+    scene.come_to_rest()
+    assert scene.points("root.fine.other") == scene.points("root.fine.new")
+    assert scene.sums("old", COARSE_MS) == scene.points("root.coarse.new")
+
+
+def test_a_window_with_points_of_both_names_is_computed_again():
+    scene = plant(FINE, COARSE)
+    scene.write("new", range(scene.start + MINUTES * COARSE_MS - 1_001, scene.start + 7 * COARSE_MS, 1_000), 3)
+    scene.come_to_rest()
+    scene.written["old"] |= scene.written["new"]
+    scene.rename(OLD, NEW)
+    check_results(scene)
+
+
+def test_another_database_learns_which_points_had_expired():
+    scene = plant(FINE, COARSE)
+    scene.sql("UNSET TTL TO root.raw")
+    assert "would not read root.moved.new.s" in scene.refusal(OLD, "root.moved.new")
+    scene.sql(
+        FINE.replace("fine BEGIN", "moved BEGIN").replace("root.raw", "root.moved").replace("root.fine", "root.m")
+    )
+    assert "query coarse reads root.fine.old.s" in scene.refusal(OLD, "root.moved.new")
+    scene.sql("DROP CQ coarse")
+    scene.rename(OLD, "root.moved.new")
+    scene.come_to_rest()
+    assert scene.sums("old", FINE_MS) == scene.points("root.m.new")
+
+
+def test_a_database_is_renamed_after_its_query_got_the_new_path():
+    scene = plant(FINE, COARSE)
+    assert "First drop it and create it again" in scene.refusal("root.raw", "root.works")
+    scene.run("DROP CQ fine", FINE.replace("root.raw", "root.works"))
+    scene.rename("root.raw", "root.works")
+    scene.come_to_rest()
+    assert scene.sums("old", FINE_MS) == scene.points("root.fine.old")
+
+
+def test_the_results_of_one_series_follow_under_their_own_names():
+    scene = plant(
+        FINE, "CREATE CQ low BEGIN SELECT min_value(**) INTO root.x.::(${3}_min) FROM root.raw GROUP BY(10s) END"
+    )
+    before = scene.rows("SELECT s_min FROM root.x.old")
+    scene.rename(f"{OLD}.s", f"{OLD}.t")
+    scene.come_to_rest()
+    assert before == scene.rows("SELECT t_min FROM root.x.old")
+    assert ["root.fine.old.t", "root.raw.old.t", "root.x.old.t_min"] == sorted(scene.schema("root.*.old.*"))
+
+
+def test_several_results_of_one_series_are_not_mixed_up():
+    query = "SELECT count(s), sum(s) * 5 INTO root.x.::(n, total) FROM root.raw.* GROUP BY(10s) ALIGN BY DEVICE"
+    scene = plant(f"CREATE CQ both BEGIN {query} END")
+    before = scene.rows("SELECT n, total FROM root.x.old")
+    assert "would not read root.raw.old.t" in scene.refusal(f"{OLD}.s", f"{OLD}.t")
+    scene.rename(OLD, NEW)
+    scene.come_to_rest()
+    assert before == scene.rows("SELECT n, total FROM root.x.new")
+
+
+def test_a_query_whose_target_lacks_the_renamed_level_gets_the_points_of_both_paths():
+    scene = plant(FINE.replace("root.fine.::(::)", "root.fine.all(::)"), devices=["old"])
+    scene.write("new", [scene.start + 9 * COARSE_MS])
+    scene.come_to_rest()
+    assert "leaves one of them out" in scene.rename(OLD, NEW, before_call=at_call("DELETE", scene.come_to_rest))
+    scene.come_to_rest()
+    assert scene.sums("old", FINE_MS) | scene.sums("new", FINE_MS) == scene.points("root.fine.all")
+
+
+def test_a_name_that_changes_the_order_of_fixed_targets_is_refused():
+    scene = plant("CREATE CQ fixed BEGIN SELECT sum(s) INTO root.x.d(first, second) FROM root.raw.* GROUP BY(10s) END")
+    assert "query fixed would mix up results" in scene.refusal(OLD, "root.raw.zulu")
+
+
+def test_the_loss_of_a_partly_expired_window_with_points_of_both_names_stays():
+    scene = RenameScene()
+    scene.write("old", range(scene.start, scene.start + COARSE_MS, 1_000))
+    scene.write("new", [scene.start + 1])
+    scene.sql(FINE.replace("10s", "10m"))
+    scene.come_to_rest()
+    scene.expire_before("root.raw", scene.start + 2)
+    own = scene.points("root.fine.new")
+    assert "SHOW CQ LOSSES lists" in scene.rename(OLD, NEW)
+    assert own == scene.points("root.fine.new")
+    assert "query_results_lost" in scene.problems()
+
+
+def test_a_series_that_a_condition_names_and_a_result_are_refused():
+    scene = RenameScene()
+    scene.sql(f"INSERT INTO {OLD}(time, s, is_on) VALUES ({scene.start}, 1, true)")
+    scene.sql(FINE.replace("sum(*)", "sum(s)").replace("GROUP BY", "WHERE is_on = true GROUP BY"))
+    scene.come_to_rest()
+    assert "query fine reads root.raw.old.is_on" in scene.refusal(f"{OLD}.is_on", f"{OLD}.runs")
+    assert "query fine writes to root.fine.old" in scene.refusal("root.fine.old", "root.fine.new")
+
+
+@pytest.mark.parametrize("nodes", [1, pytest.param(3, marks=pytest.mark.long)])
+def test_the_same_command_finishes_after_a_kill_before_each_change(nodes):
+    """Each run gets one change further than the one before it. With three nodes, a leader dies with the command."""
+    scene = plant(FINE, COARSE, nodes=nodes)
+    kills = 0
+    while True:
+        changes = count()
+
+        def before_call(call, changes=changes):
+            if call in ("WRITE", "DELETE") and next(changes):
+                raise Killed
+
+        status, output = run_rename(scene, OLD, NEW, before_call=before_call)
+        if status != KILLED:
+            break
+        kills += 1
+        if nodes > 1:
+            leader = scene.leader(scene.owner("root.raw"))
+            scene.crash(leader)
+            scene.run_ms(3_000)
+            leader.start()
+        scene.run_ms(7_000)
+    assert (0, True) == (status, kills >= 5), output
+    check_results(scene)
