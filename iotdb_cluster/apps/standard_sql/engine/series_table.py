@@ -1,8 +1,10 @@
 """The table `all_series`, which describes the series of a database, so that queries can join facts about devices."""
 
 import json
+from collections.abc import Callable
 from functools import cached_property
 
+import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
@@ -14,6 +16,7 @@ from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState
 from iotdb_cluster.types.paths import name_of, split_series, stored_path
 
 _OWN_COLUMNS = DEVICE, "name", "type", "alias"
+_SERIES_PATH = r"^(?P<device>(?:[^`]|`[^`]*`)*)\.(?P<name>[^.`]+|(?:`[^`]*`)+)$"
 
 CELLS_MAX_COUNT = 25_000_000
 """The limit on series times keys. Even an empty cell takes four bytes, which DuckDB's memory limit does not count."""
@@ -51,7 +54,9 @@ class SeriesTable:
                 f"but its limit is {CELLS_MAX_COUNT:,} cells: use SHOW TIMESERIES in IoTDB's SQL, or fewer keys",
             )
         labels = [pc.coalesce(self._tags.column(key), self._attributes.column(key)) for key in self._keys]
-        return pa.table([*series.select(_OWN_COLUMNS).columns, *labels], schema=self.schema)
+        devices, measurements = _split(series["Timeseries"])
+        own = devices, _names_of(measurements), series["DataType"], _names_of(series["Alias"])
+        return pa.table([*own, *labels], schema=self.schema)
 
     @cached_property
     def _names(self) -> Names:
@@ -72,22 +77,30 @@ class SeriesTable:
 
     @cached_property
     def _series(self) -> pa.Table:
-        """The own columns, and the labels as JSON. SHOW TIMESERIES also lists series that the user may only write."""
+        """The rows of SHOW TIMESERIES, without the series that the user may list but not read."""
         shown = self._reader.series(self._all_devices.database.path)
-        kinds, kind_of = self._all_devices.devices.kinds, self._all_devices.devices.kind_of.tolist()
-        readable = {path: kinds[kind].series for path, kind in zip(self._all_devices.paths, kind_of, strict=True)}
+        kinds, kind_of = self._all_devices.devices.kinds, self._all_devices.devices.kind_of
+        if len(shown) == np.array([len(kind.series) for kind in kinds], np.int64)[kind_of].sum():
+            return shown
+        readable = dict(zip(self._all_devices.paths, [kinds[kind].series for kind in kind_of.tolist()], strict=True))
         parts = [split_series(stored_path(path)) for path in shown["Timeseries"].to_pylist()]
-        aliases = [alias and name_of(stored_path(alias)) for alias in shown["Alias"].to_pylist()]
-        columns = {
-            DEVICE: pa.array([device for device, _ in parts], pa.string()),
-            "name": pa.array([name_of(measurement) for _, measurement in parts], pa.string()),
-            "type": shown["DataType"],
-            "alias": pa.array(aliases, pa.string()),
-            "Tags": shown["Tags"],
-            "Attributes": shown["Attributes"],
-        }
-        is_readable = [measurement in readable.get(device, ()) for device, measurement in parts]
-        return pa.table(columns).filter(pa.array(is_readable, pa.bool_()))
+        return shown.filter(pa.array([name in readable.get(device, ()) for device, name in parts], pa.bool_()))
+
+
+def _split(paths: pa.ChunkedArray) -> tuple[pa.Array, pa.ChunkedArray]:
+    """Split paths as SQL writes them into their devices in stored form, and their last levels as they are written."""
+    parts = pc.extract_regex(paths, _SERIES_PATH)
+    return _converted(pc.struct_field(parts, "device"), stored_path), pc.struct_field(parts, "name")
+
+
+def _names_of(levels: pa.ChunkedArray) -> pa.Array:
+    return _converted(levels, lambda level: name_of(stored_path(level)))
+
+
+def _converted(texts: pa.ChunkedArray, convert: Callable[[str], str]) -> pa.Array:
+    """Convert each distinct string once. Nulls stay."""
+    encoded = texts.combine_chunks().dictionary_encode()
+    return pa.array(map(convert, encoded.dictionary.to_pylist()), pa.string()).take(encoded.indices)
 
 
 class _Labels:
