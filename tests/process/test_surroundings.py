@@ -103,6 +103,8 @@ def test_a_command_without_a_temporary_directory_names_the_remedy(machine):
 @contextmanager
 def as_pid_1(command, **options):
     """Gives the process outside of the namespace, and PID 1 once that has begun to do the work of an init process."""
+    # In the namespace, the user is root, whose real home directory would get the owner's secret.
+    options["env"] = options["env"] | {"HOME": str(options["cwd"])}
     with subprocess.Popen([*AS_PID_1, *command], **options) as outside:
         try:
             wait_for(lambda: len(psutil.Process(outside.pid).children(recursive=True)) >= 2, "PID 1 has a child", 60)
