@@ -78,6 +78,8 @@ class WidenedSeries:
 
     def with_former_keys(self, keys: Sequence[ColumnKey]) -> frozenset[ColumnKey]:
         """Return these columns, and the narrower ones whose values may be converted into them."""
+        if not self._types:
+            return frozenset(keys)
         narrower = [(name, stored) for name, data_type in keys for stored in NARROWER.get(data_type, ())]
         return frozenset([*keys, *self._types.keys() & narrower])
 

@@ -182,7 +182,11 @@ def _packed(kinds: Sequence[_Family]) -> list[_Family]:
     """Pack groups of devices into few files, each group into the first file that can take its columns."""
     files: list[_Family] = []
     for kind in kinds:
-        file = next((file for file in files if fits_one_file(file.columns | kind.columns)), None)
+        # Uniting the thousands of columns of each PLC with those of each other one would take quadratic time.
+        narrow = (
+            [file for file in files if len(file.columns) <= COLUMNS_MAX] if len(kind.columns) <= COLUMNS_MAX else []
+        )
+        file = next((file for file in narrow if fits_one_file(file.columns | kind.columns)), None)
         if file is None:
             files.append(replace(kind, devices=list(kind.devices)))
         else:

@@ -414,6 +414,10 @@ It gets the listed columns, and the fill patterns, which have a character for ea
 """
 
 
+_TYPE_WITH = {int(data_type): data_type for data_type in DataType}
+"""The data types by number. Calling the enum would take ten times as long, for each of thousands of columns."""
+
+
 def read_index(metadata: Any, file_bytes: int, whole_signature: WholeSignature | None = None) -> FileIndex:
     """Read the index from the footer of a file. Raise `MalformedInput` if it is not a data file."""
     try:
@@ -421,7 +425,7 @@ def read_index(metadata: Any, file_bytes: int, whole_signature: WholeSignature |
         version = _read_version(texts[FORMAT_KEY].decode())
         form = _FORMS_BY_VERSION[version]
         row_groups = [metadata.row_group(at).num_rows for at in range(metadata.num_row_groups)]
-        signature = tuple((name, DataType(data_type)) for name, data_type in json.loads(texts[COLUMNS_KEY]))
+        signature = tuple([(name, _TYPE_WITH[number]) for name, number in json.loads(texts[COLUMNS_KEY])])
         index = replace(_read_parts(texts[PARTS_KEY], signature, row_groups, whole_signature), form=form)
         if version in _VERSIONS_WITH_TICKS.values():
             index = replace(index, time_units=_read_time_units(texts[TIME_UNITS_KEY].decode(), len(row_groups)))
