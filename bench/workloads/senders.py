@@ -17,9 +17,9 @@ from bench.systems.system import Protocol, System, wait_for
 ROUNDS = 4
 """Each round ends with a flush, and four flushes cause a compaction.
 
-With the default settings, a node would flush about ten times less often.
+With the default settings, a node would flush several times less often.
 """
-ROUND_POINTS, ROUND_REQUESTS_MAX = 200_000, 200
+ROUND_POINTS, ROUND_REQUESTS_MAX = 400_000, 400
 TURNS = 5
 """How often in a round the systems alternate, so that a change in the machine's speed affects all of them."""
 FIRST_REQUESTS = 8
