@@ -329,7 +329,7 @@ class LatestValues:
         elif isinstance(write, RowsWrite) and is_stored:
             batches.add(write)
             # Each examination also visits the whole index, so a larger index waits for more batches.
-            if batches.new_bytes > min(self._max_bytes // 4, self._max_bytes // 16 + 4 * batches.index.size_bytes):
+            if batches.new_bytes > min(self._max_bytes // 4, self._max_bytes // 16 + 16 * batches.index.size_bytes):
                 batches.drop_superseded()
                 needed = {*batches.all, *self._pending}
                 self._unmarked = {each: newest for each, newest in self._unmarked.items() if each in needed}

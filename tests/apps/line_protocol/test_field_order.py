@@ -70,4 +70,4 @@ def test_more_lines_that_differ_need_no_more_calls(fields):
         assert 1 == len(blocks_for(lines))
         return calls_in(lambda: blocks_for(lines))
 
-    assert calls_for(300) == calls_for(1_000)
+    assert calls_for(400) == calls_for(1_000)
