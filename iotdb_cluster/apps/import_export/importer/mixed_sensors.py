@@ -40,7 +40,7 @@ def series_of_several_results(surveys: Sequence[ImportProfile]) -> dict[str, str
             kinds = survey.kinds(column)
             for key, result in sorted(survey.results):
                 series = column.series_of(survey.reader.keys[key])
-                if kinds[key] and results.setdefault((file, series), result) != result:
+                if key in kinds and results.setdefault((file, series), result) != result:
                     shared[file] = series
     return shared
 

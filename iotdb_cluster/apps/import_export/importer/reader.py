@@ -113,12 +113,21 @@ class Readings:
 
     distinct: Sequence[Reading | None]
     """The distinct conversions. None is for series without values."""
-    of_key: NDArray[np.intp]
-    """For each key, a position in `distinct`."""
+    keys: NDArray[np.intp]
+    """The keys that have cells in the column, in ascending order."""
+    choices: NDArray[np.intp]
+    """For each of `keys`, a position in `distinct`."""
     remedies: dict[int, str]
     """By the position of a key in `Reader.keys`: the advice for a value that does not fit the type of its series."""
     unasked_floats: Sequence[int]
     """The keys whose series are FLOAT although no option or heading says so. Only their rounding is a doubt."""
+
+    def by_key(self) -> dict[int, Reading | None]:
+        return {key: self.distinct[at] for key, at in zip(self.keys.tolist(), self.choices.tolist(), strict=True)}
+
+    def choices_of(self, keys: NDArray[np.intp]) -> NDArray[np.intp]:
+        """Return a position in `distinct` for each key. Any conversion does for a key without cells."""
+        return self.choices.take(self.keys.searchsorted(keys), mode="clip")
 
 
 class Reader:
@@ -281,12 +290,13 @@ class Reader:
     ) -> Iterator[Values]:
         readings = self.readings[column]
         at, all_cells = batch.filled(column.place)
+        choices = readings.choices_of(keys[at]) if len(readings.distinct) > 1 else None
         for place, reading in enumerate(readings.distinct if len(all_cells) else ()):
             if reading is None:
                 continue
             cells = all_cells
-            if len(readings.distinct) > 1:
-                cells = pc.if_else(pa.array(readings.of_key[keys[at]] == place), cells, None)
+            if choices is not None:
+                cells = pc.if_else(pa.array(choices == place), cells, None)
             array, bad = self._converted(cells, reading, self._zones_of(batch, at, reading))
             for cell in bad.nonzero()[0].tolist():
                 row = cell if isinstance(at, slice) else int(at[cell])

@@ -77,18 +77,17 @@ class SeriesTypes:
         self._given: dict[str, str] = {}
         for survey in surveys:
             for column in survey.columns:
-                for key, name in enumerate(_detected_types(survey, column)):
+                for key, name in _detected_types(survey, column).items():
                     if name:
                         series = column.series_of(survey.reader.keys[key])
                         self._detected[series] = _type_for_both(name, self._detected.get(series, name))
                         if given := given_type(survey, column, key):
                             self._given[series] = _type_for_both(given, self._given.get(series, given))
         all_series = {
-            column.series_of(key)
+            column.series_of(survey.reader.keys[key])
             for survey in surveys
             for column in survey.columns
-            for key, kinds in zip(survey.reader.keys, survey.kinds(column), strict=True)
-            if kinds or layout.types or survey.reader.readings
+            for key in _keys_with_cells(survey, column)
         }
         all_series |= {field.series for field in fields}
         self.series = self._detected.keys() | {field.series for field in fields}
@@ -104,6 +103,7 @@ class SeriesTypes:
             self._choose(survey)
             unknown -= {alias for column in survey.columns for alias in column.aliases}
             unknown -= {name_of(key.measurement) for key in survey.reader.keys}
+            unknown = {name for name in unknown - all_series if not _could_have_series(survey, name)}
         by_series: dict[str, list[LineField]] = {}
         for field in fields:
             by_series.setdefault(field.series, []).append(field)
@@ -149,18 +149,14 @@ class SeriesTypes:
         reader, layout = survey.reader, survey.reader.layout
         # The numbers of workbooks, JSON and Parquet always have a point.
         shown_marks = _marks_in(survey) if layout.form else {"."}
-        # After a pass that has converted the values, a series may lack cells because they did not fit its type.
-        are_all_seen, reader.readings = not reader.readings, {}
         for column, found in survey.columns.items():
             distinct: dict[Reading | None, int] = {}
-            of_key, remedies, unasked_floats = [], {}, []
-            detected = _detected_types(survey, column)
-            for key, kinds in enumerate(survey.kinds(column)):
-                if are_all_seen and not kinds:
-                    # Any conversion does for a series without cells.
-                    of_key.append(0)
-                    continue
-                name, remedy = self._type_of(survey, column, key, kinds, detected[key])
+            choices, remedies, unasked_floats = [], {}, []
+            keys = _keys_with_cells(survey, column)
+            of_key, detected = survey.kinds(column), _detected_types(survey, column)
+            for key in keys:
+                kinds, own = of_key.get(key, 0), detected.get(key, "")
+                name, remedy = self._type_of(survey, column, key, kinds, own)
                 reading = Reading(name) if name else None
                 if name and STORED_AS[name] not in (DataType.TEXT, DataType.BOOLEAN):
                     has_unit = unit_count(kinds) == 1 and not kinds & kind.NO_UNIT
@@ -171,13 +167,13 @@ class SeriesTypes:
                 is_claimed = layout.is_of_influxdb and column.declared not in ("", "TEXT")
                 if name == "FLOAT" and not given_type(survey, column, key):
                     unasked_floats.append(key)
-                is_certain = _holds(name, detected[key], is_declared=bool(column.declared))
+                is_certain = _holds(name, own, is_declared=bool(column.declared))
                 if kinds and name and (is_claimed or not is_certain):
                     self.needs_check = True
                     remedies[key] = remedy
-                of_key.append(distinct.setdefault(reading, len(distinct)))
+                choices.append(distinct.setdefault(reading, len(distinct)))
             reader.readings[column] = Readings(
-                list(distinct) or [None], np.array(of_key, np.intp), remedies, unasked_floats
+                list(distinct) or [None], np.array(keys, np.intp), np.array(choices, np.intp), remedies, unasked_floats
             )
 
     def _type_of(self, survey: ImportProfile, column: ValueColumn, key: int, kinds: int, own: str) -> tuple[str, str]:
@@ -223,6 +219,23 @@ class SeriesTypes:
         return name, f", the type of {path_text(series)} in the cluster. {advice}"
 
 
+def _keys_with_cells(survey: ImportProfile, column: ValueColumn) -> list[int]:
+    """List the keys whose rows fill a column, in ascending order.
+
+    A pass that converts the values does not see the cells that do not fit their type, so the keys of the pass before it
+    stay.
+    """
+    earlier = survey.reader.readings.get(column)
+    return sorted({*survey.kinds(column), *(earlier.keys.tolist() if earlier else ())})
+
+
+def _could_have_series(survey: ImportProfile, series: str) -> bool:
+    """Tell whether a row and a column of a file name this series, even if their cell is empty."""
+    device, measurement = split_series(series)
+    keys = [key for key in survey.reader.keys if key.device in ("", device) and key.measurement in ("", measurement)]
+    return any(column.series_of(key) == series for key in keys for column in survey.columns)
+
+
 def given_type(survey: ImportProfile, column: ValueColumn, key: int) -> str:
     """Return the type that an option or the heading gives to a series, or "" if there is none."""
     types, row = survey.reader.layout.types, survey.reader.keys[key]
@@ -246,23 +259,23 @@ def _is_narrower(name: str, other: str) -> bool:
     return name != other and bool(other) and _common_name(name, other) == other
 
 
-def _detected_types(survey: ImportProfile, column: ValueColumn) -> list[str]:
-    """Find a type that holds the values of each series of a column, in the order of `Reader.keys`.
+def _detected_types(survey: ImportProfile, column: ValueColumn) -> dict[int, str]:
+    """Find a type that holds the values of each series of a column, by the keys that have cells in it.
 
     A type that the file declares is taken as it is. A series without values gets "". Small whole numbers may get
     DOUBLE, because the next file may have decimals.
     """
     layout, of_key = survey.reader.layout, survey.kinds(column)
     if column.declared:
-        return [column.declared if kinds else "" for kinds in of_key]
+        return dict.fromkeys(of_key, column.declared)
     # The next file may have 70.5 where this one has 70, unless the file shows its types.
     whole = "INT64" if layout.form == TOOL or not layout.separator else "DOUBLE"
-    names = [type_for(kinds, layout.separator, layout.decimal, whole) for kinds in of_key]
+    names = {key: type_for(kinds, layout.separator, layout.decimal, whole) for key, kinds in of_key.items()}
     if _has_only_t_and_f(survey, column):
-        return ["BOOLEAN" if name else "" for name in names]
-    if set(names) == {"", "TEXT"}:
+        return {key: "BOOLEAN" if name else "" for key, name in names.items()}
+    if set(names.values()) == {"", "TEXT"}:
         # Among strings, "none" is a string like others.
-        return ["TEXT" if kinds else "" for kinds in of_key]
+        return dict.fromkeys(of_key, "TEXT")
     return names
 
 

@@ -112,16 +112,15 @@ def _units_of(survey: ImportProfile) -> Iterator[tuple[str, str]]:
         in_row = reader.layout.unit_at(column.place)
         if not in_row and not found.units:
             continue
-        readings = reader.readings[column]
-        for key, at, kinds in zip(reader.keys, readings.of_key, survey.kinds(column), strict=True):
-            reading = readings.distinct[at]
+        readings = reader.readings[column].by_key()
+        for key, kinds in survey.kinds(column).items():
+            reading = readings[key]
             if (
                 reading
-                and kinds
                 and reading.type_name in _NUMBERS
                 and (unit := _unit_in_cells(kinds, found.units) if reading.has_unit else in_row)
             ):
-                yield column.series_of(key), unit
+                yield column.series_of(reader.keys[key]), unit
 
 
 def _unit_in_cells(kinds: int, units: Sequence[str]) -> str:

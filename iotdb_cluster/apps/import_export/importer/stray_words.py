@@ -74,16 +74,17 @@ def _mixtures(surveys: Sequence[ImportProfile], existing: Collection[str]) -> Co
             if series in existing:
                 continue
             found = survey.columns[column]
+            at = found.keys.searchsorted(key)
             name = series if len(survey.reader.keys) > 1 else column.heading
             mixture = mixtures.setdefault(series, _Mixture(name))
             without_words = type_for(kinds & ~kind.TEXT, layout.separator, layout.decimal)
             mixture.is_text_anyway |= without_words == "TEXT"
-            mixture.has_prose |= bool(found.has_prose[key])
-            mixture.value_count += int(found.counts[key, 0])
-            mixture.string_count += int(found.counts[key, 1])
+            mixture.has_prose |= bool(found.has_prose[at])
+            mixture.value_count += int(found.counts[at, 0])
+            mixture.string_count += int(found.counts[at, 1])
             mixture.has_values |= bool(without_words)
             mixture.has_mostly_values |= found.odd is not None
-            words = found.words.get(key) or ([found.odd[1]] if found.odd and found.has_prose[key] else [])
+            words = found.words.get(key) or ([found.odd[1]] if found.odd and found.has_prose[at] else [])
             if words and not mixture.words:
                 mixture.where = f"{layout.file}, column '{shown(column.heading)}'"
                 if name == series:
@@ -102,6 +103,6 @@ def _detected(survey: ImportProfile) -> Iterator[tuple[ValueColumn, int, int]]:
     if survey.reader.layout.form == TOOL:
         return  # The tool marks strings by quotes, so they are meant as strings.
     for column in survey.columns:
-        for key, kinds in enumerate(survey.kinds(column)):
-            if kinds and not column.declared and not given_type(survey, column, key):
+        for key, kinds in survey.kinds(column).items():
+            if not column.declared and not given_type(survey, column, key):
                 yield column, key, kinds

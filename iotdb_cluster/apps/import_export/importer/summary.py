@@ -45,10 +45,8 @@ def summarise(survey: ImportProfile) -> Layout:
     layout = replace(reader.layout, rows=survey.rows, has_local_times=reader.times.is_local, column_types={})
     layout.notes, layout.doubts = list(dict.fromkeys(map(printable, layout.notes))), list(layout.doubts)
     for column in survey.columns:
-        readings = reader.readings[column]
-        cases = {
-            (readings.distinct[at], kinds) for at, kinds in zip(readings.of_key, survey.kinds(column), strict=True)
-        }
+        of_key = survey.kinds(column)
+        cases = {(reading, of_key.get(key, 0)) for key, reading in reader.readings[column].by_key().items()}
         layout.column_types[column.heading] = sorted({each.type_name for each, kinds in cases if each and kinds})
         layout.notes += _notes(survey, column, cases)
         if escaped := survey.columns[column].escaped:

@@ -1,7 +1,7 @@
 """One pass over a file that collects what the import must know before it writes.
 
-A *key* is the number of the device and measurement that a row names (a position in `Reader.keys`), so each column has
-one series per key. *Kinds* are the bit flags of `cells.values` that describe a string.
+A *key* is the number of the device and measurement that a row names (a position in `Reader.keys`), so a column has
+one series for each key whose rows fill it. *Kinds* are the bit flags of `cells.values` that describe a string.
 """
 
 from bisect import bisect_left, bisect_right
@@ -33,8 +33,14 @@ _WORD_CHARACTERS_MAX = 40
 
 @dataclass(slots=True)
 class ColumnSurvey:
-    """What one pass has found about the cells of a column, mostly for each of the column's series."""
+    """What one pass has found about the cells of a column, mostly for each of the column's series.
 
+    The arrays are in the order of `keys`. They leave out most keys without a cell in this column, so that a file in
+    which each device has its own columns does not cost devices times columns.
+    """
+
+    keys: NDArray[np.intp] = field(default_factory=lambda: np.zeros(0, np.intp))
+    """The key of each series, in ascending order."""
     kinds: Kinds = field(default_factory=lambda: np.zeros(0, np.uint64))
     """For each series of the column, the union of the bit flags that describe its cells.
 
@@ -44,7 +50,7 @@ class ColumnSurvey:
     odd: tuple[int, str] | None = None
     """The line and the first string of a series that otherwise has mostly numbers or booleans."""
     words: dict[int, list[str]] = field(default_factory=dict)
-    """For each series of the column: the strings that are neither numbers, booleans nor marks for missing values.
+    """By key: the strings that are neither numbers, booleans nor marks for missing values.
 
     The list is incomplete if the series `has_prose`.
     """
@@ -56,6 +62,20 @@ class ColumnSurvey:
     """The first number that could have either decimal mark."""
     escaped: str = ""
     """The first string that looks as if a SQL dump had escaped it, in a file that has the nulls of such a dump."""
+
+    def add_keys(self, keys: NDArray[np.intp]) -> None:
+        """Make sure that there is a series for each of these keys, which must be distinct and ascending."""
+        if not len(self.keys):
+            self.keys, self.kinds = keys, np.zeros(len(keys), np.uint64)
+            self.has_prose, self.counts = np.zeros(len(keys), np.bool_), np.zeros((len(keys), 2), np.int64)
+            return
+        places = self.keys.searchsorted(keys)
+        if (is_new := self.keys.take(places, mode="clip") != keys).any():
+            places = places[is_new]
+            self.keys = np.insert(self.keys, places, keys[is_new])
+            self.kinds = np.insert(self.kinds, places, 0)
+            self.has_prose = np.insert(self.has_prose, places, False)
+            self.counts = np.insert(self.counts, places, 0, axis=0)
 
 
 @dataclass(slots=True)
@@ -112,22 +132,33 @@ class ImportProfile:
         self.steps += [np.count_nonzero(steps > 0), np.count_nonzero(steps < 0)]
         for id_column in self.id_columns:
             id_column.take(rows)
+        self._take_columns(rows)
+
+    def kinds(self, column: ValueColumn) -> dict[int, int]:
+        """Return for each key with cells in a column the union of the bit flags that describe these cells."""
+        found = self.columns[column]
+        return {key: kinds for key, kinds in zip(found.keys.tolist(), found.kinds.tolist(), strict=True) if kinds}
+
+    def _take_columns(self, rows: Rows) -> None:
         row_counts = np.bincount(rows.keys, minlength=len(self.reader.keys))
-        self.used_keys.update(np.flatnonzero(row_counts).tolist())
+        used = np.flatnonzero(row_counts)
+        self.used_keys.update(used.tolist())
         for column, found in self.columns.items():
             at, cells = rows.cells(column)
-            if cells.null_count < len(cells):
-                self._cover_keys(found)
-                counts = row_counts if isinstance(at, slice) else np.bincount(rows.keys[at], minlength=len(row_counts))
-                self._take_cells(rows, at, cells, counts, column)
-
-    def kinds(self, column: ValueColumn) -> list[int]:
-        """Return for each series of a column the union of the bit flags that describe its cells.
-
-        The series are in the order of `Reader.keys`.
-        """
-        self._cover_keys(self.columns[column])
-        return list(self.columns[column].kinds.tolist())
+            if cells.null_count == len(cells):
+                continue
+            if isinstance(at, slice) and len(cells) - cells.null_count < len(used) // 2:
+                # Most keys have no cell here.
+                at, cells = np.flatnonzero(mask_of(cells.is_valid())), cells.drop_null()
+            series = rows.keys[at]
+            if len(found.keys) < len(row_counts):
+                found.add_keys(used if isinstance(at, slice) else np.unique(series))
+            has_all_keys = len(found.keys) == len(row_counts)
+            if not has_all_keys:
+                series = found.keys.searchsorted(series)
+            is_whole = has_all_keys and isinstance(at, slice)
+            counts = row_counts if is_whole else np.bincount(series, minlength=len(found.keys))
+            self._take_cells(rows, at, cells, series, counts, column)
 
     def _take_parts(self, rows: Rows) -> None:
         parts = self.reader.later_parts
@@ -168,50 +199,52 @@ class ImportProfile:
             self.elapsed_kinds |= int(np.bitwise_or.reduce(kinds))
             self.unclear_elapsed = self.unclear_elapsed or _first_unclear(cells, kinds)
 
-    def _cover_keys(self, found: ColumnSurvey) -> None:
-        if missing := len(self.reader.keys) - len(found.kinds):
-            found.kinds, found.has_prose, found.counts = (
-                np.concatenate([each, np.zeros((missing, *each.shape[1:]), each.dtype)])
-                for each in (found.kinds, found.has_prose, found.counts)
-            )
-
     def _take_cells(
-        self, rows: Rows, at: Positions, cells: pa.Array, row_counts: NDArray[np.intp], column: ValueColumn
+        self,
+        rows: Rows,
+        at: Positions,
+        cells: pa.Array,
+        series: NDArray[np.intp],
+        row_counts: NDArray[np.intp],
+        column: ValueColumn,
     ) -> None:
-        """Note what the `cells` of a column in the rows `at` are. `row_counts` has the number of cells of each key."""
-        found, row_keys, keys = self.columns[column], rows.keys[at], row_counts.nonzero()[0]
+        """Note what the `cells` of a column in the rows `at` are.
+
+        `series` has a position in the column's `keys` for each cell, and `row_counts` the number of cells at each.
+        """
+        found, used = self.columns[column], row_counts.nonzero()[0]
         before = found.kinds.copy()
         if "\\N" in self.reader.layout.no_value and cells.type == pa.string() and not found.escaped:
             escaped = cells.filter(pc.match_substring_regex(cells, r"\\[\\bfnrtv]"))
             found.escaped = shown(escaped[0].as_py()) if len(escaped) else ""
         if column.declared and not (cells.type == pa.string() and column.declared == "TEXT"):
-            found.kinds[row_keys[mask_of(cells.is_valid())]] = kind.TEXT
+            found.kinds[series[mask_of(cells.is_valid())]] = kind.TEXT
             return
         # Most columns show all that they are in their first batch.
-        is_text_so_far = has(before[keys], kind.TEXT).all() and not has(before[keys], _USUAL).any()
-        if is_text_so_far and not column.given and _has_no_new_words(cells, keys, found):
-            found.counts[:, 1] += _filled_counts(cells, row_keys, row_counts)
+        is_text_so_far = has(before[used], kind.TEXT).all() and not has(before[used], _USUAL).any()
+        if is_text_so_far and not column.given and _has_no_new_words(cells, used, found):
+            found.counts[:, 1] += _filled_counts(cells, series, row_counts)
             return
-        is_decimal = has(before[keys], kind.POINT).all() and has(before[keys], kind.NO_UNIT).all()
+        is_decimal = has(before[used], kind.POINT).all() and has(before[used], kind.NO_UNIT).all()
         if is_decimal and cast_or_none(cells, pa.float64()) is not None:
-            found.counts[:, 0] += _filled_counts(cells, row_keys, row_counts)
+            found.counts[:, 0] += _filled_counts(cells, series, row_counts)
             return
         kinds = kinds_of(cells, self.reader.layout.no_value, found.units)
-        if len(keys) == 1:
-            found.kinds[keys] |= np.bitwise_or.reduce(kinds)
+        if len(used) == 1:
+            found.kinds[used] |= np.bitwise_or.reduce(kinds)
         else:
-            np.bitwise_or.at(found.kinds, row_keys, kinds)
+            np.bitwise_or.at(found.kinds, series, kinds)
         found.unclear = found.unclear or _first_unclear(cells, kinds)
-        usual = np.bincount(row_keys[has(kinds, _USUAL)], minlength=len(before))
+        usual = np.bincount(series[has(kinds, _USUAL)], minlength=len(before))
         found.counts[:, 0] += usual
         if not (is_text := has(kinds, kind.TEXT)).any():
             return
-        _take_words(cells, row_keys, is_text, found)
-        texts = np.bincount(row_keys[is_text], minlength=len(before))
+        _take_words(cells, series, is_text, found)
+        texts = np.bincount(series[is_text], minlength=len(before))
         found.counts[:, 1] += texts
         if found.odd is None:
             is_mostly_usual = ((usual >= texts) | has(before, _USUAL)) & ~has(before, kind.TEXT)
-            if len(odd := np.flatnonzero(is_text & is_mostly_usual[row_keys])):
+            if len(odd := np.flatnonzero(is_text & is_mostly_usual[series])):
                 found.odd = rows.batch.record(rows.places[at][odd[0]])[0], shown(str(cells[odd[0]]))
 
 
@@ -221,43 +254,43 @@ def _first_unclear(cells: pa.Array, kinds: Kinds) -> str:
     return shown(str(cells[rows[0]]).strip()) if len(rows) else ""
 
 
-def _filled_counts(cells: pa.Array, keys: NDArray[np.intp], row_counts: NDArray[np.intp]) -> NDArray[np.intp]:
-    """Count the cells that are not empty for each series of a column. `keys` has the number of each cell's series."""
+def _filled_counts(cells: pa.Array, series: NDArray[np.intp], row_counts: NDArray[np.intp]) -> NDArray[np.intp]:
+    """Count the cells that are not empty for each series of a column. `series` has the number of each cell's series."""
     if not cells.null_count or len(row_counts) == 1:
         return row_counts - int(cells.null_count)
-    return np.bincount(keys[mask_of(cells.is_valid())], minlength=len(row_counts))
+    return np.bincount(series[mask_of(cells.is_valid())], minlength=len(row_counts))
 
 
-def _has_no_new_words(cells: pa.Array, keys: NDArray[np.intp], found: ColumnSurvey) -> bool:
+def _has_no_new_words(cells: pa.Array, used: NDArray[np.intp], found: ColumnSurvey) -> bool:
     """Tell whether a batch of cells certainly adds no new string to `found.words`.
 
     Returns False also if that is costly to tell.
     """
-    if found.has_prose[keys].all():
+    if found.has_prose[used].all():
         return True
-    if len(keys) > 1:
+    if len(used) > 1:
         return False
-    known = pa.array(found.words.get(int(keys[0]), []), pa.string())
+    known = pa.array(found.words.get(int(found.keys[used[0]]), []), pa.string())
     return bool(pc.all(pc.is_in(cells.drop_null().unique(), value_set=known), min_count=0).as_py())
 
 
-def _take_words(cells: pa.Array, keys: NDArray[np.intp], is_text: Mask, found: ColumnSurvey) -> None:
-    """Add the strings of a batch to the lists of words in `found`. `keys` has the number of each cell's series.
+def _take_words(cells: pa.Array, series: NDArray[np.intp], is_text: Mask, found: ColumnSurvey) -> None:
+    """Add the strings of a batch to the lists of words in `found`. `series` has the number of each cell's series.
 
     A series with a long string or with too many different words is marked in `found.has_prose`, and gets no more words.
     """
-    rows = np.flatnonzero(is_text & ~found.has_prose[keys])
+    rows = np.flatnonzero(is_text & ~found.has_prose[series])
     if not len(rows):
         return
     texts = pc.utf8_trim_whitespace(cells.take(rows)).dictionary_encode()
-    pairs = np.unique(keys[rows] * len(texts.dictionary) + texts.indices.to_numpy())
-    pair_keys, codes = np.divmod(pairs, len(texts.dictionary))
+    pairs = np.unique(series[rows] * len(texts.dictionary) + texts.indices.to_numpy())
+    owners, codes = np.divmod(pairs, len(texts.dictionary))
     is_long = pc.utf8_length(texts.dictionary).to_numpy() > _WORD_CHARACTERS_MAX
-    found.has_prose[pair_keys[is_long[codes]]] = True
-    found.has_prose |= np.bincount(pair_keys, minlength=len(found.has_prose)) > WORDS_MAX
-    is_word = ~found.has_prose[pair_keys]
-    for key, word in zip(pair_keys[is_word].tolist(), texts.dictionary.take(codes[is_word]).to_pylist(), strict=True):
-        words = found.words.setdefault(key, [])
+    found.has_prose[owners[is_long[codes]]] = True
+    found.has_prose |= np.bincount(owners, minlength=len(found.has_prose)) > WORDS_MAX
+    is_word = ~found.has_prose[owners]
+    for owner, word in zip(owners[is_word].tolist(), texts.dictionary.take(codes[is_word]).to_pylist(), strict=True):
+        words = found.words.setdefault(int(found.keys[owner]), [])
         if word not in words:
             words.append(word)
-            found.has_prose[key] = len(words) > WORDS_MAX
+            found.has_prose[owner] = len(words) > WORDS_MAX

@@ -45,6 +45,8 @@ NO_END = f"a text in quotes begins here and does not end (a row may have {RECORD
 _IN_SINGLE_QUOTES = f"^{IN_SINGLE_QUOTES.pattern}$"
 _BARE_CELLS_MAX = 50
 """The most cells without quotes that are looked at in a piece of a column."""
+_COLUMNS_AT_ONCE = 20_000
+"""The most columns that Arrow converts in one call. Meanwhile, it needs 5 kB for each, however few rows there are."""
 
 
 class Section(NamedTuple):
@@ -188,21 +190,30 @@ class CsvTable:
             return None
         names = [str(number) for number in range(len(self._headings))]
         try:
-            table = pa.csv.read_csv(
-                pa.py_buffer(piece),
-                pa.csv.ReadOptions(use_threads=False, block_size=len(piece) + 1, column_names=names),
-                pa.csv.ParseOptions(
-                    delimiter=self.header.separator,
-                    quote_char='"' if self._layout.has_quotes else False,
-                    newlines_in_values=self._layout.has_quotes,
-                ),
-                pa.csv.ConvertOptions(
-                    column_types=dict.fromkeys(names, pa.string()), null_values=[""], strings_can_be_null=True
-                ),
-            )
+            return [
+                column.chunk(0) if column.num_chunks == 1 else column.combine_chunks()
+                for start in range(0, len(names), _COLUMNS_AT_ONCE)
+                for column in self._parse(piece, names, names[start : start + _COLUMNS_AT_ONCE]).columns
+            ]
         except pa.ArrowInvalid:
             return None
-        return [column.chunk(0) if column.num_chunks == 1 else column.combine_chunks() for column in table.columns]
+
+    def _parse(self, piece: bytes, names: list[str], wanted: list[str]) -> pa.Table:
+        return pa.csv.read_csv(
+            pa.py_buffer(piece),
+            pa.csv.ReadOptions(use_threads=False, block_size=len(piece) + 1, column_names=names),
+            pa.csv.ParseOptions(
+                delimiter=self.header.separator,
+                quote_char='"' if self._layout.has_quotes else False,
+                newlines_in_values=self._layout.has_quotes,
+            ),
+            pa.csv.ConvertOptions(
+                column_types=dict.fromkeys(wanted, pa.string()),
+                include_columns=wanted,
+                null_values=[""],
+                strings_can_be_null=True,
+            ),
+        )
 
     def _records(self, piece: bytes, first_line: int, on_bad: BadRow) -> Iterator[tuple[int, list[str]]]:
         """Yield each good record with its first line, and pass the others to `on_bad`.
