@@ -1,6 +1,7 @@
 """Sends plans that concern a whole database to all data groups that store a part (a region) of it."""
 
 from collections.abc import Callable, Iterable, Sequence
+from itertools import islice
 from typing import NamedTuple
 
 from iotdb_cluster.clock import Deadline
@@ -17,7 +18,8 @@ from iotdb_cluster.types.identity import GroupId, Slot
 from iotdb_cluster.types.incarnations import Incarnation, named
 from iotdb_cluster.types.plans import ExpirePlan, Plan, open_database_plan
 
-_PLANS_AT_ONCE = 1_000
+_PLANS_AT_ONCE = 100
+"""The most plans in one call. A group applies them together, and its other writes wait meanwhile."""
 
 
 class RegionPlan(NamedTuple):
@@ -67,18 +69,19 @@ async def to_regions(
     errors are raised. If a database turns out to be dropped, its plan is not sent to the remaining groups, and the
     plans that `if_dropped` returns are sent instead.
     """
-    left, done = list(region_plans), list[RequestError | None]()
+    unsent = iter(region_plans)
+    left, done = list[RegionPlan](), list[RequestError | None]()
 
     async def attempt() -> None:
         """Send the remaining plans. Raises `SlotMoving` if that is a group's response to all plans of one call."""
         nonlocal left
-        while left:
+        while left := left or list(islice(unsent, _PLANS_AT_ONCE)):
             state = cluster.ready_state()
             dropped = dict.fromkeys(each._replace(slots=()) for each in left if each.is_for_dropped(state))
             left = [each for each in left if not each.is_for_dropped(state)]
             left += [new for each in dropped for new in if_dropped(each, state)]
             if not left:
-                return
+                continue
             table = cluster.ready_table()
             parts = sorted([part for each in left for part in each.by_group(table)], key=lambda part: part[0])
             asked = [each for group, each in parts[:_PLANS_AT_ONCE] if group == parts[0][0]]

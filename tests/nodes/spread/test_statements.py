@@ -147,3 +147,13 @@ def test_the_prompt_keeps_the_warning_of_alter_out_of_its_output(trio, path):
 def test_last_takes_two_stars_in_both_dialects(session, path, pattern):
     session.insert_row(f"{path}.d1", 1, ["s"], [1])
     assert [row[1] for row in session.query(f"SELECT LAST {pattern} FROM {path}")] == [f"{path}.d1.s"]
+
+
+def test_a_delete_with_more_paths_than_fit_into_one_call_reaches_all_groups(trio, path, monkeypatch):
+    monkeypatch.setattr("iotdb_cluster.server.requests.regions._PLANS_AT_ONCE", 4)
+    devices = [f"{path}.d{number}" for number in range(20)]
+    with Session([trio[0].client_address]) as session:
+        session.execute(f"CREATE DATABASE {path} WITH DATA_REGION_GROUP_NUM=3")
+        session.insert_table(pa.table({"device": devices, "time": [1_700_000_000_000] * 20, "s": [1.5] * 20}))
+        session.execute(f"DELETE TIMESERIES {', '.join(f'{device}.s' for device in devices[1:])}")
+        assert [f"{devices[0]}.s"] == [row[0] for row in session.query(f"SHOW TIMESERIES {path}.**")]
