@@ -79,3 +79,24 @@ def test_a_series_and_the_device_at_its_path_are_told_apart(pattern):
     assert bucket_of(f"{DATABASE}.a") != bucket_of(f"{DATABASE}.a.s")
     named = set(filter(Pattern.of_statement(pattern).matches, paths))
     assert named == hit_by(resolved(tree_of(paths), pattern).targets, paths)
+
+
+def contents(tree):
+    created = {
+        path: sorted(zip(each.template.measurements, each.created, strict=True)) for path, each in tree.devices.items()
+    }
+    return created, tree.series_count, tree.size_bytes, sorted(tree.branches)
+
+
+own_buckets = st.none() | devices.map(lambda nodes: frozenset({bucket_of(".".join([DATABASE, *nodes]))}))
+nodes_or_series = st.builds(
+    lambda nodes: ".".join([DATABASE, *nodes]), st.lists(st.sampled_from("ast"), min_size=1, max_size=2)
+)
+stored = nodes_or_series | st.sampled_from([f"{DATABASE}.*.s", f"{DATABASE}.a.*"])
+
+
+@given(st.lists(nodes_or_series, unique=True), st.lists(st.tuples(stored.map(Pattern.parse), own_buckets)))
+def test_removing_series_together_equals_removing_them_one_by_one(paths, targets):
+    together, one_by_one = tree_of(paths), tree_of(paths)
+    assert [target for target in targets if one_by_one.remove_series(*target)] == together.remove_each(targets)
+    assert contents(one_by_one) == contents(together)

@@ -161,8 +161,8 @@ def _joined_by_device(pieces: Iterable[_CreatedSeries]) -> Iterator[tuple[int, s
         yield first, device, tuple(joined)
 
 
-def apply_change(tree: SchemaTree, change: Any) -> None:
-    """Apply one line of the schema file to the tree.
+def _apply_change(tree: SchemaTree, change: Any) -> None:
+    """Apply one line of the schema file to the tree, other than a removal of series.
 
     An invalid line raises `ValueError`, `KeyError`, `TypeError` or `RequestError`.
     """
@@ -172,8 +172,6 @@ def apply_change(tree: SchemaTree, change: Any) -> None:
             tree.add_database(path)
         case ["drop", str(path)]:
             tree.remove_database(path)
-        case ["remove", str(pattern), *buckets]:
-            tree.remove_series(Pattern.parse(pattern), frozenset(buckets) or None)
         case ["properties", str(path), [*pairs]]:
             tree.change_properties(path, _properties(pairs))
         case ["replace", str(device), [*fields]]:
@@ -268,13 +266,22 @@ def read_schema_file(disk: Disk, directory: str, mark: SchemaMark, *, uncached: 
 def decode_schema(data: bytes, path: str) -> SchemaTree:
     """Build the schema tree from the lines of a schema file. Raises `Corruption` for an invalid line."""
     tree = SchemaTree()
+    removals: list[tuple[Pattern, Buckets | None]] = []
     offset = 0
     for line in data.splitlines(keepends=True):
         try:
-            apply_change(tree, json.loads(line))
+            match json.loads(line):
+                case ["remove", str(pattern), *buckets]:
+                    # One statement may have left thousands of these lines, which are faster to apply together.
+                    removals.append((Pattern.parse(pattern), frozenset(buckets) or None))
+                case change:
+                    tree.remove_each(removals)
+                    removals.clear()
+                    _apply_change(tree, change)
         except (ValueError, KeyError, TypeError, RecursionError, RequestError) as error:
             raise Corruption(path, offset, str(error)) from error
         offset += len(line)
+    tree.remove_each(removals)
     return tree
 
 

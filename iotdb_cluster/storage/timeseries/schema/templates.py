@@ -127,9 +127,9 @@ class Templates:
         self._latest = template, measurements, change
         return change
 
-    def without(self, template: Template, name: str) -> TemplateChange:
+    def without(self, template: Template, names: Iterable[str]) -> TemplateChange:
         left = dict(template.measurements)
-        return self._change_to(left, template, (), [left.pop(name)])
+        return self._change_to(left, template, (), [left.pop(name) for name in names])
 
     def add_user(self, template: Template) -> int:
         """Count one more device that uses a template. Return the memory that this adds: 0 unless it is the first."""
@@ -173,6 +173,7 @@ class Templates:
                 return TemplateChange(known, None)
             positions = dict(zip(measurements, range(len(measurements)), strict=True))
             return TemplateChange(known, [positions[name] for name in known.measurements])
-        aliases = _aliases(measurements.values()) if removed else {**before.aliases, **_aliases(added)}
+        loses_alias = bool(_aliases(removed))
+        aliases = _aliases(measurements.values()) if loses_alias else {**before.aliases, **_aliases(added)}
         content_bytes = before.content_bytes + measurement_bytes(added) - measurement_bytes(removed)
         return TemplateChange(Template(measurements, aliases, key, content_bytes), None)

@@ -7,9 +7,10 @@ series is *watched* while it is being widened from INT64 to DOUBLE, to notice ne
 
 from array import array
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Set as AbstractSet
 from dataclasses import dataclass, replace
-from itertools import islice, takewhile
-from operator import attrgetter, itemgetter
+from itertools import compress, groupby, islice, takewhile
+from operator import attrgetter, itemgetter, not_
 from typing import NamedTuple
 
 import numpy as np
@@ -108,10 +109,10 @@ class Device:
         """Replace the measurement of the same name. It keeps its place in the order of creation."""
         self._change(templates.with_more(self.template, (measurement,)), self.created)
 
-    def remove(self, templates: Templates, name: str) -> None:
-        left = array(_POSITION_TYPE, self.created)
-        del left[self.template.positions[name]]
-        self._change(templates.without(self.template, name), left)
+    def remove(self, templates: Templates, names: AbstractSet[str]) -> None:
+        are_left = map(not_, map(names.__contains__, self.template.measurements))
+        left = array(_POSITION_TYPE, compress(self.created, are_left))
+        self._change(templates.without(self.template, names), left)
 
     def _change(self, change: TemplateChange, created: Sequence[int]) -> None:
         self.template = change.template
@@ -220,6 +221,8 @@ class _Removal:
 
     nodes: tuple[str, ...]
     buckets: Buckets | None
+    names: AbstractSet[str] = frozenset()
+    """If `nodes` are those of one series: all the measurements that its device loses."""
     devices: int = 0
     series: int = 0
     size_bytes: int = 0
@@ -568,7 +571,32 @@ class SchemaTree:
 
         The matches are not listed, because deleting must work when series have filled the memory.
         """
-        removal = _Removal(pattern.nodes, buckets)
+        return self._remove(_Removal(pattern.nodes, buckets))
+
+    def remove_each(self, targets: Iterable[tuple[Pattern, Buckets | None]]) -> list[tuple[Pattern, Buckets | None]]:
+        """Call `remove_series` for each pattern with its buckets, and return those that have matched.
+
+        Consecutive series of one device are removed in one step, because each step copies the device's other series.
+        """
+        matched = []
+        for device, own in groupby(targets, key=lambda target: self._device_of_series(*target)):
+            if device is None:
+                matched += [target for target in own if self.remove_series(*target)]
+                continue
+            by_name: dict[str, tuple[Pattern, Buckets | None]] = {}
+            for pattern, buckets in own:
+                by_name.setdefault(pattern.nodes[-1], (pattern, buckets))
+            self._remove(_Removal(pattern.nodes, None, by_name.keys()))
+            matched += by_name.values()
+        return matched
+
+    def _device_of_series(self, pattern: Pattern, buckets: Buckets | None) -> str | None:
+        """Return the device of the series whose path is `pattern`, or None unless exactly that series matches."""
+        device, name = split_series(pattern.path)
+        is_series = not pattern.has_wildcard and self.measurement(device, name) is not None
+        return device if is_series and not self._has_node(pattern.path) and is_in(device, buckets) else None
+
+    def _remove(self, removal: _Removal) -> bool:
         self._remove_at(ROOT, 1, removal)
         if removal.series:
             self._end_change()
@@ -599,15 +627,16 @@ class SchemaTree:
         template, created = device.template, device.created
         if wanted is None or (wanted != WILDCARD and wanted not in template.measurements):
             return
-        if wanted == WILDCARD or len(created) == 1:
+        names = removal.names or {wanted}
+        if wanted == WILDCARD or len(created) == len(names):
             self._forget_widening(device, template.measurements)
             del self.devices[device.path]
             del self.databases[device.database][device.path]
             device.template, device.created = NO_MEASUREMENTS, ()
             removal.devices += 1
         else:
-            self._forget_widening(device, [wanted])
-            device.remove(self._templates, wanted)
+            self._forget_widening(device, names)
+            device.remove(self._templates, names)
         self._unchanged_since.pop(device.database, None)
         removal.series += len(created) - len(device.created)
         removal.size_bytes -= self._note_growth(device, template, created)
