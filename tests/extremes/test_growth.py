@@ -27,6 +27,9 @@ SIZE_DIVISOR = 50
 GROWTH_MAX = 1.5 * FACTOR
 SLACK_BYTES = 2 * MIB
 """What the node's other threads may allocate meanwhile."""
+QUERY_LIMIT_MB = 32
+QUERY_MAX_BYTES = 4 * QUERY_LIMIT_MB * MIB
+"""The count includes the response, both in the node and in the client."""
 
 _numbers = itertools.count()
 _pools = []
@@ -44,7 +47,7 @@ def run_in_this_process(arguments):
 @pytest.fixture(scope="module")
 def target(tmp_path_factory):
     with (
-        one_node(tmp_path_factory.mktemp("node")) as node,
+        one_node(tmp_path_factory.mktemp("node"), query_memory_limit_mb=QUERY_LIMIT_MB) as node,
         sql_port(node) as port,
         gateway(
             [node.client_address], key=node.gateway_key, pg_address=(LOOPBACK, port.number), write_timeout_ms=60_000
@@ -86,6 +89,44 @@ def check_growth(target, case, seed):
     assert outcome.ending in (Ending.FINISHED, Ending.REFUSED), outcome.message
     assert tenfold_bytes <= GROWTH_MAX * usual_bytes + SLACK_BYTES
     assert FINISHED == outcome_of(thrift_statement("DROP DATABASE root.**"), target)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "name",
+    [
+        "records: devices with own columns",
+        "string records: columns",
+        "records of 2020: rows",
+        "tablets: length of strings",
+        "tablet of 2020: columns",
+        "new series: tags",
+        "INSERT: rows with gaps",
+        "lines: sparse columns",
+        "compressed lines: length of one string",
+        "REST tablet: rows with gaps",
+        "REST records: devices",
+        "import of CSV: columns",
+        "import of JSON: devices with own columns",
+        "import of Parquet: rows with gaps",
+        "import of lines: sparse columns",
+        "SQL: aligned devices",
+        "SQL: deleted columns",
+        "REST query as CSV: columns",
+        "Grafana: devices",
+        "standard SQL: conditions",
+    ],
+)
+def test_some_requests_of_each_entrance_grow_no_faster_than_their_job(target, name):
+    check_growth(target, CASES[name], seed=1)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", ["SQL: computed columns", "SQL: aggregated strings", "SQL: branches"])
+def test_a_query_that_computes_much_stays_near_its_memory_limit(target, name):
+    outcome, peak_bytes = send(target, CASES[name], 2 * CASES[name].usual, seed=1)
+    assert FINISHED == outcome
+    assert peak_bytes <= QUERY_MAX_BYTES
 
 
 @pytest.mark.long
