@@ -11,12 +11,14 @@ from iotdb_cluster.cli.options import complain
 from iotdb_cluster.cli.subcommands import Subcommands
 from iotdb_cluster.errors import ClusterError, MalformedInput, NodeEnded, PathIllegal, ValueRefused
 from iotdb_cluster.system.init_process import run_under_init
+from iotdb_cluster.system.manual import with_manual_paths
 from iotdb_cluster.system.terminal import protect_terminal
 
 app = typer.Typer(
     name="iotdb-cluster",
     cls=Subcommands,
     help="A time-series database cluster. To try it, run 'iotdb-cluster demo' or 'iotdb-cluster start --single'.",
+    epilog=with_manual_paths("\b\nThe manual begins at docs/README.md"),
     no_args_is_help=True,
     add_completion=False,
     pretty_exceptions_enable=False,

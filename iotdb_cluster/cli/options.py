@@ -7,6 +7,7 @@ import typer
 
 from iotdb_cluster.machine_zones import machine_zone
 from iotdb_cluster.system.journald import print_error
+from iotdb_cluster.system.manual import with_manual_paths
 from iotdb_cluster.system.secret_files import secret_in_environment
 from iotdb_cluster.types.dates.time_zones import normalised
 
@@ -73,4 +74,4 @@ def complain(what: str) -> None:
 
 
 def say(what: str) -> None:
-    print(what, flush=True)
+    print(with_manual_paths(what), flush=True)

@@ -15,6 +15,7 @@ from iotdb_cluster.cli.tables import number_columns, titled_table
 from iotdb_cluster.client.admin.health.problem import Severity, duration_text
 from iotdb_cluster.client.admin.status import ClusterStatus, GroupStatus, NodeStatus
 from iotdb_cluster.client.connections.failover import Address
+from iotdb_cluster.system.manual import with_manual_paths
 from iotdb_cluster.types.dates.datetimes import time_text
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.identity import address_text
@@ -64,7 +65,7 @@ def show_details(status: ClusterStatus, console: Console, asked: Address) -> Non
 def show_problems(status: ClusterStatus, console: Console) -> None:
     for problem in status.problems:
         label = (f"{problem.severity} {problem.kind}: ", COLOURS[problem.severity])
-        console.print(Text.assemble(label, problem.message), soft_wrap=True)
+        console.print(Text.assemble(label, with_manual_paths(problem.message)), soft_wrap=True)
 
 
 def show_refused_writes(status: ClusterStatus, console: Console) -> None:

@@ -9,6 +9,7 @@ import os
 import sys
 from typing import IO, Any
 
+from iotdb_cluster.system.manual import with_manual_paths
 from iotdb_cluster.system.terminal import escaped_text
 
 _PRIORITIES = ((logging.CRITICAL, 2), (logging.ERROR, 3), (logging.WARNING, 4), (logging.INFO, 6))
@@ -37,7 +38,7 @@ def with_priority(text: str, level: int) -> str:
 
 def print_error(text: str) -> None:
     """Print a message on standard error, which the journal takes as an error. Control characters are escaped."""
-    text = escaped_text(text)
+    text = escaped_text(with_manual_paths(text))
     lines = with_priority(text, logging.ERROR) if is_journal(sys.stderr) else text
     print(lines, file=sys.stderr, flush=True)  # noqa: T201
 

@@ -1,7 +1,9 @@
 """What is installed from a wheel is whole, without anything that only people and tests need."""
 
+import re
 import subprocess
 import zipfile
+from pathlib import Path
 
 import pytest
 
@@ -47,6 +49,21 @@ def test_commands_need_no_extras_and_no_clone(bare_python, tmp_path, arguments):
     command = bare_python.parent / "iotdb-cluster"
     done = subprocess.run([command, *arguments], capture_output=True, text=True, cwd=tmp_path, check=True)
     assert "iotdb-cluster" in done.stdout
+
+
+def test_messages_lead_to_the_pages_of_the_installed_manual(bare_python, tmp_path):
+    command = bare_python.parent / "iotdb-cluster"
+    shown = subprocess.run([command, "--help"], capture_output=True, text=True, cwd=tmp_path, check=True).stdout
+    manual = Path(re.search(r"/\S+/docs/README\.md", shown)[0]).parent
+    assert manual.is_relative_to(bare_python.parents[1])
+    sources = "".join(file.read_text() for file in (PROJECT / "iotdb_cluster").rglob("*.py"))
+    cited = set(re.findall(r"docs/([\w/-]+\.md)", sources))
+    assert "recovery.md" in cited
+    assert [] == [page for page in cited if not (manual / page).is_file()]
+
+    code = "from iotdb_cluster.cli.options import complain; complain('see docs/recovery.md, not my/docs/sql.md')"
+    told = subprocess.run([bare_python, "-c", code], capture_output=True, text=True, cwd=tmp_path, check=True).stderr
+    assert f"iotdb-cluster: see {manual}/recovery.md, not my/docs/sql.md\n" == told
 
 
 def test_the_examples_travel_in_the_wheel(wheel):

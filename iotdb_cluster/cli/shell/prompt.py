@@ -16,6 +16,7 @@ from iotdb_cluster.client.interactive.script import is_complete, may_have_passwo
 from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.errors import ClusterError
 from iotdb_cluster.sql.rules import RULES
+from iotdb_cluster.system.manual import with_manual_paths
 
 HISTORY_VARIABLE = "IOTDB_HISTORY"
 HISTORY_FILE = "~/.iotdb_cluster_history"
@@ -68,7 +69,7 @@ def run_prompt(session: InternalSession, statements: Statements, console: Consol
         except KeyboardInterrupt:
             console.print("interrupted", style="dim")
         except ClusterError as error:
-            console.print(str(error), style="red", markup=False, highlight=False)
+            console.print(with_manual_paths(str(error)), style="red", markup=False, highlight=False)
         else:
             if first_words(text)[0] not in READING:
                 completer.forget()
