@@ -18,7 +18,7 @@ from iotdb_cluster.server.query.scan.sources import LocalRows, RemoteRows, Sourc
 from iotdb_cluster.server.query.selection import KnownSeries
 from iotdb_cluster.storage.timeseries.read.series_reader import SeriesReader
 from iotdb_cluster.types.identity import GroupId
-from iotdb_cluster.types.spans import Span, intersection
+from iotdb_cluster.types.spans import Span, intersection, union
 
 SERIES_OF_A_CALL = 16
 """The number of series in one call to another node, if the series can be read independently.
@@ -108,6 +108,7 @@ def skip_unmatched(readers: Mapping[int, SeriesReader], condition: Predicate | N
                 return intersection(*map(unmatched, terms))
         return []
 
-    if spans := unmatched(condition):
+    # Each tested series adds its own ranges, so they are merged once before every reader gets them.
+    if spans := union(unmatched(condition)):
         for reader in readers.values():
             reader.skip(spans)
