@@ -1,4 +1,4 @@
-"""Small sparse blocks share their layout, and a store checks it once for each state of its schema."""
+"""Equal sparse blocks share their layout, and a store checks it once for each state of its schema."""
 
 from dataclasses import replace
 from unittest.mock import patch
@@ -71,10 +71,31 @@ def test_a_malformed_layout_is_refused_each_time(fault, reason):
             decode_plan(data)
 
 
-@pytest.mark.parametrize("names", [[f"s{at}" for at in range(SHARED_MAX_VALUES + 1)], ["s" * 200_000]])
-def test_a_large_layout_is_not_kept(names):
-    plan = sparse_block("root.sg", [("root.sg.a", 1, {(name, DataType.DOUBLE): 1.5 for name in names})])
-    assert layout_of(plan.block.columns) is not layout_of(plan.block.columns)
+def wide_block(names):
+    return sparse_block("root.sg", [("root.sg.a", 1, {(name, DataType.DOUBLE): 1.5 for name in names})])
+
+
+def decoded_layout(data):
+    return layout_of(decode_plan(data).block.columns)
+
+
+@pytest.mark.parametrize("names", [[f"{at:2000}" for at in range(SHARED_MAX_VALUES + 1)], ["s" * 200_000]])
+def test_a_huge_layout_is_not_kept(names):
+    data = encode_plan(wide_block(names))
+    assert decoded_layout(data) is not decoded_layout(data)
+
+
+def test_a_large_layout_serves_both_decodings_of_its_block_and_displaces_no_small_one():
+    small = decoded_layout(encode_plan(request(1)))
+    for number in range(12):
+        data = encode_plan(wide_block([f"{number}{at:400}" for at in range(SHARED_MAX_VALUES + 1)]))
+        assert decoded_layout(data) is decoded_layout(data)
+    assert small is decoded_layout(encode_plan(request(1)))
+
+
+def test_a_changed_copy_of_a_block_does_not_inherit_its_layout():
+    cells = decode_plan(encode_plan(request(1))).block.columns
+    assert ("a", "b") == layout_of(replace(cells, names=("a", "b"))).names
 
 
 def test_a_proof_hashes_small_blocks_once_for_each_type():
