@@ -42,6 +42,7 @@ from iotdb_cluster.server.requests.writes import row_plan
 from iotdb_cluster.server.services.client_calls import ClientCalls, stored
 from iotdb_cluster.server.services.convert import ordinal, refused_rows, status, status_of
 from iotdb_cluster.server.services.jobs import job_status_of
+from iotdb_cluster.server.services.part_messages import part_messages
 from iotdb_cluster.server.services.prepared_calls import PreparedCalls, PreparedRequest
 from iotdb_cluster.server.services.v2020.row_batches import RowBatch, answer_to_rows, rows_of_request
 from iotdb_cluster.server.services.v2020.tablets import write_tablet
@@ -69,6 +70,9 @@ CONFIRM_TIMEOUT_MS = 1_000
 BATCH_DONE = -2
 BATCH_FAILED = -3
 """The results of the statements of a batch: JDBC's SUCCESS_NO_INFO and EXECUTE_FAILED."""
+
+_LISTED_STATEMENTS_MAX_COUNT = 100_000
+"""How many failed statements the message of a batch lists, so that the response fits a client's frame limit."""
 
 
 class WrongStatementKind(RequestError):
@@ -403,7 +407,14 @@ class ClientService(ClientCalls[structs.TSStatus]):
         if not failed:
             done = status(message=warning_text(warnings) or "Execute batch statements successfully")
             return structs.TSExecuteBatchStatementResp(status=done, result=result)
-        lines = [f"{int(outcome.code)}: statement {number}: {outcome.message}" for number, outcome in failed]
+        listed = failed[:_LISTED_STATEMENTS_MAX_COUNT]
+        messages = part_messages(error for _, error in listed)
+        lines = [
+            f"{int(error.code)}: statement {number}: {message}"
+            for (number, error), message in zip(listed, messages, strict=True)
+        ]
+        if len(failed) > len(listed):
+            lines.append(f"and {len(failed) - len(listed):,} more")
         refused = status(StatusCode.EXECUTE_STATEMENT_ERROR, "\n".join(lines))
         raise PartsRefused(outcomes, structs.TSExecuteBatchStatementResp(status=refused, result=result))
 

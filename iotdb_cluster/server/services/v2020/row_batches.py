@@ -19,7 +19,8 @@ from iotdb_cluster.protocol.wire.idl import STRUCTS, Kind
 from iotdb_cluster.protocol.wire.limits import Limits
 from iotdb_cluster.protocol.wire.walk import Budget
 from iotdb_cluster.server.requests.ingest.layout import RowBlocks, blocks_of_rows, check_lengths, layout_of_texts
-from iotdb_cluster.server.services.convert import status, status_of
+from iotdb_cluster.server.services.convert import status
+from iotdb_cluster.server.services.part_messages import part_messages
 from iotdb_cluster.server.services.row_names import LIST_HEAD, RowNamesReader
 from iotdb_cluster.storage.columns.values import TIME
 
@@ -123,5 +124,9 @@ def answer_to_rows(
     if not refused:
         return EncodedResult(_ANSWER + LIST_HEAD.pack(Kind.LIST, 2, Kind.STRUCT, count) + _WRITTEN * count + _END)
     done = status()
-    statuses = [status_of(refused[row]) if row in refused else done for row in range(count)]
+    errors = list(map(refused.get, range(count)))
+    statuses = [
+        done if error is None else status(error.code, message)
+        for error, message in zip(errors, part_messages(errors), strict=True)
+    ]
     return structs.TSExecuteInsertRowInBatchResp(sessionId=0, statusList=statuses)
