@@ -27,7 +27,7 @@ _NODES_A_TOKEN = 20
 If such forms nest, only this limit bounds its work.
 """
 
-_TOKEN_BYTES = 3_300
+_TOKEN_BYTES = 4_000
 """The memory that each token of a statement takes while it is parsed, translated and planned, as measured for IN."""
 
 _POSTGRES = sqlglot.Dialect.get_or_raise("postgres")
@@ -118,7 +118,7 @@ def _query_of(text: str, most_bytes: float) -> Query:
         raise PgError(
             SqlState.OUT_OF_MEMORY,
             f"the statement has {len(tokens):,} words, numbers and signs, but pg_memory_limit_mb leaves memory for "
-            f"{int(most_bytes // _TOKEN_BYTES):,}: divide it, or pass a long list as an array, as in = ANY($1)",
+            f"{int(most_bytes // _TOKEN_BYTES):,}: divide it into several queries",
         )
 
     tree, *others = _POSTGRES.parser(max_nodes=_NODES_A_TOKEN * (100 + len(tokens))).parse(
