@@ -43,6 +43,7 @@ def small(tmp_path_factory):
             own = slice(number, None, DEVICES)
             values = [column[own] for column in columns]
             session.insert_tablet(f"root.c.fleet.d{number}", ["v", "note"], ["DOUBLE", "TEXT"], TIMES[own], values)
+            session.execute(f"ALTER TIMESERIES root.c.fleet.d{number}.v ADD TAGS hall=north")
         list(session.query("SELECT v + 1 FROM root.c.d"))  # Arrow imports pandas at its first use.
         yield session
 
@@ -84,7 +85,7 @@ def test_long_strings_are_streamed(small, function):
         ("SELECT length({}) FROM root.c.fleet.* ALIGN BY DEVICE", 30_000_000),
         ("SELECT count(v) FROM root.c.fleet.* WHERE length({}) > 0 ALIGN BY DEVICE", 3_000),
         ("SELECT count({}) FROM root.c.fleet.* ALIGN BY DEVICE", 3_000),
-        pytest.param(f"SELECT count({ENLARGED['replace']}) FROM root.c.fleet.* GROUP BY LEVEL = 1", 3_000, id="LEVEL"),
+        ("SELECT count(v) FROM root.c.fleet.* WHERE length({}) > 0 GROUP BY TAGS(hall)", 3_000),
     ],
 )
 def test_long_strings_in_other_clauses(small, monkeypatch, statement, total):

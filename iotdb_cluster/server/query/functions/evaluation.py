@@ -445,5 +445,6 @@ def _column(array: Any, data_type: DataType, count: int) -> Column:
         texts = pc.cast(array, pa.binary()).to_pylist()
         return Column(object_array([b"" if text is None else text for text in texts]), valid)
     typed = pc.cast(array, ARROW_TYPES[data_type], safe=False)
-    values = typed.fill_null(False if data_type is DataType.BOOLEAN else 0).to_numpy(zero_copy_only=False)
-    return Column(values.astype(NATIVE[data_type], copy=False), valid)
+    if valid is not None:
+        typed = typed.fill_null(False if data_type is DataType.BOOLEAN else 0)
+    return Column(typed.to_numpy(zero_copy_only=False).astype(NATIVE[data_type], copy=False), valid)

@@ -108,6 +108,7 @@ class _Interpolated:
         """The last point of each column in the batches that were returned."""
         self._waiting: deque[Rows] = deque()
         self._waiting_bytes = 0
+        self._has_ended = False
         self._firsts: dict[int, deque[Points]] = {place: deque() for place in columns}
         """The first point of each column in each waiting batch that has one."""
 
@@ -138,7 +139,11 @@ class _Interpolated:
 
     async def _read(self) -> bool:
         """Read one more batch into the waiting queue. Returns False at the end of the stream."""
+        # Each column that ends with a gap asks again, and even an empty batch costs time for all columns.
+        if self._has_ended:
+            return False
         rows = await self._stream.next_rows()
+        self._has_ended = not len(rows)
         for begin in range(0, len(rows), _ROWS_AT_ONCE):
             part = rows.slice(begin, begin + _ROWS_AT_ONCE)
             self._waiting.append(part)
@@ -147,7 +152,7 @@ class _Interpolated:
                 if point := _point_of(part.columns[place], part.times, 0):
                     firsts.append(point)
         self._guard.track_memory(self, self._waiting_bytes)
-        return len(rows) > 0
+        return not self._has_ended
 
 
 def _point_of(column: Column, times: Times, which: int) -> Points | None:
