@@ -78,6 +78,18 @@ class DeleteData(Statement):
 
 
 @dataclass(frozen=True, slots=True)
+class DeleteByValue(Statement):
+    """The statement DELETE FROM with a condition on values, which each device tests for its own rows.
+
+    `points` has the series, and the time range outside of which the condition cannot hold. Each path in `condition` is
+    the name or the alias of a measurement.
+    """
+
+    points: DeleteData
+    condition: Expression = field(repr=False)
+
+
+@dataclass(frozen=True, slots=True)
 class CreateDatabase(Statement):
     """The statement CREATE DATABASE.
 
@@ -192,7 +204,7 @@ class SetDataType(Statement):
     data_type: str
 
 
-SeriesChange = DeleteData | DeleteTimeseries | SetDataType
+SeriesChange = DeleteData | DeleteByValue | DeleteTimeseries | SetDataType
 """The statements that delete data or change its type, and whose effect continuous queries and pipes may pass on."""
 
 

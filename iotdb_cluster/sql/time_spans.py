@@ -36,6 +36,14 @@ def time_span(condition: Expression, *, negated: bool = False) -> tuple[int, int
     return None
 
 
+def enclosing_span(condition: Expression) -> tuple[int, int]:
+    """Return a time range outside of which a condition cannot hold, from those of its terms that bound the time."""
+    if isinstance(condition, Call) and condition.name == "and":
+        firsts, lasts = zip(*map(enclosing_span, condition.arguments), strict=True)
+        return max(firsts), min(lasts)
+    return time_span(condition) or (LEAST_TIME, GREATEST_TIME)
+
+
 def _bounded(operator: str, time: int | None) -> tuple[int, int] | None:
     if time is None or not LEAST_TIME <= time <= GREATEST_TIME:
         return None

@@ -94,6 +94,8 @@ class Feature(Enum):
 
     WATCHES = FORMAT_13, "renames, and other changes that depend on the stored values,"
 
+    LISTED_DELETES = FORMAT_13, "deletions with a condition on values"
+
     def __init__(self, first_format: int, description: str) -> None:
         self.first_format = first_format
         self.description = description

@@ -11,6 +11,7 @@ from iotdb_cluster.types.block import Block, Packed
 from iotdb_cluster.types.helpers.frozen import value
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.schema import Compression, DataType, Encoding, Measurement, Properties
+from iotdb_cluster.types.span_lists import DeletedTimes
 
 FOR_EVER = (1 << 63) - 1
 """The time to live INF. Unlike a missing time to live, it overrides that of a wider pattern."""
@@ -76,6 +77,8 @@ class PlanKind(IntEnum):
     """Data group, format 13. `str database | u8 step | str token | i64 first | i64 last | i32 n | str[n] paths`."""
     WATCHED_BLOCK = 98
     """Data group, format 13. Like BLOCK, then `str token`: the watch that must have seen no write to its devices."""
+    DELETE_TIMES = 99
+    """Data group, format 13. `str database | str token | i32 n | n devices`, each with measurements and time ranges."""
     DELETE_WATCHED_TIMESERIES = 100
     """Data group, format 13. `str path | str token`: like DELETE_TIMESERIES, if the watch has seen no write."""
 
@@ -123,6 +126,16 @@ class DeletePlan:
     path: str
     first: int = LEAST_TIME
     named: NamedSeries | None = None
+
+
+@value
+class DeleteTimesPlan:
+    """Delete listed time ranges from series of the database `path`. Series that a group does not have are skipped."""
+
+    path: str
+    deleted: tuple[DeletedTimes, ...]
+    watch: str = ""
+    """The token of a watch, if the plan may apply only while that watch has seen no write to its devices."""
 
 
 @value
@@ -371,6 +384,7 @@ def start_recording_plan(database: str) -> TakeChangesPlan:
 Plan = (
     InsertPlan
     | DeletePlan
+    | DeleteTimesPlan
     | TabletPlan
     | BlockPlan
     | BlockListPlan

@@ -7,13 +7,15 @@ also says whether its times were written or deleted.
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from enum import Enum
-from itertools import pairwise
+from itertools import accumulate, pairwise
 from operator import attrgetter
 from typing import Generic, NamedTuple, Protocol, Self, TypeVar
 
+from iotdb_cluster.types.listed_deletes import listed_pattern, listed_series, listed_text
 from iotdb_cluster.types.paths import WILDCARD, nodes_of, path_above
 from iotdb_cluster.types.patterns import BELOW, Pattern
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
+from iotdb_cluster.types.span_lists import DeletedTimes
 
 SPANS_MAX = 64
 """The maximum number of marked spans in a list.
@@ -26,6 +28,15 @@ NAMED_SPANS_MAX = 256
 
 The same limit applies separately to dropped series.
 """
+
+LISTED_SPANS_MAX = 4_096
+LISTED_CHARACTERS_MAX = 4_000_000
+"""The number of listed deletes that a list of marked spans keeps in addition, and the total length of their texts.
+
+That is enough for about 300,000 time ranges.
+"""
+_LISTED_PIECES = 16
+"""The most spans into which the listed deletes of one entry are divided."""
 
 
 Span = tuple[int, int]
@@ -163,7 +174,7 @@ def overlapping(ranges: Sequence[Own], others: Sequence[SpanLike]) -> list[Own]:
 
 
 class SpanKind(Enum):
-    """What has happened at the times of a span: a write, or one of three kinds of delete.
+    """What has happened at the times of a span: a write, or one of four kinds of delete.
 
     The value of a delete is stored in `MarkedSpan.deleted`, before the pattern.
     """
@@ -177,6 +188,8 @@ class SpanKind(Enum):
     """
     EXACT_DELETE = "="
     """A delete of exactly these times and series."""
+    LISTED_DELETE = "+"
+    """A delete of exactly the series and time ranges that the span's text lists (`listed_deletes.py`)."""
     DROPPED_SERIES = "-"
     """The series themselves were deleted.
 
@@ -207,22 +220,54 @@ class MarkedSpan(NamedTuple):
 
     @property
     def pattern(self) -> Pattern:
-        """The pattern of the deleted series. A span of a write has none."""
+        """The pattern of the deleted series. A span of a write has none, and that of a listed delete may match more."""
+        if self.kind is SpanKind.LISTED_DELETE:
+            return Pattern.parse(listed_pattern(self.deleted)[1:])
         if self.kind is SpanKind.SOME_DELETES:
             return Pattern.parse(self.deleted)
         return Pattern.of_statement(self.deleted[1:])
 
+    @property
+    def is_exact(self) -> bool:
+        """True for a delete whose series and times are known exactly."""
+        return self.kind in (SpanKind.EXACT_DELETE, SpanKind.LISTED_DELETE)
+
+    def listed_in(self, series: str, first: int, last: int) -> list["MarkedSpan"]:
+        """Return the time ranges from `first` to `last` that a listed delete names for a series."""
+        spans = listed_series(self.deleted).get(series)
+        return [] if spans is None else [MarkedSpan(*span) for span in spans.within(first, last)]
+
     def blurred(self) -> "MarkedSpan":
-        """Turn an exact delete into an approximate one (`SOME_DELETES`). Any other span is returned unchanged.
+        """Turn an exact or listed delete into an approximate one (`SOME_DELETES`). Any other span stays as it is.
 
         Approximate deletes may be joined with others.
         """
-        return self._replace(deleted=self.pattern.wide) if self.kind is SpanKind.EXACT_DELETE else self
+        return self._replace(deleted=self.pattern.wide) if self.is_exact else self
 
 
-_KINDS_BY_SIGN = {"": SpanKind.WRITE, "=": SpanKind.EXACT_DELETE, "-": SpanKind.DROPPED_SERIES}
+_KINDS_BY_SIGN = {
+    "": SpanKind.WRITE,
+    "=": SpanKind.EXACT_DELETE,
+    "+": SpanKind.LISTED_DELETE,
+    "-": SpanKind.DROPPED_SERIES,
+}
+_LISTED_SIGN = SpanKind.LISTED_DELETE.value
 
 ALL_TIMES = MarkedSpan(LEAST_TIME, GREATEST_TIME)
+
+
+def listed_deletes(deleted: Sequence[DeletedTimes]) -> list[MarkedSpan]:
+    """Return the spans by which a backlog records these deletions. Each series may occur only once.
+
+    They leave out long gaps, so that two points which are a year apart do not make anybody work through that year.
+    """
+    times = union(span for each in deleted for span in each.spans)
+    long_gap = (times[-1][1] - times[0][0]) // _LISTED_PIECES
+    pieces = []
+    for first, last, _ in joined_if_near((MarkedSpan(*span) for span in times), distance=long_gap + 1):
+        own = [each._replace(spans=spans) for each in deleted if (spans := each.spans.within(first, last))]
+        pieces.append(MarkedSpan.of(SpanKind.LISTED_DELETE, listed_text(own), first, last))
+    return pieces
 
 
 def within(spans: Iterable[MarkedSpan], times: MarkedSpan) -> list[MarkedSpan]:
@@ -257,9 +302,21 @@ def joined(spans: Iterable[MarkedSpan]) -> tuple[MarkedSpan, ...]:
 
     The result is sorted, and the spans of writes come first.
 
-    An exact delete is never widened. If there are too many, some of them become approximate deletes.
+    An exact or listed delete is never widened. If there are too many, some of them become approximate deletes.
     """
     found = without_overlaps(spans)
+    listed = [span for span in found if span.deleted.startswith(_LISTED_SIGN)]
+    if not listed:
+        return _bounded(found)
+    totals = accumulate(len(span.deleted) for span in listed[:LISTED_SPANS_MAX])
+    count = sum(total <= LISTED_CHARACTERS_MAX for total in totals)
+    others = [span for span in found if span.kind is not SpanKind.LISTED_DELETE]
+    others = without_overlaps([*others, *(span.blurred() for span in listed[count:])])
+    return tuple(without_overlaps([*_bounded(others), *listed[:count]]))
+
+
+def _bounded(found: list[MarkedSpan]) -> tuple[MarkedSpan, ...]:
+    """Limit the number of sorted spans without overlaps, none of which is a listed delete."""
     if len(found) <= SPANS_MAX:
         return tuple(found)
     exact = [span for span in found if span.kind is SpanKind.EXACT_DELETE]

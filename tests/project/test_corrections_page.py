@@ -45,6 +45,8 @@ def follow_the_page(session, collector, send):
             rows = list(session.execute(statement) or ())
             if statement.startswith("EXPLAIN CHANGES") and "FROM root.hourly" in statement:
                 wait_for(partial(is_saved_again, session, statement), "the query stores no result meanwhile")
+            elif statement.startswith("EXPLAIN CHANGES DELETE"):
+                assert ("this deletes 1 point of 1 series",) == rows[0]
             elif statement.startswith("EXPLAIN CHANGES"):
                 assert {(0, 0)} == {row[2:] for row in rows}, statement
             collector.wait_for_a_row()
@@ -136,7 +138,6 @@ def node(tmp_path_factory):
         (f"RENAME TIMESERIES {OLD}.bar TO {NEW}.bar", "Rename or move a device"),
         (f"UPDATE {OLD} SET bar = bar * 10", "Correct a factor"),
         (f"SELECT bar * 10 INTO {OLD}(bar) FROM {OLD}", "Correct a factor"),
-        (f"DELETE FROM {OLD}.bar WHERE bar = -9999", "Remove values"),
         (f"ALTER TIMESERIES {OLD}.bar SET DATA TYPE TEXT", "Change a type"),
     ],
 )

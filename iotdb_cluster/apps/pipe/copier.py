@@ -235,7 +235,8 @@ class Copier:
         named: list[Difference] = []
         for diff in surplus:
             verdict = judge_surplus(deletes, _path_of(self._edge.database.path, diff.key), diff.span)
-            named += [diff._replace(first=part.first, last=part.last) for part in verdict.removed]
+            for first, last, _ in verdict.removed:
+                named.append(diff._replace(first=first, last=last, points=min(diff.points, last - first + 1)))
             self._add_losses(outcome, LossCause.DELETE_UNCLEAR, [(diff.key, part) for part in verdict.unclear])
             self._add_losses(outcome, LossCause.DELETE_OF_ONLY_COPY, [(diff.key, part) for part in verdict.only_copy])
         return named

@@ -43,4 +43,6 @@ def _patterns_of(statement: sql.Statement | None) -> Sequence[str]:
             return [series_path(pattern, WILDCARD) for pattern in patterns]
         case sql.DeleteData(patterns) | sql.DeleteTimeseries(patterns) | sql.Show(sql.ShowTarget.TIMESERIES, patterns):
             return patterns
+        case sql.DeleteByValue(points):
+            return points.patterns
     return ()

@@ -72,6 +72,8 @@ def confirmation_for(session: InternalSession, text: str) -> Confirmation | None
             count = _count(schema, _Removal(patterns, first, last))
             message = f"This deletes {count.points} of {count.series:,} series."
             return _confirmation(count, message, _effects_of(session, text))
+        case sql.DeleteByValue(sql.DeleteData(patterns)):
+            return Confirmation(schema.count(patterns), _of_value_delete(session, text))
         case sql.DeleteTimeseries(patterns):
             count = _count(schema, _Removal(patterns))
             message = f"This deletes {count.series:,} series with {count.points}."
@@ -98,11 +100,26 @@ def confirmation_for(session: InternalSession, text: str) -> Confirmation | None
     return None
 
 
+def _explained(session: InternalSession, text: str) -> list[str]:
+    """Return the rows of EXPLAIN CHANGES for a deletion or a change of type, as whole sentences for the user."""
+    with session.query(f"EXPLAIN CHANGES {text}") as result:
+        return [f"{effect[0].upper()}{effect[1:]}." for (effect,) in result]
+
+
+def _of_value_delete(session: InternalSession, text: str) -> str:
+    """Ask the node how many points a DELETE on values would remove, and what would follow it."""
+    try:
+        return " ".join(_explained(session, text))
+    except RequestError as error:
+        if error.code in (StatusCode.SQL_PARSE_ERROR, StatusCode.NO_PERMISSION_ERROR):
+            raise
+        return f"This deletes the points that fulfil the condition. They could not be counted: {error.message}."
+
+
 def _effects_of(session: InternalSession, text: str) -> list[str]:
     """Ask the node how a statement would affect continuous queries and pipes. Returns whole sentences for the user."""
     try:
-        with session.query(f"EXPLAIN CHANGES {text}") as result:
-            return [f"{effect[0].upper()}{effect[1:]}." for (effect,) in result]
+        return _explained(session, text)
     except RequestError as error:
         if error.code == StatusCode.NO_PERMISSION_ERROR:
             return []  # The statement itself will be refused.

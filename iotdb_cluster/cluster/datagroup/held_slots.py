@@ -24,6 +24,7 @@ from iotdb_cluster.types.plans import (
     DeletePlan,
     DeleteStorageGroupPlan,
     DeleteTimeseriesPlan,
+    DeleteTimesPlan,
     ExpirePlan,
     InsertPlan,
     Plan,
@@ -106,7 +107,7 @@ class HeldSlots:
                         self._check_owner(block.devices[low], named)
             case BlockPlan() | BlockListPlan() | CreateSeriesPlan():
                 self.check_database(plan.database, named)
-            case SetStorageGroupPlan() | WatchPlan() | WatchedBlockPlan():
+            case SetStorageGroupPlan() | WatchPlan() | WatchedBlockPlan() | DeleteTimesPlan():
                 self.check_database(plan.path, named)
             case DeleteStorageGroupPlan() | ExpirePlan() | TakeChangesPlan() | CheckReportedPlan():
                 # They concern all that the group has of a database.
@@ -133,7 +134,9 @@ class HeldSlots:
         Return None if there is no limit: the plan is no such delete, or it names all slots that the group holds of the
         database.
         """
-        path = self.owner(plan.path) if named and isinstance(plan, DeletePlan | DeleteTimeseriesPlan) else None
+        if not (named and isinstance(plan, DeletePlan | DeleteTimesPlan | DeleteTimeseriesPlan)):
+            return None
+        path = self.owner(plan.path)
         if path is None or set(named).issuperset(self.states.held(path)):
             return None
         return self.states.slot_map.buckets_in(path, named)

@@ -22,6 +22,7 @@ from iotdb_cluster.types.plans import (
     DeletePlan,
     DeleteStorageGroupPlan,
     DeleteTimeseriesPlan,
+    DeleteTimesPlan,
     ExpirePlan,
     InsertPlan,
     Plan,
@@ -72,7 +73,7 @@ def _databases_of(plan: Plan, slots: HeldSlots) -> Iterable[str]:
             return slots.databases_met(plan.path)
         case CreateTimeseriesPlan() | ChangePropertiesPlan() | WidenPlan():
             return (slots.owner(plan.path) or "",)
-        case SetStorageGroupPlan() | DeleteStorageGroupPlan() | SetTtlPlan():
+        case SetStorageGroupPlan() | DeleteStorageGroupPlan() | SetTtlPlan() | DeleteTimesPlan():
             return (plan.path,)
         case ExpirePlan() | TakeChangesPlan() | CheckReportedPlan() | WatchPlan() | WatchedBlockPlan():
             return (plan.path,)

@@ -50,6 +50,7 @@ from iotdb_cluster.types.plans import (
     DeletePlan,
     DeleteStorageGroupPlan,
     DeleteTimeseriesPlan,
+    DeleteTimesPlan,
     ExpirePlan,
     InsertPlan,
     NamedSeries,
@@ -95,6 +96,7 @@ _CHECKS: dict[PlanKind, Callable[[str], object]] = {
     PlanKind.EXPIRE_WITH_EXCEPTIONS: paths.check_database,
     PlanKind.TAKE_CHANGES: paths.check_database,
     PlanKind.CHECK_REPORTED: paths.check_database,
+    PlanKind.DELETE_TIMES: paths.check_database,
     PlanKind.WATCH: paths.check_database,
     PlanKind.WATCHED_BLOCK: paths.check_database,
     PlanKind.DELETE_WATCHED_TIMESERIES: paths.check_pattern,
@@ -204,6 +206,7 @@ class Prepared:
 CLOSE_FILE = bytes((PlanKind.CLOSE_FILE,))
 _DELETES = (
     DeletePlan,
+    DeleteTimesPlan,
     DeleteTimeseriesPlan,
     DeleteStorageGroupPlan,
     ExpirePlan,
@@ -422,7 +425,7 @@ class Planner:
             case WatchedBlockPlan():
                 if not self.has_series(plan.unwatched):
                     raise PathNotFound(f"a series of {plan.block.devices[0]} was deleted, or got another type")
-            case ExpirePlan() | TakeChangesPlan() | CheckReportedPlan() | WatchPlan():
+            case ExpirePlan() | TakeChangesPlan() | CheckReportedPlan() | WatchPlan() | DeleteTimesPlan():
                 if not self.holds_database(plan.path):
                     raise StorageGroupUnknown(f"{plan.path} is not a database of this data group")
             case SetStorageGroupPlan() | SetTtlPlan():
@@ -491,7 +494,7 @@ def _is_of_format_13(plan: Plan) -> bool:
         return plan.prefers_double
     if type(plan) is DeleteTimeseriesPlan:
         return bool(plan.watch)
-    return type(plan) in (WatchPlan, WatchedBlockPlan)
+    return type(plan) in (WatchPlan, WatchedBlockPlan, DeleteTimesPlan)
 
 
 def _needs_room(plan: Plan) -> bool:

@@ -236,7 +236,7 @@ class Permissions:
         match statement:
             case sql.InsertRows(device, names):
                 self.check_row(device, names)
-            case sql.DeleteData(patterns):
+            case sql.DeleteData(patterns) | sql.DeleteByValue(sql.DeleteData(patterns)):
                 may_delete = self.on_paths(DELETE_POINTS)
                 self.require(DELETE_TIMESERIES, [each for each in patterns if not may_delete(each)])
             case sql.DeleteTimeseries(patterns):

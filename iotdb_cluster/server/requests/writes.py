@@ -57,7 +57,7 @@ In a spread (sharded) database, other devices may lie below the path of a series
 _INSERTS = frozenset({PlanKind.INSERT, PlanKind.INSERT_PREFERRING_DOUBLE, PlanKind.BATCHINSERT})
 _SERIES_KINDS = frozenset({PlanKind.CREATE_TIMESERIES, PlanKind.CHANGE_PROPERTIES})
 _PATTERN_KINDS = frozenset({PlanKind.DELETE, PlanKind.DELETE_BETWEEN, PlanKind.DELETE_TIMESERIES})
-_NAMED_KINDS = frozenset({PlanKind.DELETE_NAMED, PlanKind.DELETE_NAMED_TIMESERIES})
+_NAMED_KINDS = frozenset({PlanKind.DELETE_NAMED, PlanKind.DELETE_NAMED_TIMESERIES, PlanKind.DELETE_TIMES})
 _WATCH_KINDS = frozenset({PlanKind.WATCH, PlanKind.WATCHED_BLOCK, PlanKind.DELETE_WATCHED_TIMESERIES})
 
 

@@ -1,15 +1,12 @@
-"""Parses INSERT and DELETE."""
+"""Parses INSERT."""
 
 from iotdb_cluster.errors import StatusCode
-from iotdb_cluster.sql.expressions import NULL, Constant, paths_in
+from iotdb_cluster.sql.expressions import NULL, Constant
 from iotdb_cluster.sql.parse_error import ParseError
 from iotdb_cluster.sql.parser import v2020_forms
 from iotdb_cluster.sql.parser.expressions import parse_constant, with_quoted_time
-from iotdb_cluster.sql.parser.month_or_minute import check_durations
 from iotdb_cluster.sql.parser.reader import Reader, checked_node, raise_semantic_error
-from iotdb_cluster.sql.parser.select import condition
-from iotdb_cluster.sql.statements import AFTER_NOW, AT_NOW, DeleteData, InsertRows
-from iotdb_cluster.sql.time_spans import TIME_SPAN_ONLY, time_span
+from iotdb_cluster.sql.statements import AFTER_NOW, AT_NOW, InsertRows
 from iotdb_cluster.sql.times import rest_of
 from iotdb_cluster.sql.tokens import Token
 from iotdb_cluster.types.messages.wording import counted
@@ -139,41 +136,3 @@ def _time(constant: Constant) -> int:
     if type(constant.value) is int:
         return constant.value
     raise_semantic_error(f"{constant.text[:40]} is not a time: write a number or a date")
-
-
-def delete(reader: Reader) -> DeleteData:
-    """Parse the rest of `DELETE FROM patterns [WHERE condition]`. The condition must be a time range."""
-    patterns = reader.patterns()
-    token = reader.next
-    if not reader.accept("WHERE"):
-        return DeleteData(patterns)
-    start, where = reader.position, condition(reader)
-    check_durations(reader, start)
-    span = time_span(where)
-    if span is not None:
-        return DeleteData(patterns, *span, uses_now=reader.has_read_now, numeric_bounds=_numeric_bounds(reader, *span))
-    if reader.is_2020:
-        problem = f"the condition of DELETE {TIME_SPAN_ONLY}"
-    elif paths_in(where):
-        problem = (
-            "For delete statement, where clause can only contain time expressions, "
-            "value filter is not currently supported."
-        )
-    else:
-        problem = (
-            "For delete statement, where clause can only contain atomic expressions like : time > XXX, time <= XXX, "
-            "or two atomic expressions connected by 'AND'"
-        )
-    if paths_in(where):
-        problem = f'{problem.removesuffix(".")}. See "Remove values" in docs/corrections.md'
-    reader.invalid(token, problem, is_literal=True)
-
-
-def _numeric_bounds(reader: Reader, first: int, last: int) -> tuple[int, ...]:
-    """Return the ends of a time range as the statement gives them, except those that it gives as a date.
-
-    The range includes its ends, so `time > 5` begins at 6, but its bound is 5.
-    """
-    written = reader.dates | {int(token.text) for token in reader.tokens if token.kind == "integer"}
-    bounds = [beyond if beyond in written else end for end, beyond in ((first, first - 1), (last, last + 1))]
-    return tuple(bound for bound in bounds if bound not in reader.dates)

@@ -12,7 +12,7 @@ from iotdb_cluster.sql import statements as sql
 from iotdb_cluster.sql.continuous import DropContinuousQuery
 from iotdb_cluster.sql.limits import MAX_CACHED_CHARACTERS, MAX_CACHED_STATEMENTS, MAX_STATEMENT_CHARACTERS
 from iotdb_cluster.sql.parse_error import ParseError
-from iotdb_cluster.sql.parser import accounts, continuous, data, jobs, pipes, schema, select, show, unsupported
+from iotdb_cluster.sql.parser import accounts, continuous, data, deletes, jobs, pipes, schema, select, show, unsupported
 from iotdb_cluster.sql.parser.reader import Reader, Source, raise_semantic_error
 from iotdb_cluster.sql.rules import CURRENT, PLAIN_2020, Rules
 from iotdb_cluster.sql.statements import Statement
@@ -181,7 +181,7 @@ _OF_2020 = _table({
     "CREATE USER": lambda reader: account_sql.CreateUser(accounts.user(reader), reader.string()),
     "CREATE ROLE": lambda reader: account_sql.CreateRole(reader.name()),
     "CREATE PROPERTY": _without_effect("name"),
-    "DELETE FROM": data.delete,
+    "DELETE FROM": deletes.delete,
     "DELETE TIMESERIES": schema.delete_series,
     "DELETE DATABASE": schema.delete_databases,
     "DELETE STORAGE GROUP": schema.delete_databases,

@@ -44,9 +44,10 @@ MEMORY_SPANS = 64
 def recent_deletions(manifest: Manifest, deletions: Sequence[Deletion]) -> tuple[Deletion, ...]:
     """Return the latest deletions, which the next flush after `manifest` saves for replicas that have missed them.
 
-    Each expiry replaces the one before it, so expiries displace few other deletions.
+    Each expiry replaces the one before it, so expiries displace few other deletions. Lists of time ranges are left
+    out, because every later catalog would have to repeat them.
     """
-    new = [deletion for deletion in deletions if deletion.number >= manifest.next_deletion]
+    new = [each for each in deletions if each.number >= manifest.next_deletion and each.listed is None]
     if not new:
         return manifest.recent_deletions
     numbered = [replace(each, number=number) for number, each in enumerate([*manifest.recent_deletions, *new], 1)]

@@ -104,7 +104,7 @@ def test_a_plan_that_cannot_be_is_answered_by_a_status(node, port, plan, number)
 
 
 def test_an_unknown_plan_type_is_named(data):
-    assert "99" in said(execute(data, b"\x63"))[1]
+    assert "127" in said(execute(data, b"\x7f"))[1]
 
 
 def test_what_was_set_on_one_node_is_usable_at_once_on_another(trio, new_name):

@@ -20,6 +20,7 @@ from iotdb_cluster.types.plans import (
     DeletePlan,
     DeleteStorageGroupPlan,
     DeleteTimeseriesPlan,
+    DeleteTimesPlan,
     ExpirePlan,
     InsertPlan,
     SetStorageGroupPlan,
@@ -32,6 +33,7 @@ from iotdb_cluster.types.plans import (
 )
 from iotdb_cluster.types.schema import WIDTH_BYTES, Compression, DataType, Encoding, Measurement, TimeseriesSchema
 from iotdb_cluster.types.snapshots import DataSnapshot, FileSnapshot, MetaSnapshot, RemoteFile
+from iotdb_cluster.types.span_lists import DeletedTimes, SpanList
 from tests.protocol.payloads.by_hand import encode_entry
 
 texts = st.text(max_size=8)
@@ -119,6 +121,13 @@ measurements = st.builds(
 )
 path_times = st.lists(st.tuples(texts, i64s), max_size=2).map(tuple)
 
+_deleted_times = st.builds(
+    DeletedTimes,
+    texts,
+    st.lists(texts, min_size=1, max_size=2).map(tuple),
+    st.sets(i64s, min_size=1, max_size=3).map(lambda times: SpanList.of((time, time) for time in sorted(times))),
+)
+
 plans = st.one_of(
     st.builds(InsertPlan, i64s, nullable, names, names),
     tablets(),
@@ -137,6 +146,7 @@ plans = st.one_of(
     st.builds(WidenPlan, texts, st.sampled_from(DataType), st.sampled_from(WidenStep), texts),
     st.builds(WatchPlan, texts, st.sampled_from(WatchStep), texts, st.lists(texts, max_size=3).map(tuple), i64s, i64s),
     st.builds(DeleteTimeseriesPlan, texts),
+    st.builds(DeleteTimesPlan, texts, st.lists(_deleted_times, max_size=2).map(tuple), texts),
     st.builds(DeleteTimeseriesPlan, texts, st.none(), texts),
     st.builds(DeleteStorageGroupPlan, texts),
     st.builds(SetTtlPlan, texts, st.one_of(st.none(), st.integers(0, 2**63 - 1))),

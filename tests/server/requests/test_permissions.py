@@ -10,7 +10,7 @@ import pytest
 
 import iotdb_cluster.sql
 from iotdb_cluster.server.requests.permissions import NotPermitted, Permissions
-from iotdb_cluster.sql.statements import Statement
+from iotdb_cluster.sql.statements import DeleteData, Statement
 
 
 def kinds_of_changes():
@@ -24,6 +24,7 @@ def example_of(kind):
     values = dict.fromkeys(["path", "database", "pattern", "device", "target", "source"], "root.mill.press")
     values |= dict.fromkeys(["patterns", "paths", "databases"], ("root.mill",))
     values |= {"schema": SimpleNamespace(path="root.mill.press.force"), "privileges": ("READ_TIMESERIES",)}
+    values |= {"points": DeleteData(("root.mill",))}
     return kind(**{field.name: values.get(field.name, MagicMock()) for field in fields(kind)})
 
 

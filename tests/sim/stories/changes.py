@@ -2,12 +2,13 @@
 
 from copy import deepcopy
 from dataclasses import dataclass
+from itertools import product
 
 from iotdb_cluster.errors import CommandRefused
 from tests.random_sql.database import WIDER
 from tests.sim.stories.cluster import TTL_CHECK_MS
 from tests.sim.stories.model import TICKS_PER_HOUR, database_of, expiry_in, times_of
-from tests.sim.stories.questions import Results, WrongAnswer, results_of
+from tests.sim.stories.questions import Results, WrongAnswer, compare, results_of
 from tests.sim.stories.step import Step, needed, pattern_of, where
 from tests.sim.stories.values import NUMBERS, exactly_as
 
@@ -27,6 +28,45 @@ class Delete(Step):
         for series in needed(run.model.below(self.path)):
             run.model.delete(series, times_of(self.ticks))
         run.cluster.execute(f"DELETE FROM {pattern_of(self.path, run.model)}{where(self.ticks)}")
+
+
+@dataclass(frozen=True)
+class DeleteByValue(Step):
+    """Deletes the series at or below a path in the rows in which a measurement of the same device exceeds a bound."""
+
+    path: str
+    tested: str
+    bound: int
+    ticks: tuple[int, int] | None = None
+
+    @classmethod
+    def draw(cls, dice):
+        tested = dice.series().rpartition(".")[2]
+        return cls(dice.path(), tested, dice.choice((0, 4, 100, 400)), None if dice.chance(0.5) else dice.ticks())
+
+    def play(self, run):
+        model = run.model
+        targets = needed(model.below(self.path))
+        paths = {series.device: f"{series.device}.{self.tested}" for series in targets}
+        tested = needed({device: model.series[path] for device, path in paths.items() if path in model.series})
+        needed(all(series.data_type in NUMBERS for series in tested.values()))
+        matching = {
+            device: [
+                time for time, value in series.points.items() if value > self.bound and time in times_of(self.ticks)
+            ]
+            for device, series in tested.items()
+        }
+        points = [
+            (series, time) for series in targets for time in matching.get(series.device, ()) if time in series.points
+        ]
+        statement = f"DELETE FROM {pattern_of(self.path, model)}{where(self.ticks, f'{self.tested} > {self.bound}')}"
+        effect = run.cluster.execute(f"EXPLAIN CHANGES {statement}")[0]["Effect"]
+        compare(f"EXPLAIN CHANGES {statement}", {"points": f"{len(points):,}"}, {"points": effect.split()[2]})
+        run.cluster.execute(statement)
+        rows = {(series.device, time) for series, time in points}
+        for series, (device, time) in product(targets, sorted(rows)):
+            if series.device == device:
+                model.delete(series, range(time, time + 1))
 
 
 @dataclass(frozen=True)

@@ -3,7 +3,7 @@
 from contextlib import contextmanager
 from dataclasses import dataclass
 
-from tests.sim.stories.changes import Delete, DeleteSeries
+from tests.sim.stories.changes import DeleteSeries
 from tests.sim.stories.model import times_of
 from tests.sim.stories.questions import compare
 from tests.sim.stories.step import Step, needed, where
@@ -69,7 +69,9 @@ class ChangeType(Step):
 
 
 @dataclass(frozen=True)
-class _RangeRecipe(Step):
+class CorrectFactor(Step):
+    """Follows docs/corrections.md, "Correct a factor"."""
+
     path: str
     ticks: tuple[int, int]
 
@@ -77,28 +79,10 @@ class _RangeRecipe(Step):
     def draw(cls, dice):
         return cls(dice.series(), dice.ticks())
 
-    def _numbers(self, run):
+    def play(self, run):
         series = needed(run.model.series.get(self.path))
         needed(series.data_type in NUMBERS)
-        return series, needed({time: value for time, value in series.points.items() if time in times_of(self.ticks)})
-
-
-class RemoveValues(_RangeRecipe):
-    """Follows docs/corrections.md, "Remove values"."""
-
-    def play(self, run):
-        series, points = self._numbers(run)
-        kept = {time: value for time, value in points.items() if value > 0}
-        with _saved(run, series, self.ticks):
-            Delete(self.path, self.ticks).play(run)
-            _write_back(run, series, "s", kept, "s > 0")
-
-
-class CorrectFactor(_RangeRecipe):
-    """Follows docs/corrections.md, "Correct a factor"."""
-
-    def play(self, run):
-        series, points = self._numbers(run)
+        points = needed({time: value for time, value in series.points.items() if time in times_of(self.ticks)})
         needed(all(abs(value) < 1e6 for value in points.values()))
         doubled = {time: 2 * value for time, value in points.items()}
         with _saved(run, series, self.ticks):
@@ -114,9 +98,9 @@ def _saved(run, series, ticks):
     run.cluster.execute(f"DROP DATABASE {SAVED}")
 
 
-def _write_back(run, series, expression, points, *conditions):
+def _write_back(run, series, expression, points):
     target = f"{series.device}({series.measurement})"
-    _copy(run, f"SELECT {expression} INTO {target} FROM {SAVED}.d{where(None, *conditions)}")
+    _copy(run, f"SELECT {expression} INTO {target} FROM {SAVED}.d")
     run.model.write(series, points)
 
 

@@ -16,6 +16,7 @@ LEAST_STEPS, MOST_STEPS = 22, 45
 WRITES = {writes.Write: 3, writes.WriteLines: 1}
 CHANGES = {
     changes.Delete: 6,
+    changes.DeleteByValue: 4,
     changes.DeleteSeries: 3,
     changes.Drop: 1,
     changes.Widen: 3,
@@ -27,7 +28,6 @@ CHANGES = {
     changes.MergeBackup: 3,
     recipes.Rename: 1,
     recipes.ChangeType: 2,
-    recipes.RemoveValues: 1,
     recipes.CorrectFactor: 1,
 }
 BACKGROUND = {

@@ -8,7 +8,7 @@ from tests.sim.stories.story import KINDS, Story
 
 pytestmark = pytest.mark.slow
 
-LANDING_SEEDS = 1, 3, 6, 18, 22, 26, 31, 45, 51, 55, 58, 950_061
+LANDING_SEEDS = 1, 3, 6, 18, 26, 31, 36, 42, 45, 51, 55, 58, 950_061
 """If these no longer reach some rare kind of event, add a seed that does. The last has a stale connection.
 
 A story with both tiny pages and a dashboard takes minutes, so it belongs to the further seeds.

@@ -24,6 +24,7 @@ from iotdb_cluster.types.plans import (
     DeletePlan,
     DeleteStorageGroupPlan,
     DeleteTimeseriesPlan,
+    DeleteTimesPlan,
     ExpirePlan,
     InsertPlan,
     SetStorageGroupPlan,
@@ -201,6 +202,14 @@ class Model:
             case DeletePlan(time, path, first):
                 for series in self.matching(path):
                     self.points[series] = {t: v for t, v in self.points[series].items() if not first <= t <= time}
+            case DeleteTimesPlan(path, deleted):
+                if path not in self.databases:
+                    return False
+                for device, names, spans in deleted:
+                    for series in self.types.keys() & {f"{device}.{name}" for name in names}:
+                        self.points[series] = {
+                            t: v for t, v in self.points[series].items() if not any(a <= t <= b for a, b in spans)
+                        }
             case ExpirePlan(path, until):
                 if path not in self.databases:
                     return False

@@ -18,6 +18,7 @@ from iotdb_cluster.types.plans import (
     DeletePlan,
     DeleteStorageGroupPlan,
     DeleteTimeseriesPlan,
+    DeleteTimesPlan,
     ExpirePlan,
     InsertPlan,
     SetStorageGroupPlan,
@@ -26,6 +27,8 @@ from iotdb_cluster.types.plans import (
 )
 from iotdb_cluster.types.precision import GREATEST_TIME
 from iotdb_cluster.types.schema import DataType, Measurement
+from iotdb_cluster.types.span_lists import DeletedTimes, SpanList
+from iotdb_cluster.types.spans import union
 from iotdb_cluster.types.widening import keeping_widening
 from tests.storage.timeseries.content_hash import content_hash
 from tests.storage.timeseries.timeseries_disk import Crash, MemoryDisk
@@ -82,6 +85,7 @@ WEIGHTS = {
     "block": 12,
     "create_many": 2,
     "delete": 4,
+    "delete_times": 4,
     "begin_flush": 8,
     "begin_compaction": 6,
     "go_on": 20,
@@ -197,6 +201,14 @@ class World:
             self.write(DeletePlan(last, self.pattern()))
         else:
             self.write(DeletePlan(self.random.choice((last, GREATEST_TIME)), self.pattern(), first))
+
+    def delete_times(self) -> None:
+        random, deleted = self.random, []
+        for device in random.sample(DEVICES[:3], random.randint(1, 3)):
+            names = tuple(random.sample(NAMES, random.randint(1, len(NAMES))))
+            times = random.sample(TIMES, random.randint(1, 12))
+            deleted.append(DeletedTimes(device, names, SpanList.of(union((time, time) for time in times))))
+        self.write(DeleteTimesPlan("root.a", tuple(deleted)))
 
     def expire(self) -> None:
         self.write(ExpirePlan(self.random.choice(DATABASES), self.random.choice((-2, 3, 5, 9, 14))))

@@ -42,6 +42,7 @@ from iotdb_cluster.types.plans import (
     DeletePlan,
     DeleteStorageGroupPlan,
     DeleteTimeseriesPlan,
+    DeleteTimesPlan,
     ExpirePlan,
     InsertPlan,
     Plan,
@@ -117,7 +118,7 @@ class LenientReplay:
             case WidenPlan(path, data_type, WidenStep.FINISH):
                 self._widen(path, data_type)  # The entry of its watch may be lost.
                 return
-            case DeletePlan() | DeleteTimeseriesPlan() | DeleteStorageGroupPlan() | ExpirePlan():
+            case DeletePlan() | DeleteTimesPlan() | DeleteTimeseriesPlan() | DeleteStorageGroupPlan() | ExpirePlan():
                 if any(self._is_newer(path, incarnation) for path in self._copy.slots.databases_met(plan.path)):
                     return
         self._store.apply(self._store.applied, plan, incarnation=incarnation)

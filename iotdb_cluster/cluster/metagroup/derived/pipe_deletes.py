@@ -32,7 +32,9 @@ def judge_surplus(deletes: Sequence[MarkedSpan], series: str, times: MarkedSpan)
     """
     own: dict[SpanKind, list[MarkedSpan]] = {kind: [] for kind in SpanKind}
     for span in within(deletes, times):
-        if span.pattern.matches(series):
+        if span.kind is SpanKind.LISTED_DELETE:
+            own[SpanKind.EXACT_DELETE] += span.listed_in(series, span.first, span.last)
+        elif span.pattern.matches(series):
             own[span.kind].append(MarkedSpan(span.first, span.last))
     named = without_overlaps(own[SpanKind.EXACT_DELETE])
     removed = subtracted(named, own[SpanKind.DROPPED_SERIES])

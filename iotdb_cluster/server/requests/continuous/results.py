@@ -20,7 +20,7 @@ from iotdb_cluster.server.requests.into.targets import Copy
 from iotdb_cluster.sql.continuous import CreateContinuousQuery
 from iotdb_cluster.storage.columns.frames import Mask, Points
 from iotdb_cluster.storage.columns.values import TIME, Times
-from iotdb_cluster.types.spans import MarkedSpan
+from iotdb_cluster.types.spans import MarkedSpan, SpanKind, within
 
 NO_TIMES: Times = np.empty(0, TIME)
 NO_POINTS = Points(NO_TIMES, NO_TIMES)
@@ -124,7 +124,24 @@ class ResultRules:
         return _within(times, self._late)
 
     def deletes_of(self, copy: Copy) -> list[MarkedSpan]:
-        return [span for span in self._deletes if any(map(span.pattern.matches, copy.reads))]
+        """Return the pending deletes of a target's sources that begin before the end of the run.
+
+        They are widened to the windows that they affect.
+        """
+        deletes: list[MarkedSpan] = []
+        for span in self._deletes:
+            if span.kind is SpanKind.LISTED_DELETE:
+                deletes += self._listed_deletes(span, copy.reads)
+            elif any(map(span.pattern.matches, copy.reads)):
+                deletes.append(span)
+        return deletes
+
+    def _listed_deletes(self, span: MarkedSpan, sources: Iterable[str]) -> list[MarkedSpan]:
+        """Return the ranges of a listed delete as if the backlog had recorded each of them by itself."""
+        query = self._query
+        first, last = span.first - query.reach.longest_gap, self._end - 1 + query.look_back
+        listed = (each for path in sources for each in span.listed_in(path, first, last))
+        return within([query.affected_by(each, is_source=True) for each in listed], span)
 
     def first_cut_window(self, expired: int) -> int:
         """Return the start of the first window that has not expired completely, given the last expired time."""

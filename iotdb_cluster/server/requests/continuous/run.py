@@ -118,7 +118,7 @@ class ContinuousQueryRun:
         if not (copies or targets.left_out):
             return RunResult(windows.stop, _NO_SERIES, deferred_from=empty.deferred_from)
         mixes = self._losses_by_mixed_devices(parts, windows)
-        update = WindowUpdate(self._node, self._query, self._reader, self._into, self._writes, targets, windows, empty)
+        update = WindowUpdate(self._node, self._query, self._reader, self._into, targets, windows, empty)
         while windows and parts:
             with self._context.batch(is_divisible=len(windows) > 1):
                 parts += await update.compute(parts.pop())

@@ -51,15 +51,16 @@ from iotdb_cluster.server.requests.continuous.results import (
     Target,
 )
 from iotdb_cluster.server.requests.continuous.targets import BoundPart, RunTargets, names_of
+from iotdb_cluster.server.requests.deleted_times import delete_times
 from iotdb_cluster.server.requests.into.select_into import RefusedPieces, SelectInto, TargetValues, pieces_of
 from iotdb_cluster.server.requests.into.targets import Copy
 from iotdb_cluster.server.requests.lost_files import record_lost_files
-from iotdb_cluster.server.requests.writes import Writes
 from iotdb_cluster.sql.expressions import Call, parts_of
 from iotdb_cluster.storage.columns.frames import Column, Points
 from iotdb_cluster.storage.columns.values import Times
 from iotdb_cluster.types.paths import split_series
 from iotdb_cluster.types.precision import LEAST_TIME
+from iotdb_cluster.types.span_lists import DeletedTimes, SpanList
 from iotdb_cluster.types.spans import MarkedSpan
 
 _ABOUT_ONE_TARGET = frozenset({StatusCode.METADATA_ERROR, StatusCode.PATH_ILLEGAL, StatusCode.PATH_ALREADY_EXIST_ERROR})
@@ -84,7 +85,6 @@ class WindowUpdate:
         query: ContinuousQuery,
         reader: WindowReader,
         into: SelectInto,
-        writes: Writes,
         targets: RunTargets,
         windows: range,
         empty_windows: EmptyWindows,
@@ -93,7 +93,6 @@ class WindowUpdate:
         self._query = query
         self._reader = reader
         self._into = into
-        self._writes = writes
         self._targets = targets
         self._windows = windows
         self._empty_windows = empty_windows
@@ -265,18 +264,14 @@ class WindowUpdate:
     # -- writing -----------------------------------------------------------------------------------------------------
 
     async def _remove(self, target: Target, removed: Times) -> None:
-        """Delete a target's stored results at the `removed` times, with one DELETE for each stretch of consecutive
-        results.
-        """
+        """Delete a target's stored results at the `removed` times, with one range for consecutive results."""
         if not len(removed):
             return
-        path, times = target.copy.path, target.stored.times
+        copy, times = target.copy, target.stored.times
         edges = np.flatnonzero(np.diff(np.isin(times, removed), prepend=False, append=False))
-        for low, high in edges.reshape(-1, 2):
-            deadline = self._node.context.write_deadline()
-            await self._writes.delete_points(
-                [path], int(times[high - 1]), deadline, first=int(times[low]), series=[path]
-            )
+        spans = SpanList.of(zip(times[edges[::2]].tolist(), times[edges[1::2] - 1].tolist(), strict=True))
+        if (database := self._node.cluster.ready_state().database_of(copy.device)) is not None:
+            await delete_times(self._node, database, [DeletedTimes(copy.device, (copy.measurement,), spans)])
 
     async def _write(self, pieces: Sequence[TargetValues], part: BoundPart) -> None:
         self.refused.note_attempt(pieces)

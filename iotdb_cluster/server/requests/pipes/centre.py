@@ -17,6 +17,7 @@ from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.errors import ChangeRunning, PathNotFound
 from iotdb_cluster.protocol.payloads.plans import encode_plan
 from iotdb_cluster.server.requests.audit import audited
+from iotdb_cluster.server.requests.deleted_times import delete_times
 from iotdb_cluster.server.requests.ingest.layout import PlacedBlock, RowBlocks
 from iotdb_cluster.server.requests.permissions import CREATE_TIMESERIES, INSERT_TIMESERIES, SET_STORAGE_GROUP
 from iotdb_cluster.server.requests.pipes.call import PipeCall, check_inside, check_namesake
@@ -35,8 +36,10 @@ from iotdb_cluster.types import paths
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.patterns import BELOW
 from iotdb_cluster.types.pipes import PipeRefused, PipeSchema, Removal, Sender, check_pipe_name
-from iotdb_cluster.types.plans import ChangePropertiesPlan, CreateSeriesPlan, DeletePlan, start_recording_plan
+from iotdb_cluster.types.plans import ChangePropertiesPlan, CreateSeriesPlan
 from iotdb_cluster.types.schema import ALIAS, DataType, Measurement
+from iotdb_cluster.types.span_lists import DeletedTimes, SpanList
+from iotdb_cluster.types.spans import Span, union
 from iotdb_cluster.types.status.jobs import safe_text
 from iotdb_cluster.types.widening import can_widen
 
@@ -158,7 +161,7 @@ async def _insert(call: PipeCall, writes: Writes, rows: DeviceRows) -> int:
 
 
 async def remove_points(call: PipeCall, sender: Sender, removals: Sequence[Removal]) -> None:
-    state = await _fenced_state(call, sender)
+    await _fenced_state(call, sender)
     target = sender.target.path
     series = [paths.series_path(target + removal.device, removal.name) for removal in removals]
     for path, removal in zip(series, removals, strict=True):
@@ -167,14 +170,12 @@ async def remove_points(call: PipeCall, sender: Sender, removals: Sequence[Remov
         paths.check_series(path)
     with audited("DeleteByPipe", target, call.session.user, call.session.login.address, list(dict.fromkeys(series))):
         call.permissions.check(DeleteData((target,)))
-        plans = [
-            (target + removal.device, encode_plan(DeletePlan(removal.last, path, removal.first)))
-            for path, removal in zip(series, removals, strict=True)
-        ]
-        if state.is_watched(target):
-            starts = encode_plan(start_recording_plan(target))
-            await _to_devices(call, target, [(device, starts) for device in dict(plans)])
-        await _to_devices(call, target, plans)
+        spans: dict[tuple[str, str], list[Span]] = {}
+        for device, name, first, last in removals:
+            if first <= last:
+                spans.setdefault((target + device, name), []).append((first, last))
+        deleted = [DeletedTimes(device, (name,), SpanList.of(union(own))) for (device, name), own in spans.items()]
+        await delete_times(call.node, target, deleted)
 
 
 async def _fenced_state(call: PipeCall, sender: Sender) -> MetaState:

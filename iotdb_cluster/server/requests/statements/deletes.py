@@ -23,7 +23,8 @@ class DeleteStatements:
         self._deadline = update.deadline
         self._targets = DeleteTargets(update)
 
-    async def delete_points(self, statement: sql.DeleteData) -> None:
+    def check_times(self, statement: sql.DeleteData) -> bool:
+        """Refuse a time range that is probably a mistake. Return False, after a warning, if it has no time at all."""
         check_bounds(self._update, statement)
         if statement.uses_now:
             check_now_for_delete(self._node, statement)
@@ -32,15 +33,18 @@ class DeleteStatements:
             self._update.doubt(
                 "no time fulfils the condition, because its range ends before it begins: swap the bounds"
             )
-            return
-        if statement.first > statement.last:
+        elif statement.first > statement.last:
             self._update.warn("no time fulfils the condition, so nothing was deleted")
+        return statement.first <= statement.last
+
+    async def delete_points(self, statement: sql.DeleteData) -> None:
+        if not self.check_times(statement):
             return
         by_pattern = {pattern: await self._targets.of(pattern) for pattern in statement.patterns}
         targets = [target for each in by_pattern.values() for target in each]
         if not targets and self._rules.needs_match:
             raise PathNotFound(f"{statement.patterns[0]} matches no time series")
-        await self._check_unmatched(await self._unmatched(by_pattern))
+        await self.check_unmatched(await self._unmatched(by_pattern))
         if targets:
             first, last = statement.first, statement.last
             self._update.affected += targets
@@ -72,11 +76,11 @@ class DeleteStatements:
             raise PathNotFound(
                 f"Timeseries [{', '.join(patterns)}] does not exist or is represented by device template"
             )
-        await self._check_unmatched([pattern for pattern in targets if not targets[pattern]])
+        await self.check_unmatched([pattern for pattern in targets if not targets[pattern]])
         self._update.affected += distinct
         await self._writes.delete_series(self._targets.to_send(targets), self._deadline, self._targets.series)
 
-    async def _check_unmatched(self, patterns: Sequence[str]) -> None:
+    async def check_unmatched(self, patterns: Sequence[str]) -> None:
         """Warn of the patterns that match no series. For a guarded session, refuse those that are doubtful."""
         update = self._update
         if not patterns or not update.session.is_guarded:

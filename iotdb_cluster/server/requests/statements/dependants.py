@@ -62,7 +62,7 @@ async def effects_of(
     Widening a FLOAT series also gets a sentence about comparisons, even if no query or pipe depends on the series.
     """
     match statement:
-        case sql.DeleteData(patterns, first, last):
+        case sql.DeleteData(patterns, first, last) | sql.DeleteByValue(sql.DeleteData(patterns, first, last)):
             if first > last:
                 return []
             dependants = await find_dependants(state, finder, patterns, matches_below=rules.matches_below)

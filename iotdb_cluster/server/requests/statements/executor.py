@@ -37,6 +37,7 @@ from iotdb_cluster.server.requests.statements.accounts import AccountStatements
 from iotdb_cluster.server.requests.statements.continuous_queries import show_continuous_queries, show_losses
 from iotdb_cluster.server.requests.statements.dependants import effects_of
 from iotdb_cluster.server.requests.statements.heavy_statements import HeavyStatements, value_count_of
+from iotdb_cluster.server.requests.statements.matching_rows import count_effect
 from iotdb_cluster.server.requests.statements.running_queries import RunningQueries
 from iotdb_cluster.server.requests.statements.unmatched_paths import UnmatchedPaths
 from iotdb_cluster.server.requests.statements.updates import UpdateExecutor
@@ -234,6 +235,8 @@ class Statements:
             finder = CatalogReader(self._node, context)
             state = await finder.sync_meta()
             effects = await effects_of(statement.change, state, finder, session.rules, permissions)
+            if isinstance(statement.change, sql.DeleteByValue):
+                effects.insert(0, await count_effect(self._node, context, permissions, statement.change))
             return table_answer([("Effect", DataType.TEXT)], [(effect,) for effect in effects])
         if isinstance(statement, sql.Show):
             if isinstance(statement.filter, sql.TimeFilter):
@@ -302,8 +305,8 @@ class Statements:
 
     def change(self, session: Session, text: str = "") -> UpdateExecutor:
         """The executor for one statement that is not a query. `text` is its SQL, if it was sent as SQL."""
-        context = self.new_context(session, is_change=True)
-        return UpdateExecutor(self._node, self._writes, context, session, self._running, text)
+        new_context = partial(self.new_context, session, is_change=True)
+        return UpdateExecutor(self._node, self._writes, new_context, session, self._running, text)
 
     async def batch(self, texts: Sequence[str], session: Session) -> BatchResult:
         """Run statements in order, and return the outcome of each.

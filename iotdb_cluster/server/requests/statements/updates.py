@@ -3,7 +3,7 @@
 The kinds of statement in `_AUDITED` are also written to the audit log.
 """
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from functools import partial
 
@@ -32,6 +32,7 @@ from iotdb_cluster.server.requests.statements.series import SeriesStatements
 from iotdb_cluster.server.requests.statements.series_like import upsert_like
 from iotdb_cluster.server.requests.statements.unused_tag_keys import drop_unused_tag_keys
 from iotdb_cluster.server.requests.statements.update_context import UpdateContext
+from iotdb_cluster.server.requests.statements.value_deletes import ValueDelete
 from iotdb_cluster.server.requests.writes import Writes
 from iotdb_cluster.sql import account_statements as account_sql
 from iotdb_cluster.sql import statements as sql
@@ -41,6 +42,7 @@ from iotdb_cluster.types.dates.time_zones import normalised
 _AUDITED = (
     account_sql.AccountChange
     | sql.DeleteData
+    | sql.DeleteByValue
     | sql.DeleteTimeseries
     | sql.DropUnusedTagKeys
     | sql.SetDataType
@@ -66,12 +68,14 @@ class UpdateExecutor:
         self,
         node: NodeParts,
         writes: Writes,
-        context: QueryContext,
+        new_context: Callable[[], QueryContext],
         session: Session,
         running: RunningQueries,
         text: str = "",
     ) -> None:
+        context = new_context()
         self.id = context.id
+        self._new_context = new_context
         self._node = node
         self._session = session
         self._running = running
@@ -184,6 +188,9 @@ class UpdateExecutor:
             case sql.DeleteData():
                 async with update.warning_of_dependants(statement):
                     await DeleteStatements(update).delete_points(statement)
+            case sql.DeleteByValue():
+                async with update.warning_of_dependants(statement):
+                    await ValueDelete(update, statement, self._new_context).carry_out()
             case sql.DeleteTimeseries(patterns):
                 async with update.warning_of_dependants(statement):
                     await DeleteStatements(update).delete_series(patterns)

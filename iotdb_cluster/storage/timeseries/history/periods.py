@@ -106,7 +106,9 @@ def hides_in(deletion: Deletion, file: DataFile) -> bool:
 
 def clipped(deletion: Deletion, first: int, last: int, number: int) -> Deletion:
     """Return the part of a deletion that lies between `first` and `last`, under another number."""
-    return replace(deletion, number=number, since=max(deletion.since, first), until=min(deletion.until, last))
+    since, until = max(deletion.since, first), min(deletion.until, last)
+    listed = None if deletion.listed is None else deletion.listed.within(since, until)
+    return replace(deletion, number=number, since=since, until=until, listed=listed)
 
 
 def _text_of(deletion: Deletion, file: DataFile) -> str:

@@ -14,6 +14,7 @@ from iotdb_cluster.types.buckets import Buckets, is_in
 from iotdb_cluster.types.paths import WILDCARD, nodes_of, split_series
 from iotdb_cluster.types.patterns import Pattern
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
+from iotdb_cluster.types.span_lists import SpanList
 from iotdb_cluster.types.spans import Span, spans_without
 from iotdb_cluster.types.ttl_rules import rule_for
 
@@ -45,6 +46,26 @@ class Deletion:
 
     Only a deletion whose path ends in `DEVICES_BELOW` has exceptions.
     """
+    listed: SpanList | None = None
+    """If this is set, only the points in these time ranges are deleted. All of them lie from `since` to `until`."""
+
+    def spans(self, first: int = LEAST_TIME, last: int = GREATEST_TIME) -> Iterable[Span]:
+        """Return the deleted time ranges in ascending order. Those outside of `first` to `last` may be left out."""
+        return ((self.since, self.until),) if self.listed is None else self.listed.within(first, last)
+
+    def bounds(self) -> tuple[Times, Times]:
+        """Return the first times and the last times of the deleted time ranges."""
+        if self.listed is None:
+            return np.array([self.since], TIME), np.array([self.until], TIME)
+        bounds = np.frombuffer(self.listed.packed, np.int64)
+        return bounds[::2], bounds[1::2]
+
+    def has_times(self, times: Times) -> Mask:
+        """Return a mask of the timestamps that lie in the deleted time ranges."""
+        if self.listed is None:
+            return (times >= self.since) & (times <= self.until)
+        firsts, lasts = self.bounds()
+        return firsts.searchsorted(times, "right") > lasts.searchsorted(times, "left")
 
     @property
     def target(self) -> Target:
@@ -59,7 +80,8 @@ class Deletion:
 
         `clean` is the number of the last deletion that was applied to the file.
         """
-        return clean < self.number and self.since <= last and first <= self.until
+        is_near = clean < self.number and self.since <= last and first <= self.until
+        return is_near and (self.listed is None or self.listed.meets(first, last))
 
     def is_expiry(self, expiry_times: Container[int]) -> bool:
         """Tell whether this deletion seems to come from a TTL, which will repeat it with a later end.
@@ -67,13 +89,16 @@ class Deletion:
         `expiry_times` are the timestamps up to which the database's TTLs have deleted points
         (`DeviceExpiry.all_times`). Only the time range is compared, so a DELETE with the same range counts, too.
         """
-        return self.since == LEAST_TIME and self.until in expiry_times
+        return self.since == LEAST_TIME and self.until in expiry_times and self.listed is None
 
     def covers(self, other: "Deletion") -> bool:
         """Return True if this deletion includes every timestamp, bucket and device of `other`.
 
-        Paths are not compared. Exceptions are compared as texts, so `other` must list each of this deletion's.
+        Paths are not compared. Exceptions are compared as texts, so `other` must list each of this deletion's. A
+        deletion of listed time ranges covers no other.
         """
+        if self.listed is not None:
+            return False
         has_buckets = self.buckets is None or (other.buckets is not None and other.buckets <= self.buckets)
         has_devices = self.exceptions <= other.exceptions
         return has_buckets and has_devices and self.since <= other.since and other.until <= self.until
@@ -121,7 +146,9 @@ def spans_left(
 
     `clean` is the number of the last deletion that was already applied to the file or block, or None if all were.
     """
-    gone = () if clean is None else ((d.since, d.until) for d in deletions if d.number > clean)
+    gone = (
+        () if clean is None else (span for each in deletions if each.number > clean for span in each.spans(first, last))
+    )
     return spans_without(gone, first, last)
 
 
@@ -159,8 +186,7 @@ def without_deleted(rows: DeviceRows, clean: int, deletions: Iterable[Deletion])
             (places,) = is_affected.nonzero()
             begin, end = int(places[0]), int(places[-1]) + 1
             low, high = rows.bounds(begin)[0], rows.bounds(end - 1)[1]
-            times = rows.times[low:high]
-            is_gone = (times >= deletion.since) & (times <= deletion.until)
+            is_gone = deletion.has_times(rows.times[low:high])
             if len(places) < end - begin:
                 is_gone &= is_affected[begin:end].repeat(rows.counts[begin:end])
             if is_gone.any():

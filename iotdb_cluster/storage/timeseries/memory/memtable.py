@@ -21,7 +21,7 @@ from typing import NamedTuple
 import numpy as np
 
 from iotdb_cluster.storage.columns.blocks import ENDS, ColumnKey, DeviceRows, NumberArrays
-from iotdb_cluster.storage.columns.frames import Column, Points, selection_of_latest
+from iotdb_cluster.storage.columns.frames import Column, Mask, Points, selection_of_latest
 from iotdb_cluster.storage.columns.row_sizes import copied, has_texts
 from iotdb_cluster.storage.columns.sparse import Cells, SparseColumns, cells_of, is_sparse
 from iotdb_cluster.storage.columns.values import (
@@ -219,7 +219,7 @@ class SeriesMemory:
         values: list[Values] = []
         for points, clean in [*sources, (self._waiting(rows), self.clean)] if rows else sources:
             if points is not None:
-                alive = times_within(points.times, spans_left(self.deletions, clean)) if self.deletions else None
+                alive = self._undeleted(points.times, clean) if self.deletions and len(points) else None
                 times.append(points.times if alive is None else points.times[alive])
                 values.append(native(points.values if alive is None else points.values[alive], self.data_type))
         if not times:
@@ -229,6 +229,9 @@ class SeriesMemory:
         chosen = selection_of_latest(all_times)
         merged = Points(all_times, all_values) if chosen is None else Points(all_times[chosen], all_values[chosen])
         return merged.between(first, last)
+
+    def _undeleted(self, times: Times, clean: int) -> Mask | None:
+        return times_within(times, spans_left(self.deletions, clean, int(times.min()), int(times.max())))
 
     def _waiting(self, rows: Sequence[Row]) -> Points:
         """Return this series' points among single rows that are not in a block yet."""

@@ -37,6 +37,7 @@ from iotdb_cluster.types.lost_files import FileLoss
 from iotdb_cluster.types.paths import check_database, check_pattern
 from iotdb_cluster.types.precision import LEAST_TIME
 from iotdb_cluster.types.schema import Compression, DataType, Encoding, Measurement
+from iotdb_cluster.types.span_lists import SpanList
 from iotdb_cluster.types.spans import MarkedSpan
 
 MANIFEST_FILE = "manifest"
@@ -443,6 +444,8 @@ def _schema(entry: list[Any]) -> SchemaMark:
 def deletion_json(deletion: Deletion) -> list[Any]:
     entry: list[Any] = [deletion.number, deletion.path, deletion.until]
     buckets = None if deletion.buckets is None else sorted(deletion.buckets)
+    if deletion.listed is not None:
+        return [*entry, deletion.since, buckets, sorted(deletion.exceptions), deletion.listed.steps()]
     if deletion.exceptions:
         return [*entry, deletion.since, buckets, sorted(deletion.exceptions)]
     if buckets is not None:
@@ -453,11 +456,12 @@ def deletion_json(deletion: Deletion) -> list[Any]:
 def _deletion(entry: list[Any], version: int) -> Deletion:
     number, path, until, *more = entry
     check_pattern(respelled(_text(path)) if version == 1 else _text(path))
+    spans = SpanList.of_steps(list(map(whole_number, more.pop()))) if len(more) == 4 else None
     exceptions = frozenset(map(_text, more.pop() if len(more) == 3 else ()))
     listed = more.pop() if len(more) == 2 else None
     buckets = None if listed is None else frozenset(map(whole_number, listed))
     (since,) = more or [LEAST_TIME]
-    return Deletion(whole_number(number), path, whole_number(until), whole_number(since), buckets, exceptions)
+    return Deletion(whole_number(number), path, whole_number(until), whole_number(since), buckets, exceptions, spans)
 
 
 def file_from_json(database: str, entry: list[Any], facts: FileFacts | None = None) -> DataFile:

@@ -33,6 +33,12 @@ class DatabaseDeletions(NamedTuple):
 
 _NO_DELETIONS = DatabaseDeletions()
 
+_SCATTERED_WEIGHT = 1_000
+"""The number of deletions that a list of time ranges counts as, so that compaction rewrites its files at once.
+
+Its few points are scattered, and make the statistics and summaries of all these files useless until then.
+"""
+
 
 def hiding_in(file: DataFile, deletions: Sequence[Deletion]) -> list[Deletion]:
     """Return those of a database's deletions that may hide points of this file."""
@@ -76,6 +82,7 @@ def _summed(counts: Sequence[tuple[Deletion, float]], file: DataFile, expiry_tim
     partial = {each for each, rows in counts if rows and each.since == LEAST_TIME and each.until < file.max_time}
     # While one TTL is on its way through a file, those that have passed it wait. Else each would cause a rewrite.
     waiting = partial | expiries if partial & expiries else partial
+    has_listed = any(rows and each.listed is not None for each, rows in counts)
     advancing = {each for each in partial if each in expiries or _has_all_devices(each, file)}
     return DeletedRows(
         rows=sum([rows for _, rows in counts]),
@@ -83,7 +90,7 @@ def _summed(counts: Sequence[tuple[Deletion, float]], file: DataFile, expiry_tim
         final=sum([rows for each, rows in counts if each not in waiting]),
         greatest=max([rows for _, rows in counts]),
         # A rewrite ends no expiry, because the next one brings its deletion back.
-        deletions=len(counts) - len(expiries),
+        deletions=_SCATTERED_WEIGHT * has_listed + len(counts) - len(expiries),
         released=sum([rows for each, rows in counts if _is_release(each, file)]),
     )
 
@@ -111,14 +118,26 @@ def _deleted_rows(index: FileIndex, deletion: Deletion) -> float:
     parts, count = index.parts, 0.0
     for is_matching, measurement in affected_devices(index.devices, deletion.target):
         own = np.flatnonzero(np.repeat(is_matching, np.diff(index.part_starts[:])))
-        # As floats, because the difference of two times may exceed 64 bits.
-        first, last = parts.min_time[own].astype(float), parts.max_time[own].astype(float)
-        deleted = np.minimum(last, deletion.until) - np.maximum(first, deletion.since) + 1
-        share = np.maximum(deleted, 0) / (last - first + 1)
+        share = _deleted_shares(deletion, parts.min_time[own], parts.max_time[own])
         if measurement != WILDCARD:
             share *= _shares_of_column(index, parts.fill[own], measurement)
         count += float(parts.rows[own] @ share)
     return count
+
+
+def _deleted_shares(deletion: Deletion, firsts: Times, lasts: Times) -> NDArray[np.float64]:
+    """Return the share that a deletion removes of each time range from `firsts` to `lasts`. A zero is exact."""
+    # As floats, because the difference of two times may exceed 64 bits.
+    first, last = firsts.astype(float), lasts.astype(float)
+    if deletion.listed is None:
+        deleted = np.maximum(np.minimum(last, deletion.until) - np.maximum(first, deletion.since) + 1, 0)
+    else:
+        since, until = deletion.bounds()
+        totals = np.append(0, (until.astype(float) - since + 1).cumsum())
+        low, high = until.searchsorted(firsts, "left"), since.searchsorted(lasts, "right")
+        deleted = np.minimum(np.maximum(totals[high] - totals[low], high - low), last - first + 1)
+    shares: NDArray[np.float64] = deleted / (last - first + 1)
+    return shares
 
 
 def _shares_of_column(index: FileIndex, fills: Times, measurement: str) -> NDArray[np.float64]:

@@ -49,16 +49,22 @@ class DeletionLookup:
         numbers_of_sets: dict[bytes, int] = {}
         """The number of each device set, keyed by the positions of its devices."""
         rows: list[tuple[int, int, int, int, int]] = []
+        listed: list[Positions] = []
         for target, alike in _by_target(deletions).items():
             for is_affected, measurement in affected_devices(devices, target):
                 place = places.setdefault(measurement, len(places))
                 device_set = numbers_of_sets.setdefault(is_affected.nonzero()[0].tobytes(), len(numbers_of_sets))
-                rows += [(device_set, each.number, each.since, each.until, place) for each in alike]
+                for each in alike:
+                    if each.listed is None:
+                        rows.append((device_set, each.number, each.since, each.until, place))
+                    else:
+                        listed.append(np.stack(np.broadcast_arrays(device_set, each.number, *each.bounds(), place), 1))
         self.measurements = tuple(places)
-        self._last_number = max([row[1] for row in rows], default=None)
-        table = np.array(sorted(rows), np.int64).reshape(-1, 5)
+        table = np.concatenate([np.array(rows, np.int64).reshape(-1, 5), *listed])
+        table = table[np.lexsort(table.T[::-1])]
+        self._last_number = int(table[:, 1].max()) if len(table) else None
         self._sets, self._numbers, self._since, self._until, self._measurements = table.T.copy()
-        """Parallel arrays with an entry for each deletion and each set of devices that it affects, sorted by set."""
+        """Parallel arrays with an entry for each deleted time range and each set of its devices, sorted by set."""
         self._set_count = len(numbers_of_sets)
         members = [np.frombuffer(positions, np.intp) for positions in numbers_of_sets]
         self._sets_of_devices, self._device_bounds = _sets_by_device(members, len(devices))

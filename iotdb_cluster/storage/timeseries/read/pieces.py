@@ -18,6 +18,7 @@ from iotdb_cluster.storage.columns.frames import Column, Points, merged_points
 from iotdb_cluster.storage.columns.runs import Runs, RunStatistics
 from iotdb_cluster.storage.columns.sparse import SparseColumn
 from iotdb_cluster.storage.columns.values import Times, Value, Values, blank, python_value
+from iotdb_cluster.storage.timeseries.memory.deletions import times_within
 from iotdb_cluster.storage.timeseries.parquet.format import DevicePart
 from iotdb_cluster.storage.timeseries.parquet.reader import FileReader
 from iotdb_cluster.types.filters import Filter
@@ -136,14 +137,16 @@ class Segment:
     last: int
     age: int
     source: Points | WholePart
+    kept: Sequence[Span] | None = None
+    """The time ranges that are left, if deletions have cut holes into the segment of a row group."""
 
     @property
     def whole(self) -> WholePart | None:
         """The device's rows in the file's row group if this segment covers all of them, and otherwise None."""
         part = self.source
-        return (
-            part if isinstance(part, WholePart) and (part.min_time, part.max_time) == (self.first, self.last) else None
-        )
+        if not isinstance(part, WholePart) or self.kept is not None:
+            return None
+        return part if (part.min_time, part.max_time) == (self.first, self.last) else None
 
     def load(self, max_bytes: int) -> "tuple[Points, Segment | None]":
         """Decode the segment's points, and return them with the undecoded rest of the segment, if any.
@@ -163,6 +166,8 @@ class Segment:
             # Other devices of the row group, or the next range of time, may follow.
             times, column = source.rows_between(self.first, self.last, keep=True)
             points = column.present(times)
+        if self.kept is not None and (is_kept := times_within(points.times, self.kept)) is not None:
+            return Points(points.times[is_kept], points.values[is_kept]), rest
         # A slice would keep the whole column.
         return Points(points.times.copy(), points.values.copy()), rest
 

@@ -143,18 +143,25 @@ def file_batches_of(
 def file_segments(view: SeriesView, access: FileAccess, file: DataFile, span: Span, age: int = 0) -> Iterator[Segment]:
     """Yield a `Segment` for each row group of a file in which the series may have points within `span`.
 
-    Deleted time ranges are cut out, so a row group may give several segments.
+    The segments leave out the deleted time ranges.
     """
-    spans = spans_left(view.deletions, file.clean, *span)
-    if not meets(spans, file.min_time, file.max_time):
+    spans = _spans_left_in(view, file, *span)
+    if not spans:
         return
     index = access.index_of(file).for_device(view.device)
     if _has_series(view, index):
         reader = _reader_of(view, access, file, index)
-        for low, high in spans:
-            for part in _parts_with_values(view, index, _parts_between(view, index, low, high)):
+        for part in _parts_with_values(view, index, _parts_between(view, index, spans[0][0], spans[-1][1])):
+            low = bisect_left(spans, part.min_time, key=itemgetter(1))
+            if kept := spans[low : bisect_right(spans, part.max_time, key=itemgetter(0))]:
+                first, last = max(part.min_time, kept[0][0]), min(part.max_time, kept[-1][1])
                 whole = WholePart(reader, part, view.measurement)
-                yield Segment(max(part.min_time, low), min(part.max_time, high), age, whole)
+                yield Segment(first, last, age, whole, kept if len(kept) > 1 else None)
+
+
+def _spans_left_in(view: SeriesView, file: DataFile, first: int, last: int) -> list[Span]:
+    """Return the undeleted time ranges of a series that lie both within a file's times and from `first` to `last`."""
+    return spans_left(view.deletions, file.clean, max(first, file.min_time), min(last, file.max_time))
 
 
 def last_in(view: SeriesView, access: FileAccess, first: int, last: int) -> Point | None:
@@ -187,8 +194,8 @@ def _last_of_batch(view: SeriesView, access: FileAccess, batch: FileBatch) -> Po
 
 
 def _last_of_file(view: SeriesView, access: FileAccess, file: DataFile, first: int, last: int) -> Point | None:
-    spans = spans_left(view.deletions, file.clean, first, last)
-    if not meets(spans, file.min_time, file.max_time):
+    spans = _spans_left_in(view, file, first, last)
+    if not spans:
         return None
     index = access.index_of(file).for_device(view.device)
     if not _has_series(view, index):

@@ -1,0 +1,68 @@
+"""Sends lists of time ranges to the data groups, which delete the points in them.
+
+A DELETE on values, a continuous query and the centre of a pipe all remove many scattered points at once. A plan for
+each range would be slow to log and to read past, and a pipe could not remember them all.
+"""
+
+from collections.abc import Iterator, Sequence
+from itertools import islice
+
+from iotdb_cluster.errors import PathNotFound, RequestError, StorageGroupUnknown
+from iotdb_cluster.protocol.payloads.plans import encode_plan
+from iotdb_cluster.server.query.node_parts import NodeParts
+from iotdb_cluster.server.requests.regions import RegionPlan, to_regions
+from iotdb_cluster.types.formats import Feature, supports
+from iotdb_cluster.types.paths import series_path
+from iotdb_cluster.types.plans import DeletePlan, DeleteTimesPlan, Plan, start_recording_plan
+from iotdb_cluster.types.span_lists import DeletedTimes, SpanList
+
+_PLAN_RANGES = 20_000
+"""The most time ranges in one plan. Applying it takes a few hundredths of a second."""
+_PLAN_BYTES = 400_000
+"""The size at which a plan is full. It stays below the least `frame_max_mb` with one more device."""
+
+
+async def delete_times(node: NodeParts, database: str, deleted: Sequence[DeletedTimes], watch: str = "") -> None:
+    """Delete time ranges from series of one database. A series may occur only once, and need not exist.
+
+    With the token of a `watch`, this raises `ChangeRunning` if one of the devices was written since that watch began.
+    After any error, some of the ranges may be deleted. But the series of one item lose each range together.
+    """
+    state = node.cluster.ready_state()
+
+    async def send(
+        plans: Sequence[tuple[Plan, str | None]], no_match: type[RequestError] = StorageGroupUnknown
+    ) -> None:
+        incarnation = state.incarnation_of(database)
+        region_plans = [RegionPlan(database, incarnation, encode_plan(plan), device) for plan, device in plans]
+        deadline = node.context.write_deadline()
+        await to_regions(node.cluster, node.group_client, region_plans, deadline, no_match)
+
+    if deleted and state.is_watched(database):
+        # A continuous query or a pipe may have passed on points of a database that records no changes yet.
+        await send([(start_recording_plan(database), None)])
+    if watch or supports(state.format, Feature.LISTED_DELETES):
+        for part in _parts_of(deleted):
+            only_device = part[0].device if len({each.device for each in part}) == 1 else None
+            await send([(DeleteTimesPlan(database, part, watch), only_device)])
+        return
+    # Delete when the minimum format is 13.
+    for device, names, spans in deleted:
+        paths = [series_path(device, name) for name in names]
+        await send([(DeletePlan(last, path, first), device) for path in paths for first, last in spans], PathNotFound)
+
+
+def _parts_of(deleted: Sequence[DeletedTimes]) -> Iterator[tuple[DeletedTimes, ...]]:
+    """Divide deletions into the parts that one plan takes. A device with very many ranges lies in several parts."""
+    part: list[DeletedTimes] = []
+    size = 0
+    for each in deleted:
+        remaining = iter(each.spans)
+        while spans := SpanList.of(islice(remaining, _PLAN_RANGES)):
+            part.append(each._replace(spans=spans))
+            size += len(spans.packed) + len(each.device) + sum(map(len, each.measurements))
+            if len(spans) == _PLAN_RANGES or size >= _PLAN_BYTES:
+                yield tuple(part)
+                part, size = [], 0
+    if part:
+        yield tuple(part)

@@ -1,0 +1,239 @@
+"""Finds the rows that fulfil the condition of a DELETE on values.
+
+It runs queries with ALIGN BY DEVICE, so the condition means just what it means in such a SELECT. A *target* is a series
+from which the statement deletes. A row *matches* if it fulfils the condition, and has a point of a target.
+"""
+
+from collections.abc import AsyncGenerator, Iterable, Iterator, Mapping, Sequence
+from contextlib import ExitStack, aclosing, closing
+from functools import partial
+from itertools import chain, pairwise
+from typing import NamedTuple
+
+import numpy as np
+
+from iotdb_cluster.errors import RequestError
+from iotdb_cluster.server.query.context import QueryContext
+from iotdb_cluster.server.query.functions.evaluation import needs_all_rows
+from iotdb_cluster.server.query.functions.options import ExpressionRefused
+from iotdb_cluster.server.query.functions.partial_aggregates import Function
+from iotdb_cluster.server.query.node_parts import NodeParts
+from iotdb_cluster.server.query.plan.planner import QueryPlanner
+from iotdb_cluster.server.query.plan.query_doubts import doubts_about
+from iotdb_cluster.server.query.plan.scope_binder import has_aggregate
+from iotdb_cluster.server.query.rows import Rows
+from iotdb_cluster.server.requests.permissions import READ_TIMESERIES, Permissions
+from iotdb_cluster.sql.expressions import Call, Constant, Expression, Path, Time, paths_in
+from iotdb_cluster.sql.names import current_path_text
+from iotdb_cluster.sql.rules import CURRENT
+from iotdb_cluster.sql.statements import DeleteByValue
+from iotdb_cluster.sql.tree import Item, Query
+from iotdb_cluster.storage.columns.frames import Mask
+from iotdb_cluster.storage.columns.values import Times
+from iotdb_cluster.types.helpers.sizes import MIB
+from iotdb_cluster.types.messages.wording import plural
+from iotdb_cluster.types.paths import series_path, split_series
+from iotdb_cluster.types.patterns import ANY_NODES
+from iotdb_cluster.types.span_lists import DeletedTimes, SpanList
+from iotdb_cluster.types.spans import Span
+
+_PAGE_ROWS = 100_000
+_PAGE_BYTES = 8 * MIB
+_SERIES_PER_QUERY = 10_000
+_TOTALS = (Function.COUNT, Function.MIN_TIME, Function.MAX_TIME)
+
+Targets = Mapping[str, tuple[str, ...]]
+"""The measurements from which a statement deletes, by device."""
+
+
+class DeviceMatches(NamedTuple):
+    """How many points of a device's targets lie in matching rows, and the times of the first and the last of these."""
+
+    points: int
+    series: int
+    first: int
+    last: int
+
+
+class TooManyRanges(RequestError):
+    """The refusal of a DELETE whose points lie in more separate time ranges than one statement may delete."""
+
+
+class MatchingRows:
+    """Reads the matching rows of one statement. All reads see at least what was acknowledged before the first one.
+
+    Use it with `closing`, which ends its readers on other nodes.
+    """
+
+    def __init__(
+        self, node: NodeParts, context: QueryContext, permissions: Permissions, statement: DeleteByValue
+    ) -> None:
+        self._context = context
+        self._permissions = permissions
+        self._statement = statement
+        self._names = paths_in(statement.condition)
+        self._planner = QueryPlanner(node, context, CURRENT)
+        self._answers = ExitStack()
+        self.doubts: dict[str, None] = {}
+        """What is probably a mistake in the condition (see `query/doubts.py`), as far as it was bound to series."""
+
+    def close(self) -> None:
+        self._answers.close()
+
+    async def targets(self) -> tuple[Targets, list[str]]:
+        """Check the condition, and return the statement's targets and its patterns that match no series.
+
+        The user must be allowed to read the targets, and the series that the condition names in their devices. A series
+        that was only hidden would count as null, and so could make the statement delete more.
+        """
+        condition = self._statement.condition
+        if has_aggregate(condition) or needs_all_rows(condition):
+            raise ExpressionRefused(
+                "the condition of DELETE can only use values of the same row, but aggregates and functions such as "
+                "diff read other rows. Find the points with SELECT, and delete them by their times"
+            )
+        catalog = await self._planner.catalog.named(self._statement.points.patterns)
+        names: dict[str, set[str]] = {}
+        for series in (series for found in catalog.values() for series in found):
+            device, name = split_series(series.path)
+            names.setdefault(device, set()).add(name)
+        for pattern, found in catalog.items():
+            self._require_reading(pattern, [series.path for series in found])
+        for name in self._names if names else ():
+            await self._check_name(name, names)
+        targets = {device: tuple(sorted(names[device])) for device in sorted(names)}
+        return targets, [pattern for pattern, found in catalog.items() if not found]
+
+    async def _check_name(self, name: str, devices: Iterable[str]) -> None:
+        """Refuse a name in the condition that the user may not read, or that none of the devices has."""
+        pattern = self._statement.points.patterns[0]
+        shown = series_path(pattern if pattern.endswith(ANY_NODES) else split_series(pattern)[0], name)
+        catalog = await self._planner.catalog.named([series_path(device, name) for device in devices])
+        # An alias stands for the path of its series.
+        self._require_reading(shown, [found[0].path if found else path for path, found in catalog.items()])
+        if not any(catalog.values()):
+            raise ExpressionRefused(
+                f"nothing was deleted, because the condition names {current_path_text(name)}, and none of the "
+                "devices has a measurement of that name. Names are case-sensitive, and a string needs single quotes"
+            )
+
+    def _require_reading(self, pattern: str, paths: Sequence[str]) -> None:
+        """Raise unless the user may read the paths. The error names only their pattern, as they may be hidden."""
+        permissions = self._permissions
+        if not (permissions.is_unlimited or all(map(permissions.on_paths(READ_TIMESERIES), paths))):
+            raise permissions.refusal(READ_TIMESERIES, [pattern])
+
+    async def count(self, targets: Targets, span: Span) -> dict[str, DeviceMatches]:
+        """Count the points that the statement would delete within a time range. Devices without any are left out."""
+        matches: dict[str, DeviceMatches] = {}
+        for devices, names in self._alike(targets):
+            items = [Call(function, (Path(name),), written=function) for name in names for function in _TOTALS]
+            async with aclosing(self._rows(devices, items, span, self._statement.condition)) as pieces:
+                async for device, row in pieces:
+                    cells = [column.present(row.times).values.tolist() for column in row.columns]
+                    counts, firsts, lasts = (list(chain(*cells[at :: len(_TOTALS)])) for at in range(len(_TOTALS)))
+                    if any(counts):
+                        series = sum(map(bool, counts))
+                        matches[device] = DeviceMatches(sum(counts), series, min(firsts), max(lasts))
+        return matches
+
+    async def times(self, targets: Targets, span: Span, *, joins_rows: bool, max_count: int) -> list[DeletedTimes]:
+        """Return the times of the matching rows within a time range, for each device that has some.
+
+        With `joins_rows`, consecutive matching rows become one range, which takes another read. Raises `TooManyRanges`
+        if there are more than `max_count` ranges.
+        """
+        spans: dict[str, list[Span]] = {}
+        count = 0
+        async with aclosing(self._times(targets, span, self._statement.condition)) as pieces:
+            async for device, times in pieces:
+                own = spans.setdefault(device, [])
+                count -= len(own)
+                if joins_rows:
+                    await self._join({device: targets[device]}, own, times)
+                else:
+                    own += [(time, time) for time in times.tolist()]
+                count += len(own)
+                if count > max_count:
+                    raise TooManyRanges(
+                        f"the points that fulfil the condition lie in more than {max_count:,} separate time ranges, "
+                        "which is too many for one DELETE: add a condition on the time, or name fewer devices"
+                    )
+        return [DeletedTimes(device, targets[device], SpanList.of(own)) for device, own in spans.items()]
+
+    async def _join(self, target: Targets, spans: list[Span], times: Times) -> None:
+        """Extend the ranges of a device by the `times` of its next matching rows, and join consecutive rows."""
+        start = int(times[0])
+        if spans:
+            start, previous = spans.pop()
+            times = np.append(previous, times)
+        rows_before = np.zeros(len(times), np.int64)
+        async with aclosing(self._times(target, (int(times[0]), int(times[-1])), None)) as pieces:
+            async for _, stored in pieces:
+                rows_before += stored.searchsorted(times)
+        ends = np.flatnonzero(np.diff(rows_before) != 1)
+        spans += zip([start, *times[ends + 1].tolist()], [*times[ends].tolist(), int(times[-1])], strict=True)
+
+    async def _times(
+        self, targets: Targets, span: Span, condition: Expression | None
+    ) -> AsyncGenerator[tuple[str, Times]]:
+        """Yield the ascending times of each device's rows that fulfil a condition and have a point of a target."""
+        for devices, names in self._alike(targets):
+            items = [Call("is not null", (Path(name),)) for name in names]
+            async with aclosing(self._rows(devices, items, span, condition)) as pieces:
+                async for device, rows in pieces:
+                    if len(times := rows.times[_is_any_true(rows)]):
+                        yield device, times
+
+    def _alike(self, targets: Targets) -> Iterator[tuple[tuple[str, ...], tuple[str, ...]]]:
+        """Yield the sets of devices that one query can read, each with the measurements that are their targets."""
+        by_names: dict[tuple[str, ...], list[str]] = {}
+        for device, names in targets.items():
+            by_names.setdefault(names, []).append(device)
+        for names, devices in by_names.items():
+            count = 1 + _SERIES_PER_QUERY // (len(names) + len(self._names))
+            for start in range(0, len(devices), count):
+                yield tuple(devices[start : start + count]), names
+
+    async def _rows(
+        self, devices: tuple[str, ...], items: Sequence[Expression], span: Span, condition: Expression | None
+    ) -> AsyncGenerator[tuple[str, Rows]]:
+        """Run a query with ALIGN BY DEVICE, and yield its rows in pieces that have one device each."""
+        bounds = [
+            Call(sign, (Time(), Constant(time, str(time)))) for sign, time in zip((">=", "<="), span, strict=True)
+        ]
+        where = Call("and", tuple(bounds) if condition is None else (*bounds, condition))
+        query = Query(tuple(map(Item, items)), devices, where, by_device=True)
+        self._context.begin_call()
+        require = partial(self._permissions.require, READ_TIMESERIES)
+        bound = await self._planner.bound(query, require=require, needs_all_series=True)
+        self.doubts |= dict.fromkeys(doubts_about(bound))
+        by_label = {CURRENT.path_text(device).encode("utf-8", "surrogateescape"): device for device in devices}
+        answer = self._answers.enter_context(closing(self._planner.answer(bound)))
+        # Only the pages are closed here. To close their answer would also end the other reads on other nodes.
+        with closing(answer.pages[0]) as pages:
+            while len(rows := await pages.page(_PAGE_ROWS, _PAGE_BYTES)):
+                self._context.check()
+                labels = rows.columns[0].values
+                borders = np.flatnonzero(labels[1:] != labels[:-1]) + 1
+                for low, high in pairwise([0, *borders.tolist(), len(rows)]):
+                    yield by_label[labels[low]], rows.slice(low, high).select(range(1, len(rows.columns)))
+                self._context.begin_call()
+
+
+def _is_any_true(rows: Rows) -> Mask:
+    is_true = np.zeros(len(rows), np.bool_)
+    for column in rows.columns:
+        is_true |= column.values if column.valid is None else column.values & column.valid
+    return is_true
+
+
+async def count_effect(
+    node: NodeParts, context: QueryContext, permissions: Permissions, statement: DeleteByValue
+) -> str:
+    """Return the sentence by which EXPLAIN CHANGES tells how many points a DELETE on values would remove now."""
+    with closing(MatchingRows(node, context, permissions, statement)) as rows:
+        targets, _ = await rows.targets()
+        matches = (await rows.count(targets, (statement.points.first, statement.points.last))).values()
+    points, series = sum(each.points for each in matches), sum(each.series for each in matches)
+    return f"this deletes {points:,} {plural(points, 'point')} of {series:,} series"

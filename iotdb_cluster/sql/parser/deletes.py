@@ -1,0 +1,55 @@
+"""Parses DELETE FROM."""
+
+from iotdb_cluster.sql.expressions import paths_in
+from iotdb_cluster.sql.parser.month_or_minute import check_durations
+from iotdb_cluster.sql.parser.reader import Reader
+from iotdb_cluster.sql.parser.select import condition
+from iotdb_cluster.sql.statements import DeleteByValue, DeleteData
+from iotdb_cluster.sql.time_spans import TIME_SPAN_ONLY, enclosing_span, time_span
+from iotdb_cluster.types.paths import nodes_of
+from iotdb_cluster.types.patterns import is_wildcard
+
+
+def delete(reader: Reader) -> DeleteData | DeleteByValue:
+    """Parse the rest of `DELETE FROM patterns [WHERE condition]`.
+
+    The condition must be a time range, or in the current dialect a condition on values.
+    """
+    patterns = reader.patterns()
+    token = reader.next
+    if not reader.accept("WHERE"):
+        return DeleteData(patterns)
+    start, where = reader.position, condition(reader)
+    check_durations(reader, start)
+
+    def points_in(span: tuple[int, int]) -> DeleteData:
+        return DeleteData(patterns, *span, uses_now=reader.has_read_now, numeric_bounds=_numeric_bounds(reader, *span))
+
+    if (span := time_span(where)) is not None:
+        return points_in(span)
+    names = paths_in(where)
+    if reader.is_2020:
+        problem = f"the condition of DELETE {TIME_SPAN_ONLY}"
+    elif not names:
+        problem = (
+            "For delete statement, where clause can only contain atomic expressions like : time > XXX, time <= XXX, "
+            "or two atomic expressions connected by 'AND'"
+        )
+    elif wrong := [name for name in names if len(nodes_of(name)) > 1 or is_wildcard(name)]:
+        problem = (
+            f"the condition of DELETE applies to each device separately, so it cannot use {wrong[0][:200]}: "
+            "name one measurement without its device, as in DELETE FROM root.plant.*.bar WHERE bar = -9999"
+        )
+    else:
+        return DeleteByValue(points_in(enclosing_span(where)), where)
+    reader.invalid(token, problem, is_literal=True)
+
+
+def _numeric_bounds(reader: Reader, first: int, last: int) -> tuple[int, ...]:
+    """Return the ends of a time range as the statement gives them, except those that it gives as a date.
+
+    The range includes its ends, so `time > 5` begins at 6, but its bound is 5.
+    """
+    written = reader.dates | {int(token.text) for token in reader.tokens if token.kind == "integer"}
+    bounds = [beyond if beyond in written else end for end, beyond in ((first, first - 1), (last, last + 1))]
+    return tuple(bound for bound in bounds if bound not in reader.dates)
