@@ -17,6 +17,7 @@ from playwright.sync_api import expect
 from iotdb_cluster.apps.import_export.importer.importer import open_import
 from iotdb_cluster.apps.import_export.importer.layout import ImportOptions
 from iotdb_cluster.apps.import_export.importer.loader import load
+from iotdb_cluster.apps.import_export.importer.verification import verify
 from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.client.session import Session
 from tests.apps.gateway.console_rig import (
@@ -46,12 +47,21 @@ CLOCK_CHANGES = {
     "America/Santiago": ("2026-09-06T04:00Z", "2026-04-05T03:00Z"),
     "Africa/Cairo": ("2026-04-23T22:00Z", "2026-10-29T21:00Z"),
     "Australia/Lord_Howe": ("2026-10-03T15:30Z", "2026-04-04T15:00Z"),
-    "America/Havana": ("2026-03-08T05:00Z", "2026-11-01T05:00Z"),
+    "America/Havana": ("2025-03-09T05:00Z", "2025-11-02T05:00Z"),
     "Europe/Berlin": ("2026-03-29T01:00Z", "2026-10-25T01:00Z"),
     "Asia/Kathmandu": ("2026-01-31T18:15Z",),
 }
-"""For each zone, the times around which the seeded test downloads. Kathmandu has no change, but an odd offset."""
+"""For each zone, the times around which the seeded test downloads. Kathmandu has no change, but an odd offset.
+
+The rules of the browser, the system and the package tzdata must agree there. For Havana in November 2026, they do not.
+"""
 MINUTES = {"minute": 1, "10 minutes": 10, "15 minutes": 15, "hour": 60, "day": 1_440, "week": 10_080, "month": 43_200}
+
+
+@pytest.fixture
+def importer(node):
+    with InternalSession([node.client_address], dialect="2020") as opened:
+        yield opened
 
 
 def iso(time_ms):
@@ -84,7 +94,9 @@ def start_of(time_ms, interval, zone):
 
 @pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.long) for seed in (1, 2, 3))])
 @pytest.mark.parametrize("zone", CLOCK_CHANGES)
-def test_downloads_equal_the_written_points_around_changes_of_the_clocks(visit, http, session, database, zone, seed):
+def test_downloads_equal_the_written_points_around_changes_of_the_clocks(
+    visit, http, session, importer, database, zone, seed
+):
     random, device = Random(f"{zone} {seed}"), f"root.{database}.d"
     changes = [round(datetime.fromisoformat(text).timestamp() * 1_000) for text in CLOCK_CHANGES[zone]]
     times = {
@@ -116,6 +128,8 @@ def test_downloads_equal_the_written_points_around_changes_of_the_clocks(visit, 
         ]
         if interval is None:
             assert [(at, value) for at, value in points.items() if first <= at < end] == found
+            with open_import({"chart.csv": download(page)}, ImportOptions(), "Asia/Tokyo", importer) as job:
+                assert len(found) == verify(job, importer).equal
             continue
         probes = [*range(first, end, length // 4), end - 1]
         starts = sorted({start_of(at, interval, ZoneInfo(zone)) for at in probes})
@@ -202,7 +216,7 @@ def frost(node, database):
 
 
 @pytest.mark.parametrize("view", ["", "&join={}.started"], ids=["as the gateway writes it", "held"])
-def test_the_import_reads_a_download_back_in_another_zone(visit, http, node, session, frost, tmp_path, view):
+def test_the_import_reads_a_download_back_in_another_zone(visit, http, session, importer, frost, tmp_path, view):
     chart = chart_of(frost, "`air °C`", "note", "started", "due", "raw")
     page = visit(http, chart + view.format(frost), timezone_id="Europe/Berlin")
     expect(counts(page)).to_have_text(["2"] * 5)
@@ -211,10 +225,7 @@ def test_the_import_reads_a_download_back_in_another_zone(visit, http, node, ses
     before = list(session.query(select))
     session.execute(f"DELETE FROM {frost}.*")
 
-    with (
-        InternalSession([node.client_address], dialect="2020") as importer,
-        open_import({file.name: file}, ImportOptions(), "Asia/Tokyo", importer) as job,
-    ):
+    with open_import({file.name: file}, ImportOptions(), "Asia/Tokyo", importer) as job:
         load(job, importer)
 
     assert file.read_bytes().startswith(codecs.BOM_UTF8)

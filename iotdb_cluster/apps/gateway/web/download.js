@@ -70,9 +70,11 @@ async function intervalTable(series, runs) {
   const range = { from: runs[0].from, to: runs.at(-1).to };
   const before = isHeld ? await lastCellBefore(series, toCluster(range.from)) : "";
   const path = belowRoot(names);
-  const mean = NUMERIC.has(type) ? await meanOf({ ...series, before }, range) : null;
+  const exactMean = NUMERIC.has(type) ? (await meanOf({ ...series, before }, range))(path) : null;
+  // As a DOUBLE, the FLOAT 20.1 is 20.100000381469727.
+  const mean = type === "FLOAT" ? `CAST(${exactMean} AS FLOAT)` : exactMean;
   // With its alias, the time of the first point comes as a number.
-  const columns = [`last_value(${path})`, ...(mean ? [`min_time(${path}) AS first_time`, `min_value(${path})`, mean(path), `max_value(${path})`] : [])];
+  const columns = [`last_value(${path})`, ...(mean ? [`min_time(${path}) AS first_time`, `min_value(${path})`, mean, `max_value(${path})`] : [])];
   const files = await Promise.all(runs.map(async (run) => (await query(`SELECT ${columns.join(", ")} FROM root ${groupBy(run)}`)).text()));
   const parts = files.map(rowsOf);
   const headings = (mean ? ["min", "mean", "max"] : ["last"]).map((figure) => `"${figure}(${sqlPath(names).replaceAll('"', '""')})"`);

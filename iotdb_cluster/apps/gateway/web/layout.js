@@ -61,7 +61,7 @@ export class LayoutForm {
       ? h("select", { "aria-label": label, oninput }, options({ "": "automatic", ...choices }))
       : h(read === list ? "textarea" : "input", { type, "aria-label": label, placeholder: example, list: offers && `offers-${key}`, spellcheck: "false", autocapitalize: "off", oninput });
     this.inputs[key] = input;
-    return h("label", { class: type }, h("span", {}, read === list ? `${label} (one per line)` : label), input, offers && h("datalist", { id: `offers-${key}` }, options(offers)));
+    return h("label", { class: type === "checkbox" && type }, h("span", {}, read === list ? `${label} (one per line)` : label), input, offers && h("datalist", { id: `offers-${key}` }, options(offers)));
   }
 
   // Fills in the prefix, once. False if it has been given already.

@@ -118,9 +118,7 @@ export async function meanOf({ names, type, isHeld, before }, range, signal) {
   const needsCast = bounds.some((bound) => Math.abs(Number(bound)) >= 2 ** 53);
   return (path) => {
     const argument = needsCast ? `CAST(${path} AS DOUBLE)` : path;
-    const mean = isHeld ? `time_weighted_avg(${argument}, 'max_gap'='${HELD_MAX_GAP}')` : `avg(${argument})`;
-    // As a DOUBLE, the FLOAT 20.1 is 20.100000381469727.
-    return type === "FLOAT" ? `CAST(${mean} AS FLOAT)` : mean;
+    return isHeld ? `time_weighted_avg(${argument}, 'max_gap'='${HELD_MAX_GAP}')` : `avg(${argument})`;
   };
 }
 

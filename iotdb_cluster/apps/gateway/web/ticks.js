@@ -6,7 +6,7 @@ import { offsetText } from "./dom.js";
 const MONTH = 30 * DAY;
 const YEAR = 365 * DAY;
 // By the least distance between two ticks: the label, and a second line, which shows where it differs from the last one.
-// Months have names, because 5/1 is January for some.
+// In the repeated hour, that line has the offset. Months have names, because 5/1 is January for some.
 const FORMATS = [
   [12 * MONTH, "{YYYY}", ""],
   [MONTH, "{MMM}", "{YYYY}"],
@@ -41,7 +41,7 @@ function values(plot, ticks, axis, space, distance) {
     // Only the first label of a year names it, so that dates fit side by side.
     const isSameYear = at > 0 && ms < DAY && dates[at - 1].getFullYear() === date.getFullYear();
     const changed = at > 0 && context(dates[at - 1]) === context(date) ? "" : context(date).replace(isSameYear ? / \d{4}/ : "", "");
-    return `${label(date)}\n${`${changed} ${offset}`.trim()}`.trim();
+    return `${label(date)}\n${offset || changed}`.trim();
   });
 }
 
