@@ -443,13 +443,16 @@ class LatestValues:
         if singles := self._rows.of_devices(write.sender, Coded.of(write.devices).take(rows).values):
             wanted = set(times.tolist())
             others += [each for each in singles if each.newest in wanted]
-        ordered = np.sort(keys)
-        found = {other: _are_among(other.row_keys(), ordered).nonzero()[0] for other in others if other is not write}
-        shared = {other: own for other, own in found.items() if len(own)}
-        if not shared:
+        if not (others := [other for other in others if other is not write]):
             return rows[:0], {}
-        known = np.concatenate([other.row_keys()[own] for other, own in shared.items()])
-        return rows[_are_among(keys, np.sort(known))], shared
+        all_keys = [other.row_keys() for other in others]
+        known, ends = np.concatenate(all_keys), np.cumsum(list(map(len, all_keys)))
+        is_shared = _are_among(known, np.sort(keys))
+        if not is_shared.any():
+            return rows[:0], {}
+        places = np.unique(ends.searchsorted(is_shared.nonzero()[0], "right")).tolist()
+        shared = {others[at]: is_shared[ends[at] - len(all_keys[at]) : ends[at]].nonzero()[0] for at in places}
+        return rows[_are_among(keys, np.sort(known[is_shared]))], shared
 
     def _collisions_in(
         self, write: RowsWrite, rows: Positions, others: Iterable[Write]

@@ -1,5 +1,6 @@
 """Line protocol: valid lines as collectors write them, and invalid ones."""
 
+import tracemalloc
 from typing import Any, NamedTuple
 
 import pytest
@@ -238,6 +239,18 @@ def test_a_text_without_an_end_refuses_its_own_line_only() -> None:
 )
 def test_a_line_of_megabytes_is_refused_without_a_call_for_each_character(line: str) -> None:
     assert calls_in(lambda: why(line)) < 1_000
+
+
+@pytest.mark.parametrize("character", ' ,"')
+def test_a_line_of_megabytes_takes_little_more_memory_than_its_text(character: str) -> None:
+    line = f"m v=1{character * 5_000_000}x".encode()
+    tracemalloc.start()
+    try:
+        why(line)
+        _, peak_bytes = tracemalloc.get_traced_memory()
+    finally:
+        tracemalloc.stop()
+    assert peak_bytes < 6 * len(line)
 
 
 def test_long_names_do_not_stay_in_the_caches(monkeypatch) -> None:
