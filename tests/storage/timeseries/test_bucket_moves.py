@@ -20,9 +20,17 @@ from iotdb_cluster.storage.timeseries.store import GroupStore
 from iotdb_cluster.types.buckets import BUCKETS, bucket_of, is_in
 from iotdb_cluster.types.identity import EntryId
 from iotdb_cluster.types.paths import split_series
-from iotdb_cluster.types.plans import DeletePlan, DeleteTimeseriesPlan, ExpirePlan, InsertPlan, SetStorageGroupPlan
+from iotdb_cluster.types.plans import (
+    DeletePlan,
+    DeleteTimeseriesPlan,
+    DeleteTimesPlan,
+    ExpirePlan,
+    InsertPlan,
+    SetStorageGroupPlan,
+)
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.schema import DataType
+from iotdb_cluster.types.span_lists import DeletedTimes, SpanList
 from tests.storage.timeseries.aggregates import PLAIN, aggregated
 from tests.storage.timeseries.timeseries_disk import Crash, MemoryDisk
 from tests.storage.timeseries.timeseries_model import block, create, path_matches, read_all
@@ -214,8 +222,23 @@ class World:
     def delete(self):
         group, pattern, buckets = self.deleted()
         first, last = sorted(self.random.choices((LEAST_TIME, *range(12), GREATEST_TIME), k=2))
-        if buckets != frozenset():
+        if buckets != frozenset() and self.random.random() < 0.4:
+            self.delete_times(group, pattern, buckets)
+        elif buckets != frozenset():
             group.apply(DeletePlan(last, pattern, first), buckets)
+            self.forget(group, group.matching(pattern, buckets), first, last)
+
+    def delete_times(self, group, pattern, buckets):
+        """The plan also lists the series of other buckets, which must keep their points."""
+        if not group.held:
+            return
+        spans = SpanList.of((time, time) for time in sorted(self.random.sample(range(12), 4)))
+        names = {}
+        for device, name in map(split_series, group.matching(pattern, None)):
+            names[device] = (*names.get(device, ()), name)
+        deleted = tuple(DeletedTimes(device, own, spans) for device, own in names.items())
+        group.apply(DeleteTimesPlan(DATABASE, deleted), buckets)
+        for first, last in spans:
             self.forget(group, group.matching(pattern, buckets), first, last)
 
     @staticmethod

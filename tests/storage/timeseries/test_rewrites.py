@@ -5,9 +5,10 @@ import pytest
 from iotdb_cluster.storage.timeseries.ordering.planning import OrderingLimits
 from iotdb_cluster.storage.timeseries.parquet.reader import FileAccess
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
-from iotdb_cluster.types.plans import DeletePlan, ExpirePlan
+from iotdb_cluster.types.plans import DeletePlan, DeleteTimesPlan, ExpirePlan
 from iotdb_cluster.types.precision import LEAST_TIME
 from iotdb_cluster.types.schema import DataType
+from iotdb_cluster.types.span_lists import DeletedTimes, SpanList
 from tests.storage.timeseries.aged import settle, write_rows
 from tests.storage.timeseries.conftest import Bench, run
 from tests.storage.timeseries.ordered import (
@@ -74,6 +75,14 @@ def test_many_ttls_have_a_tile_written_once_when_all_have_passed_it():
 def test_as_many_deletions_of_oldest_points_still_cause_a_rewrite():
     bench = ordered_plant(compact_at_deletions=4)
     assert 20 * 32 - 4 == rows_written(bench, *[DeletePlan(0, device) for device in DEVICES[:4]])
+
+
+@pytest.mark.parametrize(("days", "rows"), [([3], 0), ([3, 9], 20 * 32 - 2)])
+def test_scattered_points_have_their_tile_written_at_once_and_a_single_range_does_not(days, rows):
+    bench = ordered_plant()
+    names = tuple(schema.path.rpartition(".")[2] for schema in bench.store.schema.series(DEVICES[0]))
+    deleted = DeletedTimes(DEVICES[0], names, SpanList.of((day * DAY, day * DAY) for day in days))
+    assert rows == rows_written(bench, DeleteTimesPlan("root.sg", (deleted,)))
 
 
 def test_ttls_of_most_devices_free_their_room_only_in_a_sweep():

@@ -13,7 +13,7 @@ from iotdb_cluster.server.requests.watches import DatabaseWatch
 from iotdb_cluster.storage.timeseries.watches import Watches
 from tests.sim.cluster.moving_scene import new_session
 from tests.sim.cluster.query_scene import COARSE, COARSE_MS, FINE, FINE_MS, QueryScene
-from tests.sim.cluster.two_sites import SOURCE, Site, TwoSites
+from tests.sim.cluster.two_sites import SOURCE, TARGET, Site, TwoSites
 
 pytestmark = pytest.mark.slow
 
@@ -173,6 +173,41 @@ def test_the_devices_of_a_spread_database_lose_their_points_on_all_replicas_for_
         assert expected == site.content()
         counts = [site.attempt(f"SELECT count(bar) FROM {SOURCE}.* GROUP BY LEVEL=1", node) for node in site.nodes]
         assert [[len(expected)]] * 3 == [rows.columns[0].values.tolist() for rows in counts]
+
+
+def test_hundreds_of_ranges_cause_a_flush_and_the_rewrite_that_ends_their_deletion():
+    site = plant()
+    site.put("pump.bar", range(100, 5_000))
+    site.put("pump.bar", range(100, 5_000, 10), BAD)
+    site.sql("FLUSH")
+    site.run_ms(5_000)
+    assert run_once(site) is None
+    site.run_ms(20_000)
+    catalog = site.member(site.nodes[0], site.owner(SOURCE)).store.files.catalog
+    assert ((), 2 + 4_900 - 490) == (
+        catalog.root.deletions,
+        sum(file.rows for file in catalog.file_sets[SOURCE].between()),
+    )
+
+
+class OldSite(Site):
+    """Its nodes run the previous release, so the cluster stays at format 12."""
+
+    def boot(self):
+        for node in self.nodes:
+            node.old_starts = 1
+        return super().boot()
+
+
+def test_before_format_13_the_statement_is_refused_and_a_centre_gets_a_plan_for_each_range():
+    sites = TwoSites(centre=OldSite(TARGET, seed="centre"))
+    sites.edge.put("pump.bar", [10, 30], BAD)
+    sites.edge.put("pump.bar", [20])
+    sites.once(deletes=True)
+    assert "finish the upgrade" in run_once(sites.centre, DELETE.replace(SOURCE, TARGET)).message
+    sites.edge.sql(DELETE)
+    sites.once(deletes=True)
+    assert [20] == times_of(sites.centre)
 
 
 def test_two_tiers_of_queries_follow_and_keep_the_results_between_the_points():
