@@ -98,6 +98,20 @@ def add_months(time: int, months: int, zone: tzinfo, precision: Precision) -> in
     return from_datetime(moved, precision) + rest
 
 
+def start_of_day(time: int, zone: tzinfo, precision: Precision) -> int:
+    """Return the first timestamp of a time's local day. Raises `OverflowError` outside of the years 1 to 9999."""
+    local, _ = to_datetime(time, zone, precision)
+    return from_datetime(local.replace(hour=0, minute=0, second=0, fold=0), precision)
+
+
+def follows_skipped_midnight(time: int, zone: tzinfo, precision: Precision) -> bool:
+    """Tell whether a time is the first of a day whose midnight the clocks skip, as they do in Chile and Egypt."""
+    try:
+        return to_datetime(time, zone, precision)[0].hour > 0 and time == start_of_day(time, zone, precision)
+    except OverflowError:
+        return False
+
+
 def is_in_days(text: str) -> bool:
     """Tell whether a duration is written only in days, weeks, months and years, like `1d` but not `24h` or `1d2h`."""
     return all(UNITS_NS[unit.lower()] % UNITS_NS["d"] == 0 for _, unit in _DURATION_PART.findall(text))

@@ -35,6 +35,8 @@ class TimeGroups:
     unit: CalendarDuration
     step: CalendarDuration
     left_open: bool = False
+    lacks_midnight: bool = False
+    """True if `start` begins a day whose midnight the clocks skip. Later windows of days then begin at midnight."""
 
 
 @dataclass(frozen=True, slots=True)

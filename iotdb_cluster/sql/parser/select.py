@@ -8,7 +8,7 @@ from iotdb_cluster.sql.expressions import Call, Expression, Path, paths_in
 from iotdb_cluster.sql.parser import v2020_forms
 from iotdb_cluster.sql.parser.expressions import checked_depth, parse_constant, parse_expression, parse_keep
 from iotdb_cluster.sql.parser.reader import Reader, raise_semantic_error
-from iotdb_cluster.sql.times import CalendarDuration, duration_of
+from iotdb_cluster.sql.times import CalendarDuration, duration_of, follows_skipped_midnight
 from iotdb_cluster.sql.tokens import Token
 from iotdb_cluster.sql.tree import REST, FillMethod, FillRule, GapFill, Grouping, Item, Query, SortBy, SortKey
 from iotdb_cluster.types.paths import ROOT, nodes_of
@@ -237,7 +237,8 @@ def _time_groups(reader: Reader) -> tree.TimeGroups:
             raise second.error(f"the step {second.text} is shorter than the window {first.text}")
     if start >= end and not reader.is_2020:
         raise_semantic_error("Start time should be smaller than endTime in GroupBy")
-    return tree.TimeGroups(start, end, unit, step, left_open)
+    lacks_midnight = follows_skipped_midnight(start, reader.source.zone, reader.source.precision)
+    return tree.TimeGroups(start, end, unit, step, left_open, lacks_midnight)
 
 
 def _length(reader: Reader, parameter: str) -> CalendarDuration:

@@ -11,7 +11,7 @@ from itertools import groupby, pairwise
 
 from iotdb_cluster.server.query.functions.options import ExpressionRefused
 from iotdb_cluster.server.query.functions.windows import Grid, Windows
-from iotdb_cluster.sql.times import CalendarDuration, add_duration, add_months
+from iotdb_cluster.sql.times import CalendarDuration, add_duration, add_months, start_of_day
 from iotdb_cluster.sql.tree import TimeGroups
 from iotdb_cluster.types.precision import Precision
 
@@ -29,6 +29,7 @@ class Calendar:
         self._zone = zone
         self._precision = precision
         self._start, self._end = groups.start, groups.end
+        self._lacks_midnight = groups.lacks_midnight
         self._shift = int(groups.left_open)
         self._unit, self._step = unit, step = self._simplified(groups.unit), self._simplified(groups.step)
         self.is_regular = not (unit.months or unit.days or step.months or step.days)
@@ -96,6 +97,8 @@ class Calendar:
 
     def _later(self, time: int, months: int, days: int) -> int:
         try:
-            return add_duration(time, CalendarDuration(months, 0, days), 1, self._zone, self._precision)
+            later = add_duration(time, CalendarDuration(months, 0, days), 1, self._zone, self._precision)
+            is_day = self._lacks_midnight and time == self._start
+            return start_of_day(later, self._zone, self._precision) if is_day else later
         except OverflowError:
             return self._end  # The window in which the year 9998 ends is the last one.
