@@ -14,6 +14,7 @@ from iotdb_cluster.apps.backup.saved_rows import block_calls
 from iotdb_cluster.apps.rename.calls import RenameCalls, WrittenMeanwhile
 from iotdb_cluster.apps.rename.stages import SeriesPair
 from iotdb_cluster.client.calls.device_calls import DeviceBlock
+from iotdb_cluster.errors import CommandRefused
 from iotdb_cluster.protocol.payloads.plans import encode_plan
 from iotdb_cluster.protocol.payloads.renames import RenameAction, RenameRequest
 from iotdb_cluster.storage.columns.blocks import ENDS, ColumnKey, DeviceRows, Positions, block_of
@@ -195,9 +196,12 @@ class PointCopier:
         try:
             response = self.calls.step(RenameRequest(RenameAction.WRITE, database, token=token, plans=(block,)))
             self._found.has_expired_points |= response.has_expired_rows
-        except WrittenMeanwhile:
+        except WrittenMeanwhile as refusal:
             if attempts == 1:
-                raise
+                raise CommandRefused(
+                    f"the copy has stopped, because {refusal} in each attempt. Repeat the command when nothing else "
+                    "writes points of the same timestamps there"
+                ) from refusal
             # Each half has fewer devices or a shorter time range, so a collector is less likely to write there.
             middle = (len(missing) + 1) // 2
             for low, high in ((0, middle), (middle, len(missing))):

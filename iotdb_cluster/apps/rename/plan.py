@@ -6,7 +6,7 @@ from dataclasses import replace
 from iotdb_cluster.apps.rename.access import Access
 from iotdb_cluster.apps.rename.calls import RenameCalls, Schemas
 from iotdb_cluster.apps.rename.results import QueryResults
-from iotdb_cluster.apps.rename.retention import TtlChanges
+from iotdb_cluster.apps.rename.retention import TtlPlan
 from iotdb_cluster.apps.rename.stages import SeriesPair, Stage, is_label, paths_down_to, roots_of
 from iotdb_cluster.cluster.metagroup.databases.tag_keys import PathKeys
 from iotdb_cluster.errors import CommandRefused
@@ -69,8 +69,8 @@ class RenamePlan:
         """The stages that have old series left. Results come after the series from which they are computed."""
         self.new_databases = self._new_databases()
         """The databases to create, each with the most data groups that it may use, or None for the default."""
-        ttls = TtlChanges(calls, state, self.stages)
-        self.new_ttls = self._ttls_of_databases() | ttls.new_rules
+        ttls = TtlPlan(calls, state, self.stages, {*state.databases, *self.new_databases}, self._moved_ttls())
+        self.new_ttls = ttls.new_rules
         moved = [pair for stage in self.stages for pair in stage.pairs]
         access = Access(state.accounts, state.pipes, moved)
         self.notes += [*self._notes_on_queries(), *access.notes, *_notes_on_labels(raw)]
@@ -90,6 +90,12 @@ class RenamePlan:
         """The databases with a continuous query that leaves out one of the two paths as long as both exist."""
         paths = {path for read in self._results.shared.values() for path in read}
         return {self.state.database_of(path) or paths_down_to(path)[0] for path in paths}
+
+    @property
+    def databases_left(self) -> list[str]:
+        """The databases from which series move to another database."""
+        pairs = (map(self.database_of, devices) for stage in self.stages for devices in stage.device_pairs)
+        return sorted({old for old, new in pairs if old != new})
 
     def database_of(self, path: str) -> str:
         """Return the database that has a path, or that the rename creates for it."""
@@ -152,7 +158,10 @@ class RenamePlan:
         roots: list[str] = []
         for database, paths in sorted(by_database.items()):
             above = max(database, path_above(paths) if query else self.old, key=len)
-            roots += roots_of(paths, above, self._calls.series_below(above)) if query else [above]
+            if query:
+                roots += roots_of(paths, above, [*self._calls.series_below(above), *(pair.new_path for pair in pairs)])
+            else:
+                roots.append(above)
         return Stage(moved, tuple(roots), query)
 
     def _new_databases(self) -> dict[str, int | None]:
@@ -167,13 +176,11 @@ class RenamePlan:
         self.refusals += [error.message for error in map(state.database_error, missing) if error]
         return missing
 
-    def _ttls_of_databases(self) -> dict[str, int]:
-        """Return the TTL rules of a renamed database under its new name, including those that govern no device yet."""
-        return {
-            self._renamed(rule): ttl_ms
-            for rule, ttl_ms in self.state.ttl_rules.items()
-            if is_prefix(self.old, rule) and any(is_prefix(path, self._renamed(rule)) for path in self.new_databases)
-        }
+    def _moved_ttls(self) -> dict[str, int]:
+        """Return the TTL rules at and below the old path under their new paths, as far as these get a database."""
+        rules = {self._renamed(rule): ttl_ms for rule, ttl_ms in self.state.ttls.entries if is_prefix(self.old, rule)}
+        databases = {*self.state.databases, *self.new_databases}
+        return {rule: ttl_ms for rule, ttl_ms in rules.items() if not databases.isdisjoint(paths_down_to(rule))}
 
     def _notes_on_queries(self) -> Iterator[str]:
         for name in self.readers:

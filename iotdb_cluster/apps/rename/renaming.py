@@ -54,6 +54,8 @@ class Renaming:
     def find_conflicts(self) -> list[str]:
         """Compare the raw series with the new ones that exist, and return a refusal if any values differ."""
         pairs = [pair for stage in self.plan.stages if not stage.query for pair in stage.pairs if pair.new]
+        # A new series that is still narrower is compared in the other direction, which also shows if it can be widened.
+        pairs = [pair.reversed() if pair.needs_widening else pair for pair in pairs]
         if not pairs:
             return []
         self._progress.begin("comparing", self.points[""])
@@ -67,6 +69,8 @@ class Renaming:
         """
         first_plan = self.plan
         self._create_databases()
+        # Another database refuses points that are kept only for a query. So the copied results must count them.
+        self._queries.until_expired_points_are_read(first_plan.databases_left)
         for stage in reversed(first_plan.stages):
             self._copy(stage, "copying")
         if first_plan.stages and not first_plan.stages[0].query:
@@ -137,7 +141,7 @@ class Renaming:
         if new_value is None:
             return (
                 f"{count}: at {when}, {old} has {old_value!r}, which the type DOUBLE of {new} would round. First give "
-                'the new series the type INT64: see "Change a type" in docs/corrections.md'
+                'both series the type INT64: see "Change a type" in docs/corrections.md'
             )
         return (
             f"{count}, because both paths have a value at the same time: at {when}, {old} has "

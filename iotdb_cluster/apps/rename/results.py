@@ -182,8 +182,9 @@ class QueryResults:
         if not any(each.startswith(refusal) for each in self.refusals):
             old, new = current_path_text(pair.old_path), current_path_text(pair.new_path)
             self.refusals.append(
-                f"{refusal}{old}, but would not read {new}. First drop it and create it again with the new path, or "
-                "add a query with the same functions and windows for that path"
+                f"{refusal}{old}, but would not read {new}. First add a query with the same functions and windows "
+                "for the new path. Or drop this one, rename its results if their names depend on the path, and create "
+                "it again with the new path"
             )
 
     def _refuse_shared(self, query: str, copy: Copy) -> None:

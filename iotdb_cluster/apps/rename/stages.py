@@ -92,6 +92,9 @@ class SeriesPair:
         old, new = sql_type(self.before), sql_type(self.after)
         return old is new or can_widen(old, new) or {old, new} <= STRING_TYPES
 
+    def reversed(self) -> "SeriesPair":
+        return SeriesPair(self.new_path, self.old_path, self.new, self.old)
+
     def with_new(self, new: TimeseriesSchema | None) -> "SeriesPair":
         return replace(self, new=new)
 

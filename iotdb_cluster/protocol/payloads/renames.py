@@ -31,6 +31,8 @@ class RenameAction(IntEnum):
 
     All changes so far of the databases in `paths` count.
     """
+    RECORD_EXPIRY = 9
+    """Record in the meta log how far the points of all databases have expired."""
 
 
 @dataclass(frozen=True)

@@ -102,6 +102,8 @@ class RenameStep:
                 await node.group_client.one(META_GROUP, report, node.context.write_deadline())
             case RenameAction.LIST_BUSY_QUERIES:
                 return RenameResponse(names=await self._busy_queries())
+            case RenameAction.RECORD_EXPIRY:
+                await self._writes.databases.record_expiry(node.context.write_deadline())
             case _:
                 assert_never(request.action)
         return None

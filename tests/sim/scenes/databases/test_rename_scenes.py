@@ -112,6 +112,26 @@ def test_histories_are_merged_and_the_wider_type_counts(scene):
             NEW,
             "would round",
         ),
+        (
+            [
+                f"CREATE TIMESERIES {OLD}.n DOUBLE",
+                f"CREATE TIMESERIES {NEW}.n INT64",
+                f"INSERT INTO {NEW}(time, n) VALUES (START, {2**53 + 1})",
+            ],
+            OLD,
+            NEW,
+            "would round",
+        ),
+        (
+            [
+                f"CREATE TIMESERIES {NEW}.n INT32",
+                f"INSERT INTO {OLD}(time, n) VALUES (START, 1.5)",
+                f"INSERT INTO {NEW}(time, n) VALUES (START, 1)",
+            ],
+            OLD,
+            NEW,
+            "cannot be merged",
+        ),
     ],
 )
 def test_refusals(scene, statements, old, new, message):
@@ -166,6 +186,18 @@ def test_a_shorter_ttl_at_the_new_path_deletes_nothing(scene):
     assert "to INF" in scene.rename(OLD, "root.short.pump")
     scene.come_to_rest()
     assert before == content(scene, "root.short.pump")
+
+
+def test_a_new_ttl_never_governs_an_existing_device(scene):
+    scene.run(
+        f"SET TTL TO {OLD}.motor INF", f"SET TTL TO {OLD}.** 1m", f"INSERT INTO {OLD}.fan(time, bar) VALUES (now(), 1)"
+    )
+    insert(scene, f"{NEW}.motor", 7, 1)
+    scene.rename(OLD, NEW)
+    assert {7: 1} == bars(scene, f"{NEW}.motor")
+
+    insert(scene, "root.other.oven", 7, 1)
+    assert "root.other.oven has INF" in scene.refusal(f"{NEW}.fan", "root.other")
 
 
 def test_a_merge_needs_equal_ttls(scene):
@@ -301,7 +333,7 @@ def test_many_devices_are_copied_in_batches(scene, monkeypatch):
 def test_the_same_command_finishes_after_a_kill_before_any_change(old, new):
     def renamed(kill_at):
         scene, calls = plant(RenameScene()), []
-        scene.sql(f"SET TTL TO {OLD} 5d")
+        scene.run(f"SET TTL TO {OLD} 5d", "SET TTL TO root.plant.future.** 7d")
 
         def before_call(call):
             if call not in ("LIST", "listDevices", "queryDevices", "backupCatalog", "openSession", "WATCH", "END"):
@@ -320,6 +352,20 @@ def test_the_same_command_finishes_after_a_kill_before_any_change(old, new):
         if status != KILLED:
             break
     assert kill_at > 4
+
+
+@pytest.mark.parametrize("call", ["WATCH", "WRITE", "DELETE", "DROP"])
+def test_the_command_outlives_a_leader_that_dies_during_a_call(call):
+    scene = plant(RenameScene(3))
+    before = content(scene, "root.plant")
+
+    def doom_leader():
+        leader = scene.leader(scene.owner("root.works" if call in ("WATCH", "WRITE") else "root.plant"))
+        scene.scheduler.after(1_000, lambda: leader.crash(power_loss=True))
+
+    scene.rename("root.plant", "root.works", before_call=at_call(call, doom_leader))
+    assert 2 == sum(node.is_alive for node in scene.nodes)
+    assert (before, {}) == (content(scene, "root.works"), scene.schema("root.plant.**"))
 
 
 def test_a_kill_leaves_no_series_that_refuses_writes(scene):

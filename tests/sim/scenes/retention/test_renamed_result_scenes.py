@@ -1,14 +1,23 @@
 """`iotdb-cluster rename` moves the results of continuous queries, even if their raw points have expired."""
 
+from functools import partial
 from itertools import count
+from unittest.mock import patch
 
 import pytest
 
+from iotdb_cluster.errors import NoLeader
+from iotdb_cluster.pending import Pending
+from iotdb_cluster.server.requests.continuous.run import ContinuousQueryRun
+from iotdb_cluster.server.requests.continuous.update import WindowUpdate
+from iotdb_cluster.types.spans import MarkedSpan
+from tests.sim.cluster.lost_files import lose_files
 from tests.sim.cluster.query_scene import COARSE, COARSE_MS, FINE, FINE_MS
 from tests.sim.cluster.rename_scene import KILLED, Killed, RenameScene, at_call, run_rename
 
 OLD, NEW = "root.raw.old", "root.raw.new"
 MINUTES = 6
+MOVED = FINE.replace("fine BEGIN", "moved BEGIN").replace("root.raw", "root.moved").replace("root.fine", "root.m")
 
 
 def plant(*queries, nodes=1, devices=("old", "other")):
@@ -61,9 +70,7 @@ def test_another_database_learns_which_points_had_expired():
     scene = plant(FINE, COARSE)
     scene.sql("UNSET TTL TO root.raw")
     assert "would not read root.moved.new.s" in scene.refusal(OLD, "root.moved.new")
-    scene.sql(
-        FINE.replace("fine BEGIN", "moved BEGIN").replace("root.raw", "root.moved").replace("root.fine", "root.m")
-    )
+    scene.sql(MOVED)
     assert "query coarse reads root.fine.old.s" in scene.refusal(OLD, "root.moved.new")
     scene.sql("DROP CQ coarse")
     scene.rename(OLD, "root.moved.new")
@@ -71,11 +78,63 @@ def test_another_database_learns_which_points_had_expired():
     assert scene.sums("old", FINE_MS) == scene.points("root.m.new")
 
 
+@pytest.mark.parametrize(("new", "results"), [(NEW, "root.fine.new"), ("root.moved.new", "root.m.new")])
+def test_expired_points_that_are_waiting_for_a_query_reach_its_results(new, results):
+    scene = plant(FINE, MOVED)
+    compute, resumes_at = ContinuousQueryRun.compute, scene.now + 2 * COARSE_MS
+
+    async def held_up(run, pending):
+        if run._query.name == "fine" and scene.now < resumes_at:
+            raise NoLeader("held up")
+        return await compute(run, pending)
+
+    scene.sql("CREATE DATABASE root.moved")
+    scene.sql(f"SET TTL TO root.moved {scene.ttls()['root.raw']}ms")
+    with patch.object(ContinuousQueryRun, "compute", held_up):
+        scene.write("old", [scene.now - scene.ttls()["root.raw"] + 2 * FINE_MS], 100)
+        scene.run_ms(COARSE_MS)
+        scene.rename(OLD, new)
+        scene.run_ms(2 * COARSE_MS)
+    assert scene.sums("old", FINE_MS) == scene.points(results)
+
+
+def test_a_run_that_has_read_the_old_series_does_not_bring_their_results_back():
+    scene = plant(FINE, COARSE)
+    write, resumed = WindowUpdate._write, Pending()
+
+    async def held_up(update, pieces, part):
+        await resumed
+        await write(update, pieces, part)
+
+    with patch.object(WindowUpdate, "_write", held_up):
+        scene.write("old", [scene.start + 9 * COARSE_MS])
+        scene.run_ms(3_000)
+        resume_soon = partial(scene.scheduler.after, 1_000_000, lambda: resumed.resolve(None))
+        scene.rename(OLD, NEW, before_call=at_call("DELETE", resume_soon))
+        check_results(scene)
+
+
+def test_a_result_of_points_that_were_in_a_lost_file_stays():
+    scene = RenameScene()
+    scene.run(FINE, MOVED)
+    scene.write("old", [scene.start, scene.start + 1])
+    scene.come_to_rest()
+    assert lose_files(scene, "root.raw", MarkedSpan(scene.start, scene.start))
+    sums = scene.sums("old", FINE_MS)
+    scene.write("old", [scene.start + 2])
+    scene.come_to_rest()
+    scene.rename(OLD, "root.moved.new")
+    scene.come_to_rest()
+    assert sums == scene.points("root.m.new")
+
+
 def test_a_database_is_renamed_after_its_query_got_the_new_path():
     scene = plant(FINE, COARSE)
-    assert "First drop it and create it again" in scene.refusal("root.raw", "root.works")
+    assert "Or drop this one" in scene.refusal("root.raw", "root.works")
     scene.run("DROP CQ fine", FINE.replace("root.raw", "root.works"))
-    scene.rename("root.raw", "root.works")
+    # No query reads the old database now, and the new one keeps expired points, because its query cannot run.
+    with patch.object(ContinuousQueryRun, "compute", side_effect=NoLeader("held up")):
+        scene.rename("root.raw", "root.works", before_call=at_call("mergeSchema", scene.come_to_rest, 0))
     scene.come_to_rest()
     assert scene.sums("old", FINE_MS) == scene.points("root.fine.old")
 
@@ -89,6 +148,13 @@ def test_the_results_of_one_series_follow_under_their_own_names():
     scene.come_to_rest()
     assert before == scene.rows("SELECT t_min FROM root.x.old")
     assert ["root.fine.old.t", "root.raw.old.t", "root.x.old.t_min"] == sorted(scene.schema("root.*.old.*"))
+
+
+def test_a_renamed_result_leaves_the_ttl_of_its_device():
+    scene = plant(FINE)
+    scene.sql("SET TTL TO root.fine.old 9d")
+    scene.rename(f"{OLD}.s", f"{OLD}.t")
+    assert "root.fine.old" in scene.ttls()
 
 
 def test_several_results_of_one_series_are_not_mixed_up():
