@@ -165,8 +165,9 @@ class SetTtl(Step):
     def play(self, run):
         needed(database_of(self.path) in run.model.databases)
         _await_results(run)
-        run.cluster.execute(f"SET TTL TO {self.path} {run.cluster.now - expiry_in(self.hour)}ms")
-        run.model.ttls[self.path] = self.hour
+        length_ms = run.cluster.now - expiry_in(self.hour)
+        run.cluster.execute(f"SET TTL TO {self.path} {length_ms}ms")
+        run.model.ttls[self.path], run.model.ttl_lengths[self.path] = self.hour, length_ms
         run.model.note_all(self.path)
         _await_expiry(run)
 

@@ -18,6 +18,8 @@ _OFFSETS_MS = (0, 1, HOUR_MS - 2, HOUR_MS - 1)
 TICKS_PER_HOUR = len(_OFFSETS_MS)
 HOURS = 24
 TICKS = HOURS * TICKS_PER_HOUR
+NO_EXPIRY = -1
+"""The hour in which the TTL INF cuts: one before all points."""
 
 
 def time_of(tick):
@@ -84,6 +86,8 @@ class Model:
         """For each database, the tag key that owns the plain paths of its lines."""
         self.ttls = {}
         """For a database or a device, the hour in which its TTL cuts."""
+        self.ttl_lengths = {}
+        """The milliseconds of each of these TTLs, or None for INF."""
         self.expired_hours = set()
         """The hours that any TTL has ever reached."""
         self.counts = {}
@@ -93,6 +97,9 @@ class Model:
 
     def below(self, path):
         return [self.series[each] for each in sorted(self.series) if is_at_or_below(each, path)]
+
+    def ttl_of(self, device):
+        return next((self.ttl_lengths[path] for path in (device, database_of(device)) if path in self.ttls), None)
 
     def is_expired(self, device, time):
         hour = self.ttls.get(device, self.ttls.get(database_of(device)))

@@ -13,31 +13,6 @@ SAVED = "root.saved"
 
 
 @dataclass(frozen=True)
-class Rename(Step):
-    """Follows docs/corrections.md, "Rename or move a device"."""
-
-    old: str
-    new: str
-
-    @classmethod
-    def draw(cls, dice):
-        step = cls(dice.device(), f"{dice.choice(dice.databases)}.{dice.choice('defg')}")
-        dice.note_rename(step.old, step.new)
-        return step
-
-    def play(self, run):
-        model = run.model
-        moved = needed(model.below(self.old))
-        needed(not model.below(self.new))
-        needed(not any(model.is_expired(self.new, time) for series in moved for time in series.points))
-        run.cluster.execute(f"ALTER TIMESERIES {self.new}.* UPSERT LIKE {self.old}.*")
-        _copy(run, f"SELECT * INTO {self.new}(::) FROM {self.old}")
-        for series in moved:
-            model.write(model.create(f"{self.new}.{series.measurement}", series.data_type, series.tags), series.points)
-        DeleteSeries(self.old).play(run)
-
-
-@dataclass(frozen=True)
 class ChangeType(Step):
     """Follows docs/corrections.md, "Change a type". It writes the history back if the new type holds all of it."""
 

@@ -2,7 +2,7 @@
 
 from dataclasses import MISSING, dataclass, fields
 
-from tests.sim.stories import background, changes, faults, ordering, questions, recipes, rest, twins, writes
+from tests.sim.stories import background, changes, faults, ordering, questions, recipes, renames, rest, twins, writes
 from tests.sim.stories.dice import Dice
 from tests.sim.stories.meetings import WORK
 from tests.sim.stories.setup import Setup
@@ -26,7 +26,7 @@ CHANGES = {
     changes.CreateQuery: 0.5,
     changes.BackUp: 2,
     changes.MergeBackup: 3,
-    recipes.Rename: 1,
+    renames.Rename: 1,
     recipes.ChangeType: 2,
     recipes.CorrectFactor: 1,
 }
