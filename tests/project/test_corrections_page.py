@@ -9,6 +9,7 @@ from structlog.testing import capture_logs
 
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import RequestError
+from iotdb_cluster.types.identity import address_text
 from tests.nodes.rig import CALM, new_nodes, one_node, running, wait_for, wait_until_settled
 from tests.project.collector import Collector
 from tests.project.followers import CENTRE, HOUR_MS, points_below, quick_queries, send_once
@@ -19,7 +20,6 @@ PAGE = PROJECT / "docs" / "corrections.md"
 OLD, NEW = "root.plant.pmup", "root.plant.pump"
 MARCH_1, MARCH_5, MARCH_6 = (1_709_251_200_000 + days * 86_400_000 for days in (0, 4, 5))
 INSTRUCTIONS = {
-    "Switch the collectors to the new name": {"bar": "4.5", "running": "1"},
     "Stop the collectors of this series": {"bar": "4.5"},
     "Start the collectors with the new type": {"bar": "4.5", "running": "true"},
 }
@@ -96,6 +96,9 @@ def test_the_recipes_keep_every_point_and_label(tmp_path, node_count):
             wait_for(lambda: last_values(history) == points_below(session, "root.hourly"), "the results are there")
             collector = Collector(OLD, {"bar": "4.5", "running": "1"})
             with collector.running(nodes[-1]), capture_logs() as logs:
+                collector.switch(NEW, {"bar": "4.5", "running": "1"})
+                rename = next(example for example in examples_of(PAGE) if "iotdb-cluster rename" in example.code)
+                Reader(tmp_path, {}, {"IOTDB_NODE": address_text(nodes[0].client_address)}).run(rename)
                 follow_the_page(session, collector, send)
 
             pressures = {MARCH_1: 3.5, MARCH_5: 2.5} | dict.fromkeys(collector.times["bar"], 4.5)

@@ -98,12 +98,9 @@ def test_going_back_to_a_backup_discards_later_points_and_keeps_grants_queries_a
 
 
 @pytest.mark.slow
-def test_renaming_a_database_keeps_its_points_labels_and_ttls_and_notices_a_forgotten_writer(node, reader):
-    copy, compare, drop = steps_of_backups("Copy or rename a database")
+def test_a_copy_of_a_database_has_its_points_labels_and_ttls(node, reader):
+    (copy,) = steps_of_backups("Copy or rename a database")
     with Session([node.client_address], dialect="current") as session:
-
-        def differences():
-            return {row[0]: row[2:] for row in session.execute(compare.code.strip()) if row[2:] != (0, 0)}
 
         def content_of(database):
             listings = (f"SHOW TIMESERIES {database}.**", f"SHOW DEVICES {database}.**")
@@ -116,16 +113,5 @@ def test_renaming_a_database_keeps_its_points_labels_and_ttls_and_notices_a_forg
         session.execute("SET TTL TO root.drill 200y")
         session.execute("SET TTL TO root.drill.press INF")
         reader.run(copy)
-
-        session.execute("INSERT INTO root.drill.press(time, temperature) VALUES (1, 22.5), (2, 23.5)")
-        session.execute("INSERT INTO root.drill.oven(time, temperature) VALUES (1, 180.0)")
-        assert {"root.workshop.press.temperature": (1, 1), "root.workshop.oven.temperature": (1, 0)} == differences()
-
-        session.execute("DROP DATABASE root.workshop")
-        reader.run(copy)
-        assert {} == differences()
-        before = content_of("root.drill")
-        reader.run(drop)
-        assert ["root.workshop"] == [row[0] for row in session.query("SHOW DATABASES")]
-        assert before == content_of("root.workshop")
-        assert {"root.workshop", "root.workshop.press"} == {row[0] for row in session.query("SHOW ALL TTL")}
+        assert content_of("root.drill") == content_of("root.workshop")
+        assert {"root.workshop", "root.workshop.press"} <= {row[0] for row in session.query("SHOW ALL TTL")}

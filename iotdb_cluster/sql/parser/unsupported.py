@@ -61,7 +61,8 @@ _STATEMENTS = {
     ),
     r"ALTER USER \S+ RENAME": "users cannot be renamed: create a new user with the same grants, and drop the old one",
     r"ALTER (TIMESERIES|DEVICE|DATABASE|STORAGE GROUP) .* RENAME TO|RENAME": (
-        'a path cannot be renamed in place: see "Rename or move a device" in docs/corrections.md'
+        "no statement renames a path: run `iotdb-cluster rename OLD NEW`. "
+        'See "Rename or move a device" in docs/corrections.md'
     ),
     # Queries
     r"SHOW (TIMESERIES|DEVICES) (.* )?ORDER BY": "ORDER BY is not supported in SHOW: sort the rows in the client",

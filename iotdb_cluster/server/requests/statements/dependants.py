@@ -109,7 +109,8 @@ def _of_deleted_series(dependants: Dependants, permissions: Permissions) -> Iter
     if queries := [query for query in dependants.followers if query not in dependants.writers]:
         yield (
             "the results that these continuous queries have stored for the series stay: "
-            f"{_names(queries, permissions)}. To carry them along to a new name or type, see docs/corrections.md"
+            f"{_names(queries, permissions)}. `iotdb-cluster rename` carries them along to a new name. For a new "
+            "type, see docs/corrections.md"
         )
     # Only the user of a pipe with --deletes expects the centre to follow.
     if pipes := [pipe for pipe in dependants.senders if pipe.options.carries_deletes]:

@@ -6,6 +6,7 @@ from iotdb_cluster.client.admin.health.checks import find_problems
 from iotdb_cluster.client.admin.health.survey import HealthSurvey
 from tests.project.test_corrections_page import steps
 from tests.sim.cluster.clock_scene import DAY_MS, HOUR_MS
+from tests.sim.cluster.rename_scene import run_rename
 from tests.sim.cluster.two_sites import SOURCE, Site, TwoSites
 
 pytestmark = pytest.mark.slow
@@ -54,12 +55,19 @@ class Plant(TwoSites):
         for database in ("root.plant", "root.hourly"):
             self.edge.sql(f"SET TTL TO {database} INF")
 
-    def follow(self, heading, rewrite=lambda statement: statement, site=None):
+    def rename(self, site, old, new, *, has_pipe=True):
+        """Run the command slowly, so that the queries see each state."""
+        outcome = run_rename(site, old, new, before_call=lambda call: call in ("WRITE", "DELETE") and self.sleep(6))
+        assert 0 == outcome.status, outcome.output
+        self.sleep(20)
+        if has_pipe:
+            self.once(deletes=True)
+
+    def follow(self, heading, rewrite):
         """Run a recipe slowly, so that the queries see each state. The blocks for results are run for both tiers."""
         for statements in blocks_for_both_tiers(heading):
             for statement in statements:
-                if site is None or "root.plant" in statement:
-                    (site or self.edge).sql(rewrite(statement))
+                self.edge.sql(rewrite(statement))
             self.sleep(6)
         self.come_to_rest()
 
@@ -94,10 +102,10 @@ def test_a_renaming_carries_all_results_along_and_totals_stay_equal(hourly):
     results = plant.results()
     centre = plant.centre.content()
 
-    plant.follow("Rename or move a device")
+    plant.rename(plant.edge, "root.plant.pmup", "root.plant.pump")
     assert renamed(results) == plant.results()
 
-    plant.follow("Rename or move a device", lambda statement: statement.replace(SOURCE, "root.ulm"), plant.centre)
+    plant.rename(plant.centre, "root.ulm.pmup", "root.ulm.pump")
     assert {(series.replace("pmup", "pump"), time): value for (series, time), value in centre.items()} == (
         plant.centre.content()
     )
@@ -108,14 +116,14 @@ def test_a_move_to_another_database_keeps_the_results_of_windows_that_have_lost_
     plant = Plant("increase(*.bar) {}", "sum(**)", days=4)
     plant.expire_parts_of_windows()
     results = plant.results()
-    plant.edge.sql("CREATE DATABASE root.works")
-    plant.edge.expire_before("root.works", plant.raw_cut)
-    plant.edge.sql("SET TTL TO root.works INF")
-
-    plant.follow("Rename or move a device", lambda statement: statement.replace("root.plant.pump", "root.works.pump"))
     plant.edge.sql("DROP CQ hourly")
     plant.edge.sql(plant.queries[0].replace("root.plant", "root.works"))
-    plant.come_to_rest()
+    assert "would not send root.works.pmup" in run_rename(plant.edge, "root.plant.pmup", "root.works.pmup").output
+    plant.edge.sql(f"DROP PIPE {plant.edge.rows('SHOW PIPES')[0][1]}")
+    plant.rename(plant.edge, "root.plant.pmup", "root.works.pmup", has_pipe=False)
+    assert results == plant.results()
+
+    plant.rename(plant.edge, "root.works.pmup", "root.works.pump", has_pipe=False)
     assert renamed(results) == plant.results()
 
 
