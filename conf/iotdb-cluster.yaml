@@ -97,6 +97,9 @@ replica_num: 1
 # Create unknown series on insert, with a type that fits the value.
 #enable_auto_create_schema: true
 
+# Maximum number of databases. Restores, pipes and continuous queries may create more.
+#database_max_count: 2000
+
 # strong: linearizable; mid: at most mid_lag_max_entries behind; weak: the data of this node.
 #read_consistency: "strong"
 

@@ -298,6 +298,9 @@ class Settings:
     enable_auto_create_schema: bool = CLIENTS.setting(
         True, "Create unknown series on insert, with a type that fits the value."
     )
+    database_max_count: int = CLIENTS.setting(
+        2_000, "Maximum number of databases. Restores, pipes and continuous queries may create more.", COUNT
+    )
     read_consistency: str = CLIENTS.setting(
         "strong",
         "strong: linearizable; mid: at most mid_lag_max_entries behind; weak: the data of this node.",

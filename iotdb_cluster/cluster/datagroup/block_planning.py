@@ -44,6 +44,9 @@ from iotdb_cluster.types.schema import (
 )
 from iotdb_cluster.types.write_rules import V2020_WRITES, WriteRules
 
+_FEW_DEVICES = 32
+"""The most devices for which a look at each one's first text is cheaper than converting their column alone."""
+
 
 @value
 class PreparedBlock:
@@ -307,8 +310,12 @@ class BlockPlanner(BasePlanner):
         """Convert texts to the types of their series. Columns whose series all have the same type share one call."""
         by_type: dict[DataType, list[Texts]] = {}
         others: list[Texts] = []
+        has_new_columns = False
         for each in texts:
             types = {known[each.name].data_type if each.name in known else None for known in self._kinds}
+            if types == {None}:
+                has_new_columns = True
+                types = self._types_of_first_rows(each, ends)
             common_type = types.pop() if len(types) == 1 else None
             if common_type is None:
                 others.append(each)
@@ -323,11 +330,26 @@ class BlockPlanner(BasePlanner):
                 columns |= {(each.name, data_type): column for each, column in zip(members, numbers, strict=True)}
         for each in others:
             columns |= self._converted_alone(each, ends)
+        if has_new_columns:  # New series are created in the order of their columns.
+            positions = {each.name: position for position, each in enumerate(texts)}
+            columns = dict(sorted(columns.items(), key=lambda item: positions[item[0][0]]))
         if not self._block.rules.rounds_texts:
             for each, data_type in product(texts, DECIMALS):
                 if (each.name, data_type) in columns:
                     self._refuse_rounded(each.name, data_type, columns[each.name, data_type], each.at)
         return {key: column for key, column in columns.items() if column.valid is None or column.valid.any()}
+
+    def _types_of_first_rows(self, texts: Texts, ends: Ends) -> set[DataType | None]:
+        """Return the types that a new measurement gets in a few devices, or {None} if `_new_types` must find them.
+
+        So the thousands of new columns of a wide row share their calls, too.
+        """
+        if texts.present is not None or len(ends) > _FEW_DEVICES:
+            return {None}
+        try:
+            return {_type_shown_by(texts, row, self._block.rules) for row in [0, *ends[:-1].tolist()]}
+        except RequestError:
+            return {None}
 
     def _converted_alone(self, texts: Texts, ends: Ends) -> dict[ColumnKey, Column]:
         """Convert the texts of a measurement to one column for each type that its series have."""

@@ -1,6 +1,7 @@
 """Removes values from a block of inserted rows, because their series will not be created."""
 
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 from typing import NamedTuple
 
 import numpy as np
@@ -8,9 +9,8 @@ import numpy as np
 from iotdb_cluster.storage.columns.block_rows import devices_of_rows
 from iotdb_cluster.storage.columns.blocks import ENDS, Positions, block_of, rows_of
 from iotdb_cluster.storage.columns.cell_lists import CellArrays
-from iotdb_cluster.storage.columns.frames import Mask
+from iotdb_cluster.storage.columns.frames import Column, Mask
 from iotdb_cluster.storage.columns.values import TIME
-from iotdb_cluster.storage.timeseries.memory.deletions import without_cells
 from iotdb_cluster.types.block import Block, CellList
 from iotdb_cluster.types.plans import CreateSeriesPlan
 
@@ -48,12 +48,14 @@ def _of_table(block: Block, plans: Sequence[CreateSeriesPlan]) -> Remainder:
             devices[name] = np.zeros(len(block.devices), np.bool_)
         devices[name][places] = True
     counts = rows.counts
-    gone = {name: is_chosen.repeat(counts) for name, is_chosen in devices.items()}
     is_changed = np.zeros(len(rows), np.bool_)
-    for (name, _), column in rows.columns.items():
-        if name in gone:
-            is_changed |= gone[name] if column.valid is None else gone[name] & column.valid
-    rows = without_cells(rows, [(name, 0, is_gone) for name, is_gone in gone.items()])
+    columns = dict(rows.columns)
+    for key, column in rows.columns.items():
+        if key[0] in devices:
+            is_gone = devices[key[0]].repeat(counts)
+            is_changed |= is_gone if column.valid is None else is_gone & column.valid
+            columns[key] = Column(column.values, ~is_gone if column.valid is None else ~is_gone & column.valid)
+    rows = replace(rows, columns=columns)
     kept = np.flatnonzero(rows.has_value())
     left = block_of(rows.with_values(), rules=block.rules) if len(kept) else None
     return Remainder(left, kept, np.flatnonzero(is_changed))

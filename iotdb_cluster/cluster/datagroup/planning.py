@@ -30,7 +30,8 @@ from iotdb_cluster.protocol.payloads.moves import in_slots, named_slots
 from iotdb_cluster.protocol.payloads.plans import decode_plan, encode_plan
 from iotdb_cluster.storage.columns.blocks import packed_texts
 from iotdb_cluster.storage.columns.tablets import block_of_tablet, names_of
-from iotdb_cluster.storage.timeseries.schema.tree import DeviceKinds, device_kinds
+from iotdb_cluster.storage.timeseries.schema.growth import SchemaGrowth
+from iotdb_cluster.storage.timeseries.schema.tree import DeviceKinds, SchemaTree, device_kinds
 from iotdb_cluster.system.large_requests import turn_of
 from iotdb_cluster.types import paths
 from iotdb_cluster.types.block import Block, BlockColumn, must_be_divided
@@ -235,6 +236,7 @@ class Planner:
     incarnation_of: Callable[[str], Incarnation | None] = lambda _: OLD_INCARNATION
     """Returns the incarnation of a database that `database_of` has returned. Both functions follow the meta log."""
     series_allowance: Callable[[], Allowance] = lambda: NO_LIMIT
+    schema_growth: Callable[[], SchemaGrowth] = lambda: SchemaGrowth(SchemaTree())
     table_of: Callable[[str], str | None] = lambda _: None
     kinds_below: Callable[[str], Kinds] = lambda _: ()
     has_widened_series: Callable[[], bool] = lambda: False
@@ -367,7 +369,7 @@ class Planner:
 
     def _budget(self, prepared: Prepared) -> SeriesBudget:
         if prepared.budget is None:
-            prepared.budget = SeriesBudget(self.series_allowance(), self.known_series)
+            prepared.budget = SeriesBudget(self.series_allowance(), self.schema_growth())
         return prepared.budget
 
     def _add_row(self, plan: InsertPlan, data: bytes, prepared: Prepared) -> int:
@@ -410,7 +412,9 @@ class Planner:
             case CreateSeriesPlan():
                 self._open_database(plan.database, prepared, creates_series=bool(plan.measurements))
                 self._budget(prepared).check(plan)
-            case ChangePropertiesPlan() | WidenPlan():
+            case ChangePropertiesPlan():
+                self._budget(prepared).check_properties(plan)  # The rest is checked when it is applied.
+            case WidenPlan():
                 pass  # checked when it is applied, because an entry that changes the series may not be applied yet
             case DeletePlan() | DeleteTimeseriesPlan():
                 paths.check_pattern(plan.path)

@@ -14,17 +14,20 @@ from iotdb_cluster.cluster.datagroup.block_planning import PreparedBlock
 from iotdb_cluster.cluster.datagroup.block_remainders import without_series
 from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.errors import TooManySeries
-from iotdb_cluster.storage.timeseries.schema.sizes import (
-    added_series_bytes,
-    device_bytes,
-    measurement_bytes,
-    template_bytes,
-)
-from iotdb_cluster.storage.timeseries.schema.tree import DeviceKinds
+from iotdb_cluster.storage.timeseries.schema.growth import DeviceChange, SchemaGrowth
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.identity import NodeId, address_text
-from iotdb_cluster.types.plans import BlockPlan, CreateSeriesPlan
-from iotdb_cluster.types.schema import Measurement
+from iotdb_cluster.types.plans import BlockPlan, ChangePropertiesPlan, CreateSeriesPlan
+
+OVERDRAFT_BYTES = 4 * MIB
+"""How far the last admitted change may exceed the limit.
+
+So a node that refuses ordinary devices has really reached its limit, and `status` says so.
+"""
+
+_PLAN_WORK = 3_000
+_LEVEL_WORK = 60
+_SERIES_WORK = 8
 
 
 class Allowance(NamedTuple):
@@ -74,25 +77,30 @@ class SeriesRoom:
 
 
 class SeriesBudget:
-    """Admits the new series of one batch of plans, device by device, until the allowance is used up."""
+    """Admits the new series and properties of one batch of plans, device by device, while their memory fits."""
 
-    def __init__(self, allowance: Allowance, known_series: Callable[[tuple[str, ...]], DeviceKinds]) -> None:
+    def __init__(self, allowance: Allowance, growth: SchemaGrowth) -> None:
         self._left_bytes, self._node = allowance
-        self._known_series = known_series
-        self._admitted: set[str] = set()
-        """The devices whose new series were admitted. Several plans of a batch may create them, and none of these may
-        be refused.
+        self._growth = growth
+        self.work: dict[str, int] = {}
+        """For each device with admitted series, how long it takes to create them.
+
+        That time mostly follows their memory, so the unit is the time in which the schema grows by one byte.
         """
-        self._templates: set[tuple[Measurement, ...]] = set()
-        """The sets of measurements whose memory was counted. Devices with the same set share it, even across plans."""
 
     def check(self, plan: CreateSeriesPlan) -> None:
-        """Raise `TooManySeries` if the allowance is used up before each device with new series in a plan is admitted.
-
-        The last admitted device may exceed the allowance.
-        """
+        """Raise `TooManySeries` unless all new series of a plan fit."""
         if self._refused_devices(plan):
             raise too_many_series(self._node)
+
+    def check_properties(self, plan: ChangePropertiesPlan) -> None:
+        """Raise `TooManySeries` if the new tags, attributes or alias of a series need more memory than is left."""
+        change = self._growth.of_properties(plan.path, plan.after)
+        if change is not None and change.size_bytes > 0 and not self._admit(change):
+            raise TooManySeries(
+                f"the tags and attributes of {plan.path} would take {change.size_bytes} more bytes, and exceed "
+                f"series_memory_limit_mb on {self._node}. Delete series or long attributes, or raise the limit"
+            )
 
     def limited(self, block: PreparedBlock) -> PreparedBlock:
         """Return a block without the values of the new series that exceed the memory limit.
@@ -114,22 +122,30 @@ class SeriesBudget:
         return PreparedBlock(plan, True, creations, positions[left.kept], (*block.refusals, refusal))
 
     def _refused_devices(self, plan: CreateSeriesPlan) -> tuple[str, ...]:
-        kinds, kind_of = self._known_series(plan.devices)
-        new_counts = [sum([series.name not in known for series in plan.measurements]) for known in kinds]
         refused: list[str] = []
-        for device, kind in zip(plan.devices, kind_of.tolist(), strict=True):
-            count = new_counts[kind]
-            if not count:
+        plan_work = _PLAN_WORK
+        for device in plan.devices:
+            if self._left_bytes <= 0:
+                if self._growth.lacks_series(device, plan.measurements):
+                    refused.append(device)
                 continue
-            if self._left_bytes <= 0 and device not in self._admitted:
+            change = self._growth.of_new_series(device, plan.measurements)
+            if change is None:
+                continue
+            if not self._admit(change):
                 refused.append(device)
                 continue
-            self._admitted.add(device)
-            self._left_bytes -= added_series_bytes(count) if kinds[kind] else device_bytes(device, range(count))
-        if any(new_counts) and plan.measurements not in self._templates:
-            self._templates.add(plan.measurements)
-            self._left_bytes -= template_bytes(len(plan.measurements)) + measurement_bytes(plan.measurements)
+            work = max(0, change.size_bytes) + _LEVEL_WORK * device.count(".") + _SERIES_WORK * change.after.length
+            self.work[device] = self.work.get(device, 0) + work + plan_work
+            plan_work = 0
         return tuple(refused)
+
+    def _admit(self, change: DeviceChange) -> bool:
+        if self._left_bytes <= 0 or change.size_bytes > self._left_bytes + OVERDRAFT_BYTES:
+            return False
+        self._growth.add(change)
+        self._left_bytes -= change.size_bytes
+        return True
 
 
 def too_many_series(node: str) -> TooManySeries:

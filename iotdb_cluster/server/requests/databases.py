@@ -1,6 +1,6 @@
 """Creates and drops databases, spreads (shards) them over data groups, and sets their tag keys."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from itertools import islice, starmap
 
 from iotdb_cluster.clock import Deadline
@@ -17,7 +17,7 @@ from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.cluster.metagroup.view import ClusterView
 from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.cluster.replication.group_client import GroupClient
-from iotdb_cluster.errors import NoLeader, OutcomeUnknown
+from iotdb_cluster.errors import NoLeader, OutcomeUnknown, RequestError, StatusCode
 from iotdb_cluster.pending import pause
 from iotdb_cluster.protocol.payloads.plans import encode_plan
 from iotdb_cluster.types import paths
@@ -34,16 +34,24 @@ _KEYS_OF_ENTRY = 1_000
 class Databases:
     """Creates, spreads (shards) and drops databases through the meta log. Any thread may call it.
 
-    If `spreads` is False, a new database stays in one data group, unless its creator asks for more.
+    If `spreads` is False, a new database stays in one data group, unless its creator asks for more. If
+    `is_limited` is False, `database_max_count` does not apply.
     """
 
     def __init__(
-        self, context: Context, cluster: ClusterView, group_client: GroupClient, *, spreads: bool = True
+        self,
+        context: Context,
+        cluster: ClusterView,
+        group_client: GroupClient,
+        *,
+        spreads: bool = True,
+        is_limited: bool = True,
     ) -> None:
         self._context = context
         self._cluster = cluster
         self._group_client = group_client
         self._spreads = spreads
+        self._is_limited = is_limited
 
     async def _to_meta_group(self, plans: Sequence[bytes], deadline: Deadline) -> None:
         if not plans:
@@ -54,8 +62,30 @@ class Databases:
 
     # -- creating and spreading --------------------------------------------------------------------------------------
 
+    def check_count(self, new_paths: Iterable[str]) -> None:
+        """Raise `RequestError` if databases at these paths would exceed `database_max_count`. Paths may repeat."""
+        if not self._is_limited:
+            return
+        count, most = len(self._cluster.ready_state().databases), self._context.settings.database_max_count
+        new: set[str] = set()
+        for path in new_paths:
+            new.add(path)
+            if count + len(new) > most:
+                raise RequestError(
+                    f"too many databases: there are {count}, and with the new ones of this request, such as {path}, "
+                    f"they would exceed database_max_count ({most}). The second level of a path names its database, "
+                    "so write root.plant.DEVICE instead of root.DEVICE. Or drop databases, or raise the limit",
+                    code=StatusCode.STORAGE_GROUP_ERROR,
+                )
+
     async def create(self, path: str, deadline: Deadline, limit: int | None = None) -> None:
         """Create a database, spread over at most `limit` data groups; does nothing if it exists."""
+        if self._cluster.ready_state().database_of(path) is None:
+            self.check_count([path])
+        await self.create_copy(path, deadline, limit)
+
+    async def create_copy(self, path: str, deadline: Deadline, limit: int | None = None) -> None:
+        """Like `create`, but for data that exists elsewhere already, which `database_max_count` must not stop."""
 
         async def attempt() -> None:
             state, top = self._state_without_purge(path), ".".join(paths.nodes_of(path)[:2])

@@ -59,7 +59,7 @@ async def to_regions(
     group_client: GroupClient,
     region_plans: Sequence[RegionPlan],
     deadline: Deadline,
-    no_match: type[RequestError] | tuple[()] = (),
+    no_match: type[RequestError] | tuple[type[RequestError], ...] = (),
     *,
     if_dropped: Callable[[RegionPlan, MetaState], Iterable[RegionPlan]] = lambda region_plan, state: (),
 ) -> list[RequestError | None]:

@@ -65,13 +65,19 @@ class Writes:
     """Executes writes and deletes on any node, by sending them to the groups that own their paths. Thread-safe."""
 
     def __init__(
-        self, context: Context, cluster: ClusterView, group_client: GroupClient, *, spreads: bool = True
+        self,
+        context: Context,
+        cluster: ClusterView,
+        group_client: GroupClient,
+        *,
+        spreads: bool = True,
+        limits_databases: bool = True,
     ) -> None:
         self._context = context
         self._cluster = cluster
         self._group_client = group_client
-        self.databases = Databases(context, cluster, group_client, spreads=spreads)
-        self._router = Router(context, cluster, group_client, self.databases.create)
+        self.databases = Databases(context, cluster, group_client, spreads=spreads, is_limited=limits_databases)
+        self._router = Router(context, cluster, group_client, self.databases)
         frame_max_bytes = context.settings.frame_max_mb * MIB
         self._joiner = RequestJoiner(context.clock, cluster, self._router.insert, frame_max_bytes)
         self.insert_prepared = self._router.insert_prepared

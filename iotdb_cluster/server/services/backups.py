@@ -302,7 +302,7 @@ class BackupService:
             return []
         with audited("MergeBackup", database, session.user, session.login.address):
             if database not in self._node.cluster.ready_state().databases:
-                await self._parts.writes.databases.create(database, deadline, limit)
+                await self._parts.writes.databases.create_copy(database, deadline, limit)
                 await self._node.cluster.catch_up(deadline)
             creations = [cast(CreateSeriesPlan, decode_plan(plan)) for plan in plans]
             return await create_copies(self._node, database, creations, deadline)

@@ -7,6 +7,7 @@ from iotdb_cluster.storage.columns.widening import WidenedSeries
 from iotdb_cluster.storage.timeseries.memory.memtable import RowShape
 from iotdb_cluster.storage.timeseries.schema.crowds import Crowd, crowds
 from iotdb_cluster.storage.timeseries.schema.device_runs import DeviceRuns, matching_runs
+from iotdb_cluster.storage.timeseries.schema.growth import SchemaGrowth
 from iotdb_cluster.storage.timeseries.schema.listing import Listed, Listing, listed
 from iotdb_cluster.storage.timeseries.schema.shapes import row_shape
 from iotdb_cluster.storage.timeseries.schema.tree import DeviceKinds
@@ -110,6 +111,10 @@ class StoreSchema:
     def series_bytes(self) -> int:
         """The estimated memory of the series, without their points."""
         return self._state.schema.size_bytes
+
+    def growth(self) -> SchemaGrowth:
+        """Begin a prediction of the memory that some changes would add to `series_bytes`."""
+        return SchemaGrowth(self._state.schema)
 
     def series_bytes_of(self, database: str) -> int:
         """Return the estimated memory of one database's series.

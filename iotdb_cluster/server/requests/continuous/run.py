@@ -4,6 +4,7 @@ This module chooses the windows and finds the series. `update.py` computes and w
 """
 
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from functools import partial
 
 import structlog
@@ -12,7 +13,7 @@ from iotdb_cluster.cluster.controllers.retention.continuous_queries import RunRe
 from iotdb_cluster.cluster.controllers.retention.pending_windows import statement_of
 from iotdb_cluster.cluster.metagroup.derived.continuous_query import ContinuousQuery
 from iotdb_cluster.cluster.metagroup.derived.losses import Loss, LossCause
-from iotdb_cluster.errors import TypeChanged
+from iotdb_cluster.errors import TooManySeries, TypeChanged
 from iotdb_cluster.protocol.payloads.plans import encode_plan
 from iotdb_cluster.server.query.context import CONSISTENCY_STRONG, BatchTooLarge, QueryContext
 from iotdb_cluster.server.query.functions.options import ExpressionRefused
@@ -70,9 +71,8 @@ class ContinuousQueryRun:
         """The most windows that the next attempt computes. It shrinks if their strings take too much memory."""
         context.rise_gap = query.reach.rise_gap or node.precision.per_day
         self._reader = WindowReader(node, context, self._statement)
-        self._writes = Writes(
-            node.context, node.cluster, node.group_client.guarded(partial(_check_before_write, node, query))
-        )
+        group_client = node.group_client.guarded(partial(_check_before_write, node, query))
+        self._writes = Writes(node.context, node.cluster, group_client, limits_databases=False)
         self._into = SelectInto(node, self._writes, context, RESULT_WRITES)
 
     async def targets(self) -> RunTargets:
@@ -199,7 +199,8 @@ class ContinuousQueryRun:
     async def _update_tags(self, copies: Sequence[Copy], known: Mapping[str, KnownSeries]) -> None:
         """Copy new and changed tags from the source series to the output series that exist already.
 
-        At most `_TAG_CHANGES_MAX` series are updated.
+        At most `_TAG_CHANGES_MAX` series are updated. Tags that would exceed the memory limit for series are left to a
+        later run, so that they do not hold up the results.
         """
         plans: list[ChangePropertiesPlan] = []
         for copy in copies:
@@ -210,7 +211,8 @@ class ContinuousQueryRun:
                     plans.append(ChangePropertiesPlan(copy.path, before, tuple(sorted(after.items()))))
         for plan in plans[:_TAG_CHANGES_MAX]:
             deadline = self._node.context.write_deadline()
-            await self._writes.execute(PlanKind.CHANGE_PROPERTIES, plan.path, encode_plan(plan), deadline)
+            with suppress(TooManySeries):
+                await self._writes.execute(PlanKind.CHANGE_PROPERTIES, plan.path, encode_plan(plan), deadline)
 
 
 async def _check_before_write(node: NodeParts, query: ContinuousQuery) -> None:

@@ -1,6 +1,6 @@
 """Routes rows to the data groups of their devices, and creates the databases that they need."""
 
-from collections.abc import Awaitable, Callable, Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from functools import partial
 from itertools import chain, repeat
@@ -29,6 +29,7 @@ from iotdb_cluster.pending import gather, pause
 from iotdb_cluster.protocol.payloads.incarnations import named_incarnations
 from iotdb_cluster.protocol.payloads.moves import named_slots
 from iotdb_cluster.protocol.payloads.plans import decode_plan, encode_plan
+from iotdb_cluster.server.requests.databases import Databases
 from iotdb_cluster.server.requests.ingest.layout import PlacedBlock, Refused, RowBlocks
 from iotdb_cluster.server.requests.ingest.parts import (
     GroupPart,
@@ -64,12 +65,16 @@ _FLUSH_POLL_MS = 20
 
 @dataclass(slots=True)
 class _Insert:
-    """The progress of one write request through its attempts."""
+    """The progress of a write request, or of one of its steps, through its attempts."""
 
     unsent: Sequence[PlacedBlock]
     """The rows that have had no effect so far, and are not refused."""
     refused: Refused
     deadline: Deadline
+    request: Sequence[PlacedBlock]
+    """The rows of all steps of the request."""
+    has_counted_databases: bool = False
+    too_many_databases: RequestError | None = None
     is_first_attempt: bool = True
     unknown_rounds: int = 0
     """The number of attempts in which a group did not know a database."""
@@ -93,12 +98,12 @@ class Router:
         context: Context,
         cluster: ClusterView,
         group_client: GroupClient,
-        create_database: Callable[[str, Deadline], Awaitable[None]],
+        databases: Databases,
     ) -> None:
         self._context = context
         self._cluster = cluster
         self._group_client = group_client
-        self._log_database = create_database
+        self._databases = databases
 
     async def insert_plan(self, device: str, plan: bytes, deadline: Deadline) -> None:
         """Send a row or tablet of the 2020 interface to its data group, and raise the error if it is refused.
@@ -167,14 +172,14 @@ class Router:
         """
         refused = {row: error for error, positions in rows.refusals for row in positions}
         if is_one_step(rows.blocks):
-            return refused | await self._insert_step(rows.blocks, deadline)
+            return refused | await self._insert_step(rows.blocks, rows, deadline)
         failure: RequestError | None = None
         for number, step in enumerate(steps_of(rows.blocks)):
             if failure is not None:
                 refused |= dict.fromkeys(_rows_in(step), failure)
                 continue
             await self._wait_for_flush()
-            errors = await self._insert_step(step, deadline)
+            errors = await self._insert_step(step, rows, deadline)
             failure = next(filter(_is_interruption, errors.values()), None)
             if failure is None:
                 self._note_progress()
@@ -186,8 +191,8 @@ class Router:
             refused |= errors
         return refused
 
-    async def _insert_step(self, blocks: Sequence[PlacedBlock], deadline: Deadline) -> Refused:
-        insert = _Insert(blocks, {}, deadline)
+    async def _insert_step(self, blocks: Sequence[PlacedBlock], request: RowBlocks, deadline: Deadline) -> Refused:
+        insert = _Insert(blocks, {}, deadline, request.blocks)
         try:
             while insert.unsent:
                 await self._group_client.retry_while_moving(partial(self._attempt, insert), deadline)
@@ -266,7 +271,7 @@ class Router:
             raise PathIllegal(f"{path} has no node below root to make a database of")
         check_first(plan)
         database = ".".join(nodes[:2])
-        await self._log_database(database, deadline)
+        await self._databases.create(database, deadline)
         if self._cluster.state.incarnation_of(database) is None:
             await self._cluster.catch_up(deadline)  # Its plans must name its incarnation.
         return database
@@ -307,9 +312,12 @@ class Router:
         new: dict[str, list[int]] = {}
         for database, low, high in runs:
             if database is None:
-                new.setdefault(".".join(paths.nodes_of(devices[low])[:2]), []).append(low)
+                new.setdefault(_automatic_database(devices[low]), []).append(low)
             else:
                 places.setdefault(database, []).extend(range(low, high))
+        if new and (error := self._too_many_databases(insert)):
+            insert.refuse([given.of_devices(sorted(chain.from_iterable(new.values())))], error)
+            return places
         shares = given.divided([np.array(members, np.intp) for members in new.values()]) if new else []
         for (path, members), own in zip(new.items(), shares, strict=True):
             try:
@@ -319,6 +327,26 @@ class Router:
             except RequestError as refusal:
                 insert.refuse([own], refusal)
         return places
+
+    def _too_many_databases(self, insert: _Insert) -> RequestError | None:
+        """Return the error for all rows that need a new database, if the whole request needs too many.
+
+        They are counted before the first is created, because no database is ever dropped to undo a request.
+        """
+        if not insert.has_counted_databases:
+            insert.has_counted_databases = True
+            try:
+                self._databases.check_count(self._missing_databases(insert.request))
+            except RequestError as error:
+                insert.too_many_databases = error
+        return insert.too_many_databases
+
+    def _missing_databases(self, blocks: Sequence[PlacedBlock]) -> Iterator[str]:
+        state = self._cluster.ready_state()
+        for each in blocks:
+            for database, low, _ in database_runs(each.block.devices, state.database_of):
+                if database is None:
+                    yield _automatic_database(each.block.devices[low])
 
     async def _send(self, parts: Sequence[GroupPart], deadline: Deadline) -> list[tuple[GroupPart, Outcome]]:
         """Send each part (the rows for one log entry) to its data group, all groups at once, and return the outcomes.
@@ -346,6 +374,10 @@ class Router:
 
         answers = await gather([send(group, own) for group, own in parts_by_group.items()])
         return [pair for answer in answers for pair in answer]
+
+
+def _automatic_database(device: str) -> str:
+    return ".".join(paths.nodes_of(device)[:2])
 
 
 def _rows_in(blocks: Sequence[PlacedBlock]) -> list[int]:

@@ -14,7 +14,7 @@ from iotdb_cluster.cluster.controllers.retention.dependants import dependants_of
 from iotdb_cluster.cluster.metagroup.derived.pipe import PipeView
 from iotdb_cluster.cluster.metagroup.derived.pipe_steps import PipeAccepted
 from iotdb_cluster.cluster.metagroup.state import MetaState
-from iotdb_cluster.errors import ChangeRunning, PathNotFound
+from iotdb_cluster.errors import ChangeRunning, PathNotFound, TooManySeries
 from iotdb_cluster.protocol.payloads.plans import encode_plan
 from iotdb_cluster.server.requests.audit import audited
 from iotdb_cluster.server.requests.deleted_times import delete_times
@@ -55,7 +55,7 @@ async def create_target(call: PipeCall, writes: Writes, path: str) -> None:
     is_automatic = settings.enable_auto_create_schema and len(paths.nodes_of(path)) == 2
     call.permissions.require(INSERT_TIMESERIES if is_automatic else SET_STORAGE_GROUP, [path])
     with audited("CreatePipeTarget", path, call.session.user, call.session.login.address):
-        await writes.databases.create(path, call.deadline)
+        await writes.databases.create_copy(path, call.deadline)
 
 
 async def accept_pipe(call: PipeCall, step: PipeAccepted) -> PipeView:
@@ -89,8 +89,9 @@ async def accept_pipe(call: PipeCall, step: PipeAccepted) -> PipeView:
 async def write_schema(call: PipeCall, writes: Writes, sender: Sender, wanted: PipeSchema) -> None:
     """Update the schema of the database that a pipe writes to: add series and tag keys, set properties, widen types.
 
-    Some impossible changes are skipped, such as a new series below another series. The sender notices that when it
-    reads the schema again. Others raise an error, for example if the memory limit for series is reached.
+    Some impossible changes are skipped, such as a new series below another series, or tags for which the memory limit
+    for series leaves no room. The sender notices that when it reads the schema again, and asks again later. Others
+    raise an error, for example new series at that limit.
     """
     await _fenced_state(call, sender)
     target = sender.target.path
@@ -256,8 +257,11 @@ def _altered(
 
 
 async def _to_devices(call: PipeCall, target: str, plans: Iterable[tuple[str, bytes]]) -> None:
-    """Send each plan to the data group of its device. A plan for a series that is gone has no effect."""
+    """Send each plan to the data group of its device.
+
+    A plan has no effect if its series is gone, or if the tags that it sets would exceed the memory limit for series.
+    """
     node = call.node
     incarnation = node.cluster.ready_state().incarnation_of(target)
     region_plans = [RegionPlan(target, incarnation, plan, device) for device, plan in plans]
-    await to_regions(node.cluster, node.group_client, region_plans, call.deadline, PathNotFound)
+    await to_regions(node.cluster, node.group_client, region_plans, call.deadline, (PathNotFound, TooManySeries))

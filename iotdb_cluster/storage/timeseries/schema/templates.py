@@ -40,7 +40,7 @@ class Template:
         )
         """The aliases that are also the name of another series. Up to 0.12.0, a write could create one."""
         self.key = key
-        """The sum of the hashes of its measurements, which does not depend on their order."""
+        """The `key_of` its measurements."""
         self.content_bytes = content_bytes
         self.size_bytes = template_bytes(len(measurements)) + content_bytes
         self.version = object()
@@ -88,6 +88,14 @@ def _aliases(measurements: Iterable[Measurement]) -> Mapping[str, str]:
     return {value: each.name for each in measurements for key, value in each.props if key == ALIAS}
 
 
+def key_of(measurements: Iterable[Measurement]) -> int:
+    """Return a hash of a set of measurements, to which the keys of more measurements can be added.
+
+    Python's hashes of tuples are nearly linear. Their plain sum often stays the same if two series swap their tags.
+    """
+    return sum([number * number for number in map(hash, measurements)])
+
+
 NO_MEASUREMENTS = Template({}, {}, key=0, content_bytes=0)
 
 
@@ -131,6 +139,10 @@ class Templates:
         left = dict(template.measurements)
         return self._change_to(left, template, (), [left.pop(name) for name in names])
 
+    def count_users(self, key: int) -> int:
+        """Return how many devices use the template with this `Template.key`. Any thread may call it."""
+        return self._user_counts.get(self._by_key.get(key, NO_MEASUREMENTS), 0)
+
     def add_user(self, template: Template) -> int:
         """Count one more device that uses a template. Return the memory that this adds: 0 unless it is the first."""
         if template is NO_MEASUREMENTS:
@@ -166,7 +178,7 @@ class Templates:
         The new template's hash key and size are derived from those of `before` with `added` and `removed`. Computing
         them anew would be slow, because thousands of series of one device may come one by one.
         """
-        key = before.key + sum(map(hash, added)) - sum(map(hash, removed))
+        key = before.key + key_of(added) - key_of(removed)
         known = self._by_key.get(key)
         if known is not None and known.measurements == measurements:
             if list(known.measurements) == list(measurements):

@@ -321,6 +321,9 @@ class SchemaTree:
             return self.change_count
         return self._unchanged_since.setdefault(database, self.change_count)
 
+    def count_template_users(self, key: int) -> int:
+        return self._templates.count_users(key)
+
     def kinds_of(self, devices: tuple[str, ...]) -> DeviceKinds:
         """Return the series of these devices, grouped by equal sets. Any thread may call this, without a lock.
 
@@ -374,7 +377,8 @@ class SchemaTree:
         check_database(path)
         if path in self.databases:
             return False
-        for other in sorted(self.databases):
+        below = path + "."
+        for other in sorted([each for each in self.databases if each.startswith(below) or path.startswith(each)]):
             if is_prefix(other, path):
                 raise MetadataRefused(f"database {path}: lies inside the database {other}")
             if is_prefix(path, other):

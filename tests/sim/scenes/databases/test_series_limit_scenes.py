@@ -31,7 +31,7 @@ def restart_with_limit(scene, node, limit_mb):
 def fill(scene, first=0):
     """Create series with long attributes, until they take a little more than 1 MB."""
     for number in range(first, first + 10):
-        scene.sql(f"CREATE TIMESERIES root.notes.d.s{number} INT32 ATTRIBUTES(note='{'x' * 110_000}')")
+        scene.sql(f"CREATE TIMESERIES root.notes.d.s{number} INT32 ATTRIBUTES(note='{'x' * 27_700}')")
     scene.run_ms(PROBES_MS)
 
 
@@ -211,6 +211,62 @@ def test_a_pipe_says_that_its_centre_meets_the_limit_and_sends_everything_afterw
     sites.once()
     assert sites.edge.content() == sites.centre.content()
     assert [] == sites.edge.losses()
+
+
+def test_tags_that_do_not_fit_at_the_centre_hold_up_no_points_and_follow_later():
+    sites = TwoSites(centre=Site(TARGET, seed="centre", series_memory_limit_mb=1))
+    sites.edge.put("press.bar", [sites.edge.start])
+    sites.once()
+    fill(sites.centre)
+    sites.edge.sql(f"ALTER TIMESERIES {sites.edge.database}.press.bar ADD TAGS unit=bar")
+    sites.edge.put("press.bar", [sites.edge.start + 1])
+    sites.once()
+    assert 2 == len(sites.centre.rows(f"SELECT bar FROM {TARGET}.press"))
+    assert "unit" not in str(sites.centre.rows(f"SHOW TIMESERIES {TARGET}.**"))
+
+    sites.centre.sql("DROP DATABASE root.notes")
+    sites.once()
+    assert "unit" in str(sites.centre.rows(f"SHOW TIMESERIES {TARGET}.**"))
+    assert [] == sites.edge.losses()
+
+
+def test_tags_that_do_not_fit_hold_up_no_results_of_a_continuous_query():
+    scene = QueryScene(series_memory_limit_mb=1)
+    scene.write("a", [scene.start])
+    scene.sql(FINE)
+    scene.come_to_rest()
+    scene.sql(f"ALTER TIMESERIES root.raw.a.s ADD ATTRIBUTES note='{'x' * 250}'")
+    fill(scene)
+    scene.sql("ALTER TIMESERIES root.raw.a.s UPSERT TAGS(unit=bar) ATTRIBUTES(note=x)")
+    scene.write("a", range(scene.start, scene.start + 5 * FINE_MS, 1_000))
+    scene.come_to_rest()
+    assert scene.sums("a", FINE_MS) == scene.points("root.fine.a")
+    assert "unit" not in str(scene.rows("SHOW TIMESERIES root.fine.**"))
+    assert "query_failing" not in scene.problems()
+
+
+def test_at_the_limit_attributes_can_be_dropped_but_not_added():
+    scene = QueryScene(series_memory_limit_mb=1)
+    fill(scene)
+    longer = "ALTER TIMESERIES root.notes.d.s0 ADD ATTRIBUTES more=x"
+    assert "exceed series_memory_limit_mb" in refusal(scene, longer, scene.nodes[0])
+    scene.sql("ALTER TIMESERIES root.notes.d.s1 DROP note")
+    scene.sql(longer)
+
+
+def test_continuous_queries_and_pipes_create_their_databases_beyond_the_limit_on_databases():
+    scene = QueryScene(database_max_count=1)
+    scene.write("a", range(scene.start, scene.start + 5 * FINE_MS, 1_000))
+    assert "too many databases" in refusal(scene, NEW_SERIES, scene.nodes[0])
+    scene.sql(FINE)
+    scene.come_to_rest()
+    assert scene.sums("a", FINE_MS) == scene.points("root.fine.a")
+
+    sites = TwoSites(centre=Site(TARGET, seed="centre", database_max_count=1))
+    sites.centre.sql(NEW_SERIES)
+    sites.edge.put("press.bar", [sites.edge.start])
+    sites.once()
+    assert sites.edge.content() == sites.centre.content()
 
 
 def test_the_advice_to_delete_series_makes_room_and_keeps_their_results_and_the_centre():

@@ -30,7 +30,7 @@ class HallScene(MovingScene):
         self.boot()
         for hall in HALLS:
             self.points[hall] = Random(hall).randbytes(point_bytes // 2).hex()
-            self.sql(f"CREATE TIMESERIES {hall}.d.s TEXT ATTRIBUTES(note='{hall} {'x' * series_bytes}')")
+            self.sql(f"CREATE TIMESERIES {hall}.d.s TEXT ATTRIBUTES(note='{hall} {'x' * (series_bytes // 4)}')")
             self.sql(f"INSERT INTO {hall}.d(time, s) VALUES (1, '{self.points[hall]}')")
         self.sql("FLUSH")
         self.run_ms(2_000)

@@ -163,7 +163,7 @@ class Story:
         if self.is_full:
             self.edge.sql("DROP DATABASE root.notes")
         else:
-            self.edge.sql(f"CREATE TIMESERIES root.notes.d.s INT32 ATTRIBUTES(note='{'x' * 1_100_000}')")
+            self.edge.sql(f"CREATE TIMESERIES root.notes.d.s INT32 ATTRIBUTES(note='{'x' * 275_000}')")
         self.is_full = not self.is_full
         self.edge.run_ms(3_000)
 
