@@ -10,6 +10,7 @@ from iotdb_cluster.errors import RequestError
 from iotdb_cluster.server.query.scan.reverse_scan import ReverseScan
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.types.helpers.sizes import MIB
+from tests.nodes.asking import rows_so_far
 from tests.nodes.rig import new_nodes, running, wait_for
 
 pytestmark = pytest.mark.slow
@@ -153,5 +154,5 @@ def test_a_continuous_query_takes_fewer_windows_if_their_values_are_long(pair):
     with Session([pair[0].client_address], dialect="current") as session:
         session.insert_tablet("root.raw.c", ["v"], ["TEXT"], times, [pictures])
         session.execute("CREATE CQ c BEGIN SELECT last_value(v) INTO root.kept.c(v) FROM root.raw.c GROUP BY(1m) END")
-        wait_for(lambda: [(100,)] == list(session.query("SELECT count(v) FROM root.kept.c")), "all results", 120)
+        wait_for(lambda: [(100,)] == rows_so_far(session, "SELECT count(v) FROM root.kept.c"), "all results", 120)
         assert list(zip(times, pictures, strict=True)) == list(session.query("SELECT v FROM root.kept.c"))
