@@ -5,11 +5,12 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from iotdb_cluster.storage.timeseries.schema.named_series import stored_patterns
+from iotdb_cluster.storage.timeseries.schema.templates import Templates
 from iotdb_cluster.storage.timeseries.schema.tree import SchemaTree
 from iotdb_cluster.types.buckets import bucket_of, is_in
 from iotdb_cluster.types.paths import split_series
 from iotdb_cluster.types.patterns import Pattern
-from iotdb_cluster.types.plans import NamedSeries
+from iotdb_cluster.types.plans import DeleteTimeseriesPlan, NamedSeries
 from iotdb_cluster.types.schema import ALIAS, DataType, Measurement
 
 DATABASE = "root.plant"
@@ -100,3 +101,17 @@ def test_removing_series_together_equals_removing_them_one_by_one(paths, targets
     together, one_by_one = tree_of(paths), tree_of(paths)
     assert [target for target in targets if one_by_one.remove_series(*target)] == together.remove_each(targets)
     assert contents(one_by_one) == contents(together)
+
+
+def test_many_series_of_a_device_are_removed_with_one_copy_of_the_others_also_at_a_start(bench, monkeypatch):
+    device, names = "root.sg.d", [f"s{number}" for number in range(300)]
+    bench.device(device, **dict.fromkeys(names, DataType.DOUBLE))
+    bench.flush()
+    copies, without = [], Templates.without
+    monkeypatch.setattr(Templates, "without", lambda *arguments: copies.append(1) or without(*arguments))
+    bench.write(DeleteTimeseriesPlan(f"{device}.*", NamedSeries(f"{device}.s1*", False, True)))
+    assert 1 == len(copies)
+    bench.flush()
+    bench.reopen()
+    left = {name for name in names if not name.startswith("s1")}
+    assert (2, left) == (len(copies), set(bench.store.schema.known_series((device,)).kinds[0]))

@@ -202,8 +202,11 @@ def without_cells(rows: DeviceRows, gone: Sequence[tuple[str | None, int, Mask]]
     if isinstance(rows.columns, SparseColumns):
         return replace(rows, columns=rows.columns.without(gone))
     columns = dict(rows.columns)
+    by_name: dict[str | None, list[tuple[int, Mask]]] = {}
+    for name, low, is_gone in gone:
+        by_name.setdefault(name, []).append((low, is_gone))
     for key, column in rows.columns.items():
-        if own := [(low, is_gone) for name, low, is_gone in gone if name in (None, key[0])]:
+        if own := [*by_name.get(None, ()), *by_name.get(key[0], ())]:
             valid = np.ones(len(rows), np.bool_) if column.valid is None else column.valid.copy()
             for low, is_gone in own:
                 valid[low : low + len(is_gone)] &= ~is_gone
