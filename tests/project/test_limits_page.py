@@ -37,7 +37,7 @@ CONSTANTS = {
     "MB in a payload": "apps.mqtt.message:PAYLOAD_MAX_BYTES",
     "values in a JSON object": "apps.mqtt.values:FIELDS_MAX_COUNT",
     "columns of a CSV file": f"{SOURCES}.line_cells:COLUMNS_MAX",
-    "MB in a row of CSV, or in an outermost object of JSON": f"{SOURCES}.csv_table:RECORD_MAX_BYTES",
+    "MB in a line, or in an outermost object of JSON": f"{SOURCES}.csv_table:RECORD_MAX_BYTES",
     "values in an outermost object of JSON": f"{SOURCES}.json_rows:VALUES_MAX",
     "levels of nested JSON": f"{SOURCES}.json_rows:DEPTH_MAX",
     "different keys in a JSON file": f"{SOURCES}.json_rows:KEYS_MAX",

@@ -5,7 +5,7 @@ import json
 import pytest
 
 from iotdb_cluster.apps.import_export.importer.sources import csv_table, json_rows
-from iotdb_cluster.errors import ValueRefused
+from iotdb_cluster.errors import MalformedInput, ValueRefused
 from tests.counting import lines_in
 
 BEGIN_MS = 1_700_000_000_000
@@ -66,3 +66,18 @@ def test_columns_that_are_converted_in_several_calls_keep_their_order(read, monk
     monkeypatch.setattr(csv_table, "_COLUMNS_AT_ONCE", 3)
     row = {f"s{number}": number + 0.5 for number in range(10)}
     assert {name: [value] for name, value in row.items()} == read(as_csv([{"time": BEGIN_MS} | row])).values
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("text", "line"),
+    [
+        ("time,@\n1700000000000,1.5\n", 1),
+        ("time,s\n" + "1700000000000,a\n" * 1_000 + "1700000000001,@\n", 1_002),
+        ("m s=1.5 1700000000000000000\n" * 1_000 + 'm s="@" 1700000001000000000\n', 1_001),
+    ],
+    ids=["header", "row", "line protocol"],
+)
+def test_a_line_beyond_the_limit_is_refused_and_not_divided(read, tmp_path, text, line):
+    with pytest.raises(MalformedInput, match=f"line {line}: has more than 16 MB"):
+        read(text.replace("@", "x" * (21 << 20)), bad_rows=tmp_path / "bad.csv")

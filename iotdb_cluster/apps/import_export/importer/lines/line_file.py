@@ -60,7 +60,7 @@ class LineFile:
             raise ValueRefused(f"{layout.file}: is line protocol, so --time-format is one of s, ms, us, ns, {AUTO}")
 
     def parse(self, precision: Precision, on_progress: Callable[[Progress], None]) -> None:
-        pieces = Pieces(self._path, self.size)
+        pieces = Pieces(self._path, self.layout.file, self.size)
         write_cells(self._parsed, self._all_cells(pieces, on_progress))
         self.fates = pieces.fates
         self.fates[Fate.CONTINUED] = pieces.line_count - self.row_count - self.fates.total()

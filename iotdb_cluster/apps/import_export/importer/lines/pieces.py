@@ -11,6 +11,7 @@ import numpy as np
 from iotdb_cluster.apps.import_export.importer.fates import Fate, Fates
 from iotdb_cluster.apps.import_export.importer.sources import csv_table
 from iotdb_cluster.apps.import_export.importer.sources.text_file import line_count
+from iotdb_cluster.errors import MalformedInput
 
 _STATEMENT = re.compile(
     rb"^(?:# CONTEXT-(DATABASE|RETENTION-POLICY):([^\n]*)|CREATE (?:DATABASE|RETENTION POLICY) [^=\n]*)(?:\n|\Z)",
@@ -51,12 +52,13 @@ class LineChunk(NamedTuple):
 class Pieces:
     """Cuts a file into chunks of lines in one pass, and counts the lines that hold no points."""
 
-    def __init__(self, path: Path, size: int) -> None:
+    def __init__(self, path: Path, name: str, size: int) -> None:
         self.fates: Fates = Counter()
         """The counts of the statements, comments and blank lines so far."""
         self.line_count = 0
         self.has_export_title = False
         self._path = path
+        self._name = name
         self._size = size
 
     def __iter__(self) -> Iterator[LineChunk]:
@@ -82,7 +84,7 @@ class Pieces:
                         context[statement[1]] = statement[2].decode(errors="replace").strip()
 
     def _chunks(self) -> Iterator[tuple[int, bytes, bytes]]:
-        """Yield the file in chunks of whole lines. Only a line of more than `RECORD_MAX_BYTES` may be divided.
+        """Yield the file in chunks of whole lines. Raises `MalformedInput` if a line is too long for a chunk.
 
         Each chunk comes as its position, its bytes, and its bytes with blanks for the line breaks in strings.
         """
@@ -93,7 +95,9 @@ class Pieces:
             while data := rest + (more := file.read(max(0, min(csv_table.PIECE_BYTES, self._size - file.tell())))):
                 is_last = not more or file.tell() >= self._size
                 is_too_long = len(data) > csv_table.RECORD_MAX_BYTES
-                end = len(data) if is_last else data.rfind(b"\n") + 1 or len(data) * is_too_long
+                end = len(data) if is_last else data.rfind(b"\n") + 1
+                if is_too_long and not end:
+                    raise MalformedInput(f"{self._name}, line {self.line_count + 1}: {csv_table.TOO_LONG}")
                 joined = joined_lines(data[:end], may_continue=not is_last and not is_too_long)
                 rest = data[len(joined) :]
                 yield file.tell() - len(data), data[: len(joined)], joined

@@ -30,6 +30,7 @@ from iotdb_cluster.apps.import_export.importer.sources.line_cells import (
 from iotdb_cluster.apps.import_export.importer.sources.stray_quotes import StrayQuotes
 from iotdb_cluster.apps.import_export.importer.sources.table import BadRow, Batch, ignore_row
 from iotdb_cluster.apps.import_export.importer.sources.text_file import is_utf_8, line_count
+from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.types.messages.wording import counted
 
 if TYPE_CHECKING:
@@ -41,6 +42,7 @@ RECORD_MAX_BYTES = 16 * 1024 * 1024
 
 csv.field_size_limit(2 * RECORD_MAX_BYTES)
 
+TOO_LONG = f"has more than {RECORD_MAX_BYTES // 2**20} MB, which is the limit for a row; shorten or remove it"
 NO_END = f"a text in quotes begins here and does not end (a row may have {RECORD_MAX_BYTES // 2**20} MB)"
 _IN_SINGLE_QUOTES = f"^{IN_SINGLE_QUOTES.pattern}$"
 _BARE_CELLS_MAX = 50
@@ -149,6 +151,9 @@ class CsvTable:
             # Skip only the line with the opening quote.
             end = (data.find(b"\n") + 1 or len(data)) if is_unclosed else end
             piece, data = data[:end], data[end:]
+            if is_unclosed and len(piece) > RECORD_MAX_BYTES:
+                # The rest of the line must not pass for a row.
+                raise MalformedInput(f"{self._layout.file}, {self.unit} {line}: {TOO_LONG}")
             if is_unclosed:
                 on_bad(line, [piece.decode(errors="replace").rstrip("\r\n")], NO_END)
             elif piece:

@@ -17,7 +17,7 @@ from iotdb_cluster.apps.import_export.importer.layout import INFLUX, IOTDB, PLAI
 from iotdb_cluster.apps.import_export.importer.lines.pieces import is_line_protocol
 from iotdb_cluster.apps.import_export.importer.sources import iotdb_export
 from iotdb_cluster.apps.import_export.importer.sources.containers import PARQUET, WORKBOOK, Input, Spool
-from iotdb_cluster.apps.import_export.importer.sources.csv_table import RECORD_MAX_BYTES, CsvTable
+from iotdb_cluster.apps.import_export.importer.sources.csv_table import RECORD_MAX_BYTES, TOO_LONG, CsvTable
 from iotdb_cluster.apps.import_export.importer.sources.header import Header, find_header, time_above, zone_above
 from iotdb_cluster.apps.import_export.importer.sources.influx_csv import Annotations, InfluxTable, influx_tables
 from iotdb_cluster.apps.import_export.importer.sources.json_rows import JSON_BEGIN, JsonTable, check_lines_above_json
@@ -30,7 +30,7 @@ from iotdb_cluster.apps.import_export.importer.stated_orders import date_form_in
 from iotdb_cluster.apps.import_export.importer.time_columns import is_time_name
 from iotdb_cluster.apps.import_export.importer.unit_names import units_among
 from iotdb_cluster.apps.import_export.importer.zone_doubts import mentions_in
-from iotdb_cluster.errors import ValueRefused
+from iotdb_cluster.errors import MalformedInput, ValueRefused
 
 CSV, JSON, LINE_PROTOCOL = "CSV", "JSON", "line protocol"
 HEAD_LINES = 400
@@ -73,6 +73,8 @@ def open_tables(source: Input, layout: Layout, spool: Spool) -> list[tuple[Table
         layout.separator, layout.guard = ",", False
         _name_columns(layout, _checked_headings(Header(",", 1, objects.headings), layout))
         return [(objects, layout)]
+    if head and len(head[-1].encode(errors="surrogateescape")) > RECORD_MAX_BYTES:
+        raise MalformedInput(f"{layout.file}, line {len(head)}: {TOO_LONG}")
     check_lines_above_json(head, layout.file)
     found(WORKBOOK if source.kind == WORKBOOK else CSV)
     has_iotdb_headings = iotdb_export.begins_like_export(head)
