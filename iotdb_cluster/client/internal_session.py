@@ -16,7 +16,7 @@ from iotdb_cluster.client.tables.mixed_rows import DeviceColumns, MixedRows, row
 from iotdb_cluster.errors import RequestError, StatusCode
 from iotdb_cluster.protocol.wire import structs
 from iotdb_cluster.tls import Tls
-from iotdb_cluster.types.devices import STRONG_READS, DeviceScan
+from iotdb_cluster.types.devices import STRONG_READS, DeviceScan, RowChoice
 from iotdb_cluster.types.dialect import ENDS_WITH_PASSWORD, REMOTE_CLIENT
 from iotdb_cluster.types.paths import ROOT
 from iotdb_cluster.types.status.jobs import JobStatus
@@ -181,6 +181,15 @@ class InternalSession(BaseSession):
         After each page, even an empty one, `note_version` gets the `own_schema_version` of its database, or None.
         """
         return self._devices.query(scan, note_version)
+
+    def scan_pages(
+        self, devices: Sequence[str], measurements: Sequence[str] | None, first: int | None, last: int | None
+    ) -> Iterator[DeviceBlock]:
+        """Read the same rows as `scan`, in a block for each response.
+
+        A block may have `SparseColumns` with far more cells than fit into memory, so the caller must go by its points.
+        """
+        return self._devices.scan_pages(devices, measurements, first, last, RowChoice.WITH_VALUES)
 
     def own_schema_version(self, pattern: str) -> int:
         """Return a number like `schema_version` that rarely changes because of other databases.

@@ -161,6 +161,11 @@ class DeviceScan:
     Aggregates of series may choose `WITH_VALUES`. A window without points of these series may then
     be missing.
     """
+    takes_sparse_pages: bool = False
+    """True if a page whose cells would be mostly empty may list only its points, and then hold many more rows.
+
+    Between nodes, this needs `Feature.SPARSE_PAGES`.
+    """
 
     def of_devices(self, positions: Sequence[int]) -> "DeviceScan":
         """Return the same scan for only the devices at these ascending positions in `devices`.

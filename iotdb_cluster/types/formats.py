@@ -90,6 +90,7 @@ class Feature(Enum):
 
     NAMED_SERIES_ABOVE = FORMAT_13, "refused rows that name the series below which their device would lie"
 
+    SPARSE_PAGES = FORMAT_13, "pages of scans and rows of pipes that list only their points"
     DOUBLE_ROWS = FORMAT_13, "rows of texts whose whole numbers create DOUBLE series"
 
     WATCHES = FORMAT_13, "renames, and other changes that depend on the stored values,"

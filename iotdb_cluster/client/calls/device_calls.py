@@ -7,20 +7,24 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
+from iotdb_cluster.client.calls.sparse_blocks import ExpandingColumns, block_bounds
 from iotdb_cluster.client.connections.logins import Login, Logins
 from iotdb_cluster.client.connections.one_thread import UNCHECKED, Turn
 from iotdb_cluster.client.connections.statuses import check
 from iotdb_cluster.errors import MalformedInput, ValueRefused
 from iotdb_cluster.protocol.payloads.device_scans import encode_scan
 from iotdb_cluster.protocol.payloads.devices import decode_devices, decode_page
-from iotdb_cluster.storage.columns.blocks import ColumnKey
+from iotdb_cluster.storage.columns.blocks import ColumnKey, counts_of
 from iotdb_cluster.storage.columns.device_pages import Devices
 from iotdb_cluster.storage.columns.frames import Column
 from iotdb_cluster.storage.columns.scan_progress import ScanProgress
+from iotdb_cluster.storage.columns.sparse import Cells, SparseColumns, cells_of
 from iotdb_cluster.storage.columns.values import Times
 from iotdb_cluster.types.devices import DeviceScan, RowChoice
+from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.paths import check_device, stored_nodes, stored_path
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
+from iotdb_cluster.types.schema import DataType
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -36,11 +40,19 @@ class DeviceBlock:
     columns: Mapping[ColumnKey, Column]
     """The columns, by measurement and stored type.
 
-    Strings are bytes. A column that none of the devices has may be missing.
+    Strings are bytes. A column that none of the devices has may be missing. If most cells of a scan are empty,
+    iterating skips the columns without a value in this block, but they can still be looked up.
     """
 
     def __len__(self) -> int:
         return len(self.times)
+
+    def points(self) -> dict[DataType, Cells]:
+        """Return the values of each stored type without the empty cells, in the order of their rows.
+
+        Value i is `values[i]`. It belongs to the row `rows[i]`, and to the measurement `names[columns[i]]`.
+        """
+        return dict(cells_of(self.columns, len(self)))
 
 
 class DeviceCalls:
@@ -71,6 +83,22 @@ class DeviceCalls:
         last: int | None,
         rows: RowChoice,
     ) -> Iterator[DeviceBlock]:
+        """Yield blocks for programs: their columns are plain ones that can be compared, copied and pickled."""
+        for block in self.scan_pages(devices, measurements, first, last, rows):
+            if isinstance(block.columns, SparseColumns):
+                yield from _small_blocks(block, block.columns)
+            else:
+                yield replace(block, columns={key: column.expanded() for key, column in block.columns.items()})
+
+    def scan_pages(
+        self,
+        devices: Sequence[str] | str,
+        measurements: Sequence[str] | None,
+        first: int | None,
+        last: int | None,
+        rows: RowChoice,
+    ) -> Iterator[DeviceBlock]:
+        """Yield a block for each response. It may have `SparseColumns`, which are too large to be expanded."""
         if isinstance(measurements, str):
             raise ValueRefused(f"measurements: a list of names is needed, not the string {measurements!r}")
         written = self.devices(devices).paths if isinstance(devices, str) else tuple(devices)
@@ -85,31 +113,49 @@ class DeviceCalls:
             first=LEAST_TIME if first is None else first,
             last=GREATEST_TIME if last is None else last,
             rows=rows,
+            takes_sparse_pages=True,
         )
         for block in self.query(scan):
-            # Programs get the devices in their own spelling, and plain columns that they can compare, copy and pickle.
-            names = tuple(map(written.__getitem__, block.positions.tolist()))
-            columns = {key: column.expanded() for key, column in block.columns.items()}
-            yield replace(block, devices=names, columns=columns)
+            # Programs get the devices in their own spelling.
+            yield replace(block, devices=tuple(map(written.__getitem__, block.positions.tolist())))
 
     def query(
         self, scan: DeviceScan, note_version: Callable[[int | None], None] = lambda version: None
     ) -> Iterator[DeviceBlock]:
         def ask(request: DeviceScan) -> Any:
-            answer = self._call("queryDevices", encode_scan(request))
+            answer = self._call("queryDevices", request)
             note_version(answer.ownVersion)
             return answer
 
         return _blocks(scan, ask)
 
-    def _call(self, method: str, argument: object) -> Any:
+    def _call(self, method: str, argument: str | DeviceScan) -> Any:
         def attempt(login: Login, timeout_ms: int) -> Any:
-            answer = login.client.call(method, (login.session_id, argument), timeout_ms)
+            sent = _encoded_for(login, argument) if isinstance(argument, DeviceScan) else argument
+            answer = login.client.call(method, (login.session_id, sent), timeout_ms)
             check(answer.status)
             return answer
 
         with self._turn:
             return self._logins.failover_for().run(attempt, repeatable=True, patient=True)
+
+
+def _encoded_for(login: Login, scan: DeviceScan) -> bytes:
+    if not supports(login.node_format or 0, Feature.SPARSE_PAGES):  # Delete when the minimum format is 13.
+        scan = replace(scan, takes_sparse_pages=False)
+    return encode_scan(scan)
+
+
+def _small_blocks(block: DeviceBlock, columns: SparseColumns) -> Iterator[DeviceBlock]:
+    """Divide a sparse block into blocks that stay small even if a program expands all their non-empty columns."""
+    ends = block.counts.cumsum(dtype=np.int32)
+    for low, high in block_bounds(columns):
+        first, last = ends.searchsorted((low, high - 1), "right").tolist()
+        own = slice(first, last + 1)
+        counts = counts_of(np.minimum(ends[own], high) - np.int32(low))
+        cells = {data_type: each.of_rows(low, high) for data_type, each in columns.cells.items()}
+        expanding = ExpandingColumns(high - low, cells)
+        yield DeviceBlock(block.devices[own], block.positions[own], counts, block.times[low:high], expanding)
 
 
 def _blocks(scan: DeviceScan, ask: Callable[[DeviceScan], Any]) -> Iterator[DeviceBlock]:

@@ -1,6 +1,6 @@
 """Relates Arrow's types to the types of series, and prepares Arrow tables for output."""
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 
 import numpy as np
 import pyarrow as pa
@@ -94,15 +94,21 @@ def text_sizes_in(table: pa.Table) -> NDArray[np.int64]:
     return sizes
 
 
-def in_pieces(tables: Iterable[pa.Table], size: int, text_bytes: int | None = None) -> Iterator[pa.Table]:
+def in_pieces(
+    tables: Iterable[pa.Table],
+    size: int,
+    text_bytes: int | None = None,
+    sizes_in: Callable[[pa.Table], NDArray[np.int64]] = text_sizes_in,
+) -> Iterator[pa.Table]:
     """Yield the same rows in tables of `size` rows, and a last one with the rest.
 
-    A table also ends with the row at which its strings reach `text_bytes`. The borders depend only on the rows.
+    A table also ends with the row at which its strings reach `text_bytes`, as `sizes_in` measures them. The borders
+    depend only on the rows.
     """
     waiting: list[pa.Table] = []
     rows = held_bytes = 0
     for table in tables:
-        sizes = np.zeros(len(table), np.int64) if text_bytes is None else text_sizes_in(table)
+        sizes = np.zeros(len(table), np.int64) if text_bytes is None else sizes_in(table)
         low = 0
         while low < len(table):
             ends = held_bytes + sizes[low : low + size - rows].cumsum()

@@ -38,6 +38,7 @@ def encode_scan(scan: DeviceScan) -> bytes:
         each(scan.condition, lambda tests: each(tests, _encode_test)),
         _optional(scan.limit, lambda limit: i64(limit.count) + bytes([limit.is_newest])),
         _optional(scan.aggregation, _encode_aggregation),
+        b"\1" if scan.takes_sparse_pages else b"",
     ]
     return b"".join(parts)
 
@@ -77,6 +78,7 @@ def _read_scan(reader: PayloadReader) -> DeviceScan:
         condition=reader.each(lambda: reader.each(partial(_read_test, reader), 5), 4),
         limit=RowLimit(reader.i64(), is_newest=reader.boolean()) if reader.boolean() else None,
         aggregation=_read_aggregation(reader) if reader.boolean() else None,
+        takes_sparse_pages=bool(reader.left) and reader.boolean(),
     )
 
 

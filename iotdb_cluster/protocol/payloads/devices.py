@@ -11,6 +11,7 @@ from iotdb_cluster.storage.columns.blocks import ENDS, ColumnKey, packed, packed
 from iotdb_cluster.storage.columns.coded_texts import PackedTexts, TextDictionary
 from iotdb_cluster.storage.columns.device_pages import DevicePage, Devices
 from iotdb_cluster.storage.columns.frames import Column, Mask
+from iotdb_cluster.storage.columns.sparse import Cells, SparseColumns
 from iotdb_cluster.storage.columns.values import NATIVE, TIME
 from iotdb_cluster.types.block import Packed
 from iotdb_cluster.types.devices import DeviceKind
@@ -21,6 +22,9 @@ _ALIGNMENT = 8
 
 Arrays are used in place. Arrow needs their offsets to be multiples of the width of their numbers.
 """
+
+_SPARSE = -1
+"""Stands in place of the number of columns in a sparse page."""
 
 
 def encode_devices(devices: Devices) -> bytes:
@@ -55,13 +59,20 @@ def _read_devices(reader: PayloadReader) -> Devices:
 
 def encode_page(page: DevicePage) -> bytes:
     parts: list[Packed] = [i32(len(page.counts)), bytes([page.resume is not None]), i64(page.resume or 0)]
-    parts.append(i32(len(page.columns)))
     arrays: list[Packed] = [packed(page.counts), packed(page.times)]
-    for (name, data_type), column in page.columns.items():
-        parts.append(text(name) + bytes([data_type, column.valid is not None]))
-        if column.valid is not None:
-            arrays.append(np.packbits(column.valid, bitorder="little").tobytes())
-        arrays.append(_packed_strings(column) if data_type is DataType.TEXT else packed(column.values))
+    if isinstance(page.columns, SparseColumns):
+        parts += (i32(_SPARSE), i32(len(page.columns.cells)))
+        for data_type, cells in page.columns.cells.items():
+            parts.append(text("\n".join(cells.names)) + bytes([data_type]) + i32(len(cells.rows)))
+            values = _packed_values(Column(cells.values), data_type)
+            arrays += (packed(cells.rows.astype(ENDS)), packed(cells.columns), values)
+    else:
+        parts.append(i32(len(page.columns)))
+        for (name, data_type), column in page.columns.items():
+            parts.append(text(name) + bytes([data_type, column.valid is not None]))
+            if column.valid is not None:
+                arrays.append(np.packbits(column.valid, bitorder="little").tobytes())
+            arrays.append(_packed_values(column, data_type))
     size = sum(map(len, parts))
     for array in arrays:
         padding = bytes(-size % _ALIGNMENT)
@@ -70,7 +81,9 @@ def encode_page(page: DevicePage) -> bytes:
     return b"".join(parts)
 
 
-def _packed_strings(column: Column) -> bytes:
+def _packed_values(column: Column, data_type: DataType) -> Packed:
+    if data_type is not DataType.TEXT:
+        return packed(column.values)
     if not isinstance(column, PackedTexts):
         return packed_texts(column.values.tolist())
     texts = column.packed()
@@ -88,12 +101,20 @@ def _read_page(reader: PayloadReader) -> DevicePage:
         return key, reader.boolean()
 
     devices, has_resume, resume = reader.i32(), reader.boolean(), reader.i64()
-    heads = reader.each(read_head, 6)
+    width = reader.i32()
+    if width == _SPARSE:
+        lists = reader.each(lambda: (reader.text(), reader.ordinal(DataType, reader.u8()), reader.i32()), 9)
+    elif width < 0:
+        raise MalformedInput(f"{reader.what}: {width} columns")
+    heads = [read_head() for _ in range(width)]
     counts = _read_array(reader, ENDS, devices)
     if not len(counts) or (counts < 0).any():
         raise MalformedInput(f"{reader.what}: no device, or one with a negative number of rows")
     rows = int(counts.sum(dtype=np.int64))
     times = _read_array(reader, TIME, rows)
+    if width == _SPARSE:
+        cells = {of: _read_cells(reader, names.split("\n"), of, points, rows) for names, of, points in lists}
+        return DevicePage(counts, times, SparseColumns(rows, cells), resume if has_resume else None)
     columns: dict[ColumnKey, Column] = {}
     for key, has_gaps in heads:
         valid = None
@@ -102,6 +123,14 @@ def _read_page(reader: PayloadReader) -> DevicePage:
             valid = np.unpackbits(bits, count=rows, bitorder="little").view(np.bool_)
         columns[key] = _read_column(reader, key[1], rows, valid)
     return DevicePage(counts, times, columns, resume if has_resume else None)
+
+
+def _read_cells(reader: PayloadReader, names: list[str], data_type: DataType, points: int, row_count: int) -> Cells:
+    rows, columns = _read_array(reader, ENDS, points).astype(np.intp), _read_array(reader, ENDS, points)
+    cells = Cells(names, rows, columns, _read_column(reader, data_type, points, None).values)
+    if not cells.are_valid(row_count):
+        raise MalformedInput(f"{reader.what}: the points of a sparse page are out of order, or outside of it")
+    return cells
 
 
 def _read_column(reader: PayloadReader, data_type: DataType, rows: int, valid: Mask | None) -> Column:

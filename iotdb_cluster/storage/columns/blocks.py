@@ -166,13 +166,11 @@ class DeviceRows:
 
     def has_value(self) -> Mask:
         """True for each row with a value in at least one column."""
-        anywhere = np.zeros(len(self), np.bool_)
         if isinstance(self.columns, SparseColumns):
-            for cells in self.columns.cells.values():
-                anywhere[cells.rows] = True
-        else:
-            for column in self.columns.values():
-                anywhere |= True if column.valid is None else column.valid
+            return self.columns.has_value()
+        anywhere = np.zeros(len(self), np.bool_)
+        for column in self.columns.values():
+            anywhere |= True if column.valid is None else column.valid
         return anywhere
 
 

@@ -16,6 +16,7 @@ from numpy.typing import NDArray
 from iotdb_cluster.storage.columns.blocks import ColumnKey, DeviceRows
 from iotdb_cluster.storage.columns.frames import Column
 from iotdb_cluster.storage.columns.sparse import SparseColumns
+from iotdb_cluster.storage.columns.sparse_rows import series_of_points
 from iotdb_cluster.storage.columns.values import DECIMALS, Times, Values, native
 from iotdb_cluster.types.periods import Checksum
 from iotdb_cluster.types.pipes import WHOLE_DEVICE, RangeDigest
@@ -37,6 +38,9 @@ def digests_of(rows: DeviceRows, *, by_series: bool) -> Iterator[RangeDigest]:
         return
     starts = rows.ends - rows.counts
     mixed_times = _mixed(rows.times.astype(np.uint64))
+    if isinstance(rows.columns, SparseColumns):
+        yield from _sparse_digests(rows, rows.columns, mixed_times, by_series=by_series)
+        return
     totals = np.zeros(len(starts), np.int64), np.zeros(len(starts), np.uint64)
     for key, column in rows.columns.items():
         hashes = _hashes(mixed_times, key, column)
@@ -51,6 +55,30 @@ def digests_of(rows: DeviceRows, *, by_series: bool) -> Iterator[RangeDigest]:
             totals = totals[0] + counts, totals[1] + sums
     if not by_series:
         yield from _digests(rows.devices, WHOLE_DEVICE, (*totals, rows.times[starts], rows.times[rows.ends - 1]))
+
+
+def _sparse_digests(
+    rows: DeviceRows, columns: SparseColumns, mixed_times: Hashes, *, by_series: bool
+) -> Iterator[RangeDigest]:
+    """Yield the same digests as `digests_of`, without a cell for each row and column."""
+    device_counts, device_sums = np.zeros(len(rows.devices), np.int64), np.zeros(len(rows.devices), np.uint64)
+    for cells, hashes in zip(columns.cells.values(), _sparse_hashes(mixed_times, columns), strict=True):
+        if not by_series:
+            devices = rows.ends.searchsorted(cells.rows, "right")
+            np.add.at(device_counts, devices, 1)
+            np.add.at(device_sums, devices, hashes)
+            continue
+        places, names, series_of = series_of_points(rows.ends, cells)
+        sums = np.zeros(len(names), np.uint64)
+        firsts, lasts = np.full(len(names), GREATEST_TIME), np.full(len(names), LEAST_TIME)
+        np.add.at(sums, series_of, hashes)
+        np.minimum.at(firsts, series_of, rows.times[cells.rows])
+        np.maximum.at(lasts, series_of, rows.times[cells.rows])
+        numbers = [each.tolist() for each in (np.bincount(series_of), sums, firsts, lasts)]
+        yield from map(RangeDigest, map(rows.devices.__getitem__, places), names, *numbers)
+    if not by_series:
+        times = rows.times[rows.ends - rows.counts], rows.times[rows.ends - 1]
+        yield from _digests(rows.devices, WHOLE_DEVICE, (device_counts, device_sums, *times))
 
 
 def checksum_of(rows: DeviceRows) -> Checksum:

@@ -45,6 +45,7 @@ class DevicePage:
     """The number of rows of each device that was read, which may be 0. At least one device was read."""
     times: Times
     columns: Mapping[ColumnKey, Column]
+    """`SparseColumns` only in the response to a scan that `takes_sparse_pages`."""
     resume: int | None = None
     """The timestamp from which the page's last device may have more rows, or None if that device is complete.
 

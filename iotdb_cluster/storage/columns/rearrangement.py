@@ -11,6 +11,8 @@ from iotdb_cluster.storage.columns.blocks import ENDS, DeviceRows, block_of, cou
 from iotdb_cluster.storage.columns.buffer_parts import joined_parts
 from iotdb_cluster.storage.columns.cell_lists import CellArrays, bits_of
 from iotdb_cluster.storage.columns.shapes import Shapes
+from iotdb_cluster.storage.columns.sparse import SparseColumns
+from iotdb_cluster.storage.columns.sparse_rows import sparse_block_of
 from iotdb_cluster.storage.columns.values import NATIVE, TIME
 from iotdb_cluster.types.block import PLAIN_KINDS, Block, CellList, Packed
 from iotdb_cluster.types.schema import DataType
@@ -26,6 +28,8 @@ def blocks_without_empty_cells(rows: DeviceRows) -> list[Selection]:
 
     Each row must have a value.
     """
+    if isinstance(rows.columns, SparseColumns):
+        return [(sparse_block_of(rows), np.arange(len(rows)))]
     block = block_of(rows)
     if len(rows) * len(rows.columns) <= CELLS_PER_VALUE * rows.points:
         return [(block, np.arange(len(rows)))]

@@ -8,14 +8,16 @@ at a time.
 Scans of devices and the builder of summaries both use this module, each with its own tables to collect the results.
 """
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import cached_property
+from itertools import zip_longest
 from typing import NamedTuple, Protocol
 
 import numpy as np
 
 from iotdb_cluster.server.query.functions.windows import Grid
 from iotdb_cluster.server.query.scan.hourly import hour_runs, hours_fit, hours_fit_cache, hours_have
+from iotdb_cluster.server.query.scan.sparse_runs import SparseRuns, WindowRows
 from iotdb_cluster.storage.columns.blocks import ColumnKey
 from iotdb_cluster.storage.columns.frames import Column, Mask
 from iotdb_cluster.storage.columns.runs import PARTIALS, Positions, Runs, RunStatistics, joined_runs
@@ -50,6 +52,9 @@ BATCH_RUNS = 65_536
 
 Runs of unwanted series count, too, so there may be very many.
 """
+
+MANY_SPARSE_COLUMNS = 8
+"""The number of wanted columns from which those of sparse rows are aggregated together, instead of one by one."""
 
 _ALL_ROWS = RowRule((), are_all=True)
 
@@ -200,6 +205,31 @@ class PartAggregator:
     def _decode(self, parts: Positions, tables: Sequence[RunTable], grid: Grid) -> None:
         if not tables or not len(parts):
             return
+        stored = {table.key: table for table in tables if table.key != ROW}
+        if len(stored) >= MANY_SPARSE_COLUMNS and self._filter is None:
+            chunks = list(self._reader.chunks(parts))
+            is_sparse = np.repeat([each.source.is_sparse for each in chunks], [len(each.parts) for each in chunks])
+            self._decode_sparse([each for each in chunks if each.source.is_sparse], stored, grid)
+            self._decode_columns(parts[is_sparse], [table for table in tables if table.key == ROW], grid)
+            parts = parts[~is_sparse]
+        self._decode_columns(parts, tables, grid)
+
+    def _decode_sparse(self, chunks: Sequence[Chunk], tables: Mapping[ColumnKey, RunTable], grid: Grid) -> None:
+        """Aggregate all columns of sparse chunks together."""
+        if not chunks:
+            return
+        found = SparseRuns(self._reader, {key: table.partials for key, table in tables.items()})
+        for chunk, following in zip_longest(chunks, chunks[1:]):
+            self._check()
+            if (runs := _row_runs(chunk, grid)) is not None:
+                found.add(chunk, runs.window_rows())
+            if following is None or following.source is not chunk.source or found.size >= BATCH_RUNS:
+                for key, devices, windows, statistics in found.take():
+                    tables[key].add(devices, windows, statistics)
+
+    def _decode_columns(self, parts: Positions, tables: Sequence[RunTable], grid: Grid) -> None:
+        if not tables:
+            return
 
         def runs_of(chunk: Chunk) -> list[_Runs]:
             self._check()
@@ -310,6 +340,10 @@ class _RowRuns:
 
     def __len__(self) -> int:
         return len(self._windows)
+
+    def window_rows(self) -> WindowRows:
+        """Return the device, the window and the rows of each run. All rows must count."""
+        return WindowRows(self._chunk.parts[self._part_of, DEVICE], self._windows, self._begins, self._ends)
 
     def only(self, kept: Positions) -> "_RowRuns | None":
         """Return the runs with only the rows at the ascending positions `kept`, or None if no run is left."""

@@ -72,11 +72,12 @@ class RemoteFragments:
 
     async def scan_devices(self, at: Node, request: ScanRequest) -> DevicePage:
         readable = request.scan.readable
+        is_encoded = request.scan.has_clauses or request.scan.takes_sparse_pages
         struct = structs.ScanGroupRequest(
             header=self._header(request.group),
             database=request.database,
-            scan=_scan_struct(replace(request.scan, devices=[]) if request.scan.has_clauses else request.scan),
-            whole_scan=encode_scan(request.scan) if request.scan.has_clauses else None,
+            scan=_scan_struct(replace(request.scan, devices=[]) if is_encoded else request.scan),
+            whole_scan=encode_scan(request.scan) if is_encoded else None,
             readable=None if readable is None else sorted(readable),
             max_cells=request.max_cells,
             slots=request.slots,

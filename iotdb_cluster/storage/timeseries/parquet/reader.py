@@ -23,7 +23,7 @@ from iotdb_cluster.storage.columns.compact_ints import CompactInts
 from iotdb_cluster.storage.columns.frames import Column, Mask
 from iotdb_cluster.storage.columns.parquet_leaves import read_leaves
 from iotdb_cluster.storage.columns.runs import Positions, Runs, RunStatistics, equal_numbers
-from iotdb_cluster.storage.columns.sparse import Cells, SparseColumns
+from iotdb_cluster.storage.columns.sparse import Cells, SparseColumns, concatenated_cells
 from iotdb_cluster.storage.columns.values import NATIVE, NUMBERS, Times, text_bytes_of
 from iotdb_cluster.storage.timeseries.parquet.compact_columns import CompactColumn, compact_decimals
 from iotdb_cluster.storage.timeseries.parquet.decimals import DECIMAL_TYPES, Scaling, unscale, with_plain
@@ -228,7 +228,7 @@ class FileReader:
         """
         position, data_type = self.index.columns[measurement]
         if self.index.is_sparse:
-            column = self._sparse(part.row_group).column(measurement, data_type)
+            column = self.sparse_columns(part.row_group).column(measurement, data_type)
             return column.slice(part.first_row, part.first_row + part.rows)
         return self._sliced(part, position, keep=keep)
 
@@ -366,10 +366,10 @@ class FileReader:
             keys = [key for key in keys if key in wanted]
         times, *values = self.whole_columns(row_group, [None, *keys], keep=False)
         expanded = {key: column.expanded() for key, column in zip(keys, values, strict=True)}
-        columns = self._sparse(row_group) if self.index.is_sparse else expanded
+        columns = self.sparse_columns(row_group) if self.index.is_sparse else expanded
         return DeviceRows(devices, ends.astype(ENDS), times.values, columns)
 
-    def _sparse(self, row_group: int) -> SparseColumns:
+    def sparse_columns(self, row_group: int) -> SparseColumns:
         """All values in a row group of a sparse file. They stay cached, because a query often reads several series."""
         found: SparseColumns | None = self._access.cache.get((self._path, row_group))
         if found is None:
@@ -394,7 +394,7 @@ class FileReader:
                 cells = cells_from_arrow(lists, names, data_type)
                 parts[data_type].append(replace(cells, rows=cells.rows + first_row) if first_row else cells)
             first_row += len(table)
-        return {data_type: _concatenated(own) for data_type, own in parts.items()}
+        return {data_type: concatenated_cells(own) for data_type, own in parts.items()}
 
     def whole_columns(self, row_group: int, keys: Sequence[ColumnKey | None], *, keep: bool) -> list[Column]:
         """Return these columns of a whole row group, where the key None stands for the times.
@@ -402,7 +402,7 @@ class FileReader:
         With `keep`, they stay in the cache.
         """
         if self.index.is_sparse and any(keys):
-            values, (times,) = self._sparse(row_group), self.whole_columns(row_group, [None], keep=keep)
+            values, (times,) = self.sparse_columns(row_group), self.whole_columns(row_group, [None], keep=keep)
             return [times if key is None else values.column(*key) for key in keys]
         positions = [_TIMES if key is None else self._position_of(key) for key in keys]
         found = {at: self._access.cache.get((self._path, row_group, at)) for at in positions}
@@ -581,12 +581,3 @@ class FileReader:
     @property
     def _full_path(self) -> str:
         return f"{self._access.opened.directory}/{self._path}"
-
-
-def _concatenated(parts: Sequence[Cells]) -> Cells:
-    """Concatenate the sparse cells of consecutive batches of rows, which must have the same measurement names."""
-    if len(parts) == 1:
-        return parts[0]
-    rows = np.concatenate([part.rows for part in parts])
-    columns = np.concatenate([part.columns for part in parts])
-    return Cells(parts[0].names, rows, columns, np.concatenate([part.values for part in parts]))

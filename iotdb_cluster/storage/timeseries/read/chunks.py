@@ -6,7 +6,7 @@ line for each part, and the columns `SOURCE` to `LAST`.
 """
 
 from bisect import bisect_left, bisect_right
-from collections.abc import Container, Hashable, Iterator, Sequence
+from collections.abc import Collection, Container, Hashable, Iterator, Sequence
 from functools import cached_property
 from itertools import pairwise, repeat
 from operator import eq
@@ -80,6 +80,16 @@ class Source(Protocol):
         With `keep`, decoded columns stay in the cache.
         """
 
+    @property
+    def is_sparse(self) -> bool:
+        """True if the source stores no empty cells."""
+
+    def keys(self) -> Collection[ColumnKey]:
+        """Return the measurement and type of each column."""
+
+    def sparse_columns(self, chunk: int) -> SparseColumns | None:
+        """Return all values of a chunk in sparse form, or None if they must be read column by column."""
+
     def is_filled(self, parts: Positions, key: ColumnKey) -> bool:
         """Tell whether each row in these row ranges (`parts`) is known, without a read, to have a value in a column."""
 
@@ -142,6 +152,16 @@ class FileSource:
         here = [key for key in keys if self.reader.index.position_of(key) is not None]
         found = dict(zip(here, self.reader.whole_columns(chunk, here, keep=keep), strict=True))
         return [found.get(key) for key in keys]
+
+    @property
+    def is_sparse(self) -> bool:
+        return self.reader.index.is_sparse
+
+    def keys(self) -> Collection[ColumnKey]:
+        return self.reader.index.keys
+
+    def sparse_columns(self, chunk: int) -> SparseColumns | None:
+        return self.reader.sparse_columns(chunk) if self.is_sparse else None
 
     def is_filled(self, parts: Positions, key: ColumnKey) -> bool:
         return self._fills(parts, key) <= {Fill.ALL}
@@ -249,6 +269,17 @@ class BlockSource:
             None if column is None else Column(native(column.values, key[1]), column.valid)
             for key, column in zip(keys, found, strict=True)
         ]
+
+    @property
+    def is_sparse(self) -> bool:
+        return isinstance(self.stored.columns, SparseColumns)
+
+    def keys(self) -> Collection[ColumnKey]:
+        return self.block.columns.keys()
+
+    def sparse_columns(self, chunk: int) -> SparseColumns | None:
+        columns = self.block.columns
+        return columns if isinstance(columns, SparseColumns) else None
 
     def is_filled(self, parts: Positions, key: ColumnKey) -> bool:
         column = self.block.columns.get(key)

@@ -485,13 +485,11 @@ class DatabaseReader:
 
         Columns may share a mask, so the caller must not change it.
         """
-        parts = chunk.parts[~self.is_untouched(chunk.source, chunk.parts)] if self._may_hide else NO_PARTS
-        if not len(parts):
+        deleted, repeated = self.hidden_rows(chunk, {name for name, _ in keys})
+        if not deleted and not repeated:
             yield from repeat(None, len(keys))
             return
         times = chunk.source.times(chunk.number)
-        deleted = self._deleted_rows(chunk.source, parts, times, {name for name, _ in keys})
-        repeated = list(self._repeated(parts, times))
         of_all = deleted.get(WILDCARD)
         for key in keys:
             if key[0] not in deleted and not repeated:
@@ -508,6 +506,19 @@ class DatabaseReader:
                 elif (column := newer.source.columns(newer.number, [key], keep=True)[0]) is not None:
                     is_hidden[rows if column.valid is None else rows[column.valid[theirs]]] = True
             yield is_hidden if is_hidden.any() else None
+
+    def hidden_rows(
+        self, chunk: Chunk, names: set[str]
+    ) -> tuple[dict[str, Mask], list[tuple[Chunk, Positions, Positions]]]:
+        """Return what may hide values of these measurements in a chunk: deleted rows, and newer chunks with its rows.
+
+        See `_deleted_rows` and `_repeated` for the two results.
+        """
+        parts = chunk.parts[~self.is_untouched(chunk.source, chunk.parts)] if self._may_hide else NO_PARTS
+        if not len(parts):
+            return {}, []
+        times = chunk.source.times(chunk.number)
+        return self._deleted_rows(chunk.source, parts, times, names), list(self._repeated(parts, times))
 
     def _deleted_rows(self, source: Source, parts: Positions, times: Times, names: set[str]) -> dict[str, Mask]:
         """Return, for each measurement in `names`, a mask of its deleted rows in a row group or memory block.

@@ -30,6 +30,7 @@ from iotdb_cluster.storage.timeseries.read.page_reader import (
 )
 from iotdb_cluster.storage.timeseries.read.row_search import RowSearch
 from iotdb_cluster.storage.timeseries.read.scan_columns import ScanColumns
+from iotdb_cluster.storage.timeseries.read.sparse_pages import sparse_page, suits_sparse_page
 from iotdb_cluster.storage.timeseries.schema.tree import DeviceKinds
 from iotdb_cluster.types.devices import DeviceScan, RowChoice
 
@@ -99,6 +100,8 @@ class DeviceScanner:
     def _page_of(self, pages: PageReader, parts: Positions, limits: PageLimits) -> DevicePage:
         if self.scan.resume is not None:
             parts = pages.parts_from(parts, 0, self.scan.resume)
+        if suits_sparse_page(pages, parts):
+            return sparse_page(pages, parts, limits)
         return pages.page(_with_known_rows(pages, parts, limits), limits)
 
     def _newest_rows(self, limits: PageLimits) -> DevicePage:

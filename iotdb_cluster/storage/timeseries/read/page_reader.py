@@ -92,7 +92,7 @@ def fitting_page(read: Callable[[PageLimits], Page], limits: PageLimits) -> Page
             limits = replace(limits, cells=too_long.cells)
 
 
-class _Position(NamedTuple):
+class Position(NamedTuple):
     """A place in the order of a scan: the position of a device in the request, and a time."""
 
     device: int
@@ -159,7 +159,7 @@ class PageReader:
             read, resume = (end.device + 1, end.time) if has_begun else (end.device, None)
         return DevicePage(np.bincount(devices, minlength=read).astype(ENDS), times, columns, resume)
 
-    def _first_exact_parts(self, parts: Positions, most_cells: int) -> tuple[Positions, _Position | None]:
+    def _first_exact_parts(self, parts: Positions, most_cells: int) -> tuple[Positions, Position | None]:
         """Return the first row ranges (parts) in scan order that fit into `most_cells`, and where the rest begins.
 
         The ranges are narrowed to their wanted rows, which decodes their timestamps. In a tile (a file with few series
@@ -177,7 +177,7 @@ class PageReader:
                 return exact[is_taken], end
             stored_cells *= _NARROWED_PAGES
 
-    def _first_parts(self, parts: Positions, most_cells: int) -> tuple[Mask, _Position | None]:
+    def _first_parts(self, parts: Positions, most_cells: int) -> tuple[Mask, Position | None]:
         """Return a mask of the first row ranges (parts) in scan order that fit into `most_cells`.
 
         Also return where the first of the other ranges begins, or None if all are taken. Even if they do not fit, the
@@ -194,11 +194,11 @@ class PageReader:
         # Parts that begin together stay together. Otherwise the page could end where it begins.
         count = last + int(np.count_nonzero((devices[last:] == devices[last]) & (firsts[last:] == firsts[last])))
         is_taken[order[count:]] = False
-        return is_taken, None if count == len(parts) else _Position(int(devices[count]), int(firsts[count]))
+        return is_taken, None if count == len(parts) else Position(int(devices[count]), int(firsts[count]))
 
     def _first_passing(
         self, row_filter: RowFilter, parts: Positions, most_cells: int
-    ) -> tuple[Positions, _Position | None]:
+    ) -> tuple[Positions, Position | None]:
         """Return the first row ranges (parts) that fit into `most_cells` after filtering, and where the rest begins.
 
         The ranges are narrowed to the rows that pass, except for ranges whose rows can only be tested after a merge.
@@ -230,8 +230,8 @@ class PageReader:
         return runs[order], min(filter(None, (tested_end, page_end)), default=None)
 
     def _merged_rows(
-        self, parts: Positions, end: _Position | None, limits: PageLimits
-    ) -> tuple[Positions, Times, dict[ColumnKey, Column], _Position | None]:
+        self, parts: Positions, end: Position | None, limits: PageLimits
+    ) -> tuple[Positions, Times, dict[ColumnKey, Column], Position | None]:
         """The device, time and values of each row of the page, and where the next page begins."""
         chunks = list(self.reader.chunks(parts))
         # All bands of a device begin together. Of each, only a page of rows and the one after them can matter.
@@ -250,7 +250,7 @@ class PageReader:
             self._copy(chunk, own[own_targets < count], own_targets[own_targets < count], builder)
             if (fitting := builder.keep_fitting(limits.text_bytes)) < count:
                 count = fitting
-                end = _Position(int(devices[count]), int(times[count]))
+                end = Position(int(devices[count]), int(times[count]))
                 devices, times = devices[:count], times[:count]
                 chosen = self.columns.of_devices(devices[last_of_equal(devices)])
         if self.columns.filter is not None:
@@ -258,8 +258,8 @@ class PageReader:
         return devices[builder.exists], times[builder.exists], builder.columns(chosen), end
 
     def _cut(
-        self, devices: Positions, times: Times, end: _Position | None, most_cells: int
-    ) -> tuple[int, _Position | None]:
+        self, devices: Positions, times: Times, end: Position | None, most_cells: int
+    ) -> tuple[int, Position | None]:
         """Return how many of the merged rows go into the page, and where the next page begins.
 
         Rows from `end` on are left out, because they may have more values in row ranges that were not chosen.
@@ -270,7 +270,7 @@ class PageReader:
         most = max(1, most_cells // int(self.columns.widths[devices[-1]]))
         if count <= most:
             return count, end
-        return most, _Position(int(devices[most]), int(times[most]))
+        return most, Position(int(devices[most]), int(times[most]))
 
     def _copy(self, chunk: Chunk, rows: Positions, targets: Positions, builder: "_PageBuilder") -> None:
         """Copy some rows of a chunk to their rows in the page."""

@@ -96,5 +96,9 @@ class ScanColumns:
 
     def of_devices(self, devices: Positions) -> list[ColumnKey]:
         """Return the sorted columns that the scan returns for any of the devices at these positions."""
+        return sorted(self.key_set_of(devices))
+
+    def key_set_of(self, devices: Positions) -> set[ColumnKey]:
+        """Return the columns of `of_devices` as a set."""
         kinds = np.flatnonzero(np.bincount(self.kind_of[devices]))
-        return sorted({key for kind in kinds.tolist() for key in self.chosen[kind]})
+        return set[ColumnKey]().union(*map(self.chosen.__getitem__, kinds.tolist()))

@@ -8,6 +8,7 @@ import numpy as np
 from iotdb_cluster.storage.columns.blocks import ColumnKey
 from iotdb_cluster.storage.columns.frames import Column
 from iotdb_cluster.storage.columns.runs import Positions, RunStatistics
+from iotdb_cluster.storage.columns.sparse import SparseColumns
 from iotdb_cluster.storage.columns.values import native
 from iotdb_cluster.storage.columns.widening import WideKeys
 from iotdb_cluster.storage.timeseries.parquet.format import FIXED_COLUMNS, DevicePart, FileIndex
@@ -84,6 +85,10 @@ class _DevicesOfFile(FileSource):
         is_own = np.fromiter(map(self._devices.__contains__, devices), np.bool_, len(devices))
         own: Positions = parts[is_own[parts[:, DEVICE]]]
         return own
+
+    def sparse_columns(self, chunk: int) -> SparseColumns | None:
+        """Return None, because types are converted column by column."""
+        return None
 
     def key_of(self, chunk: int) -> Hashable:
         """Return a cache key that includes the conversions, so that results from before the widening are not found."""

@@ -1,0 +1,98 @@
+"""Aggregates many columns of sparse rows together, with a few array operations for each chunk.
+
+A *run* is the points of one series in one window. One column at a time, the fixed cost for each column of each chunk
+would outweigh its few points. See `part_aggregator.py` for the other terms.
+"""
+
+from collections.abc import Iterator, Mapping, Sequence
+from typing import NamedTuple
+
+import numpy as np
+
+from iotdb_cluster.storage.columns.blocks import ColumnKey
+from iotdb_cluster.storage.columns.runs import Positions, Runs, RunStatistics, joined_runs
+from iotdb_cluster.storage.columns.sparse import Cells
+from iotdb_cluster.storage.columns.values import Times, text_bytes_of
+from iotdb_cluster.storage.timeseries.parquet.reader import VALUE_BYTES
+from iotdb_cluster.storage.timeseries.read.chunks import Chunk
+from iotdb_cluster.storage.timeseries.read.database_reader import DatabaseReader
+from iotdb_cluster.storage.timeseries.read.visible_points import VisiblePoints
+from iotdb_cluster.types.schema import DataType
+
+
+class WindowRows(NamedTuple):
+    """The ascending ranges of a chunk's rows that each have one device in one window."""
+
+    devices: Positions
+    windows: Positions
+    begins: Positions
+    ends: Positions
+
+
+class _TypeRuns(NamedTuple):
+    """The runs of all columns of one type. `found.runs` has the column of each."""
+
+    devices: Positions
+    windows: Positions
+    found: RunStatistics
+
+
+class SparseRuns:
+    """Collects the runs of some columns from several chunks, and then hands them out by column.
+
+    `partials` has the names of the partial aggregates that are wanted for each column.
+    """
+
+    def __init__(self, reader: DatabaseReader, partials: Mapping[ColumnKey, Sequence[str]]) -> None:
+        self._points = VisiblePoints(reader, partials)
+        self._partials = partials
+        self._of_type: dict[DataType, set[str]] = {}
+        for (_, data_type), names in partials.items():
+            self._of_type.setdefault(data_type, set()).update(names)
+        self._waiting: dict[DataType, list[_TypeRuns]] = {}
+        self.size = 0
+        """The number of runs that were not handed out yet. A string counts as many as numbers would fit into it."""
+
+    def add(self, chunk: Chunk, rows: WindowRows) -> None:
+        times = chunk.source.times(chunk.number)
+        for data_type, cells in self._points.of_chunk(chunk).cells.items():
+            if (runs := _runs_of(cells, times, rows, self._of_type[data_type])) is not None:
+                self._waiting.setdefault(data_type, []).append(runs)
+                self.size += len(runs.windows) + sum(map(text_bytes_of, runs.found.partials.values())) // VALUE_BYTES
+
+    def take(self) -> Iterator[tuple[ColumnKey, Positions, Positions, RunStatistics]]:
+        """Remove all runs, and yield each column that has some with their devices, windows and statistics."""
+        waiting, self._waiting = self._waiting, {}
+        self.size = 0
+        for data_type, parts in waiting.items():
+            found = joined_runs([part.found for part in parts])
+            order = found.runs.argsort(kind="stable")
+            found = found.where(order)
+            devices = np.concatenate([part.devices for part in parts])[order]
+            windows = np.concatenate([part.windows for part in parts])[order]
+            columns, begins = np.unique(found.runs, return_index=True)
+            ends = [*begins[1:].tolist(), len(order)]
+            for column, own in zip(columns.tolist(), map(slice, begins.tolist(), ends), strict=True):
+                key = self._points.names[data_type][column], data_type
+                partials = {name: found.partials[name][own] for name in self._partials[key]}
+                statistics = RunStatistics(
+                    found.runs[own], found.counts[own], found.first[own], found.last[own], partials
+                )
+                yield key, devices[own], windows[own], statistics
+
+
+def _runs_of(cells: Cells, times: Times, rows: WindowRows, names: set[str]) -> _TypeRuns | None:
+    """Aggregate the points of one type in a chunk by column and by range of `rows`. Return None if there are none."""
+    ranges = rows.ends.searchsorted(cells.rows, "right")
+    is_within = np.append(rows.begins, len(times))[ranges] <= cells.rows
+    cells = (cells if is_within.all() else cells.where(is_within)).by_column()
+    if not len(cells.rows):
+        return None
+    ranges = rows.ends.searchsorted(cells.rows, "right")
+    begins = np.flatnonzero(np.append(True, (cells.columns[1:] != cells.columns[:-1]) | (ranges[1:] != ranges[:-1])))
+    ends = np.append(begins[1:], len(ranges))
+    runs = Runs(begins, ends)
+    partials = {name: runs.reduced(name, cells.values) for name in names}
+    first, last = times[cells.rows[begins]], times[cells.rows[ends - 1]]
+    found = RunStatistics(cells.columns[begins].astype(np.int64), ends - begins, first, last, partials)
+    return _TypeRuns(rows.devices[ranges[begins]], rows.windows[ranges[begins]], found)
