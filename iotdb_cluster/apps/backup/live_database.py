@@ -17,9 +17,11 @@ from iotdb_cluster.cluster.metagroup.derived.continuous_query_steps import Incom
 from iotdb_cluster.cluster.metagroup.derived.incomplete_ranges import RangesChanged
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.protocol.wire import structs
-from iotdb_cluster.storage.columns.blocks import ColumnKey, DeviceRows, Positions, block_of
+from iotdb_cluster.storage.columns.blocks import ColumnKey, DeviceRows, Positions
 from iotdb_cluster.storage.columns.expired_rows import count_expired_points
 from iotdb_cluster.storage.columns.frames import Column
+from iotdb_cluster.storage.columns.sparse import SparseColumns
+from iotdb_cluster.storage.columns.sparse_rows import block_in_form_of
 from iotdb_cluster.types.devices import Aggregation, DeviceScan, Partial, PartialFunction, RowChoice
 from iotdb_cluster.types.paths import series_path
 from iotdb_cluster.types.patterns import BELOW
@@ -133,16 +135,22 @@ class LiveDatabase:
         for low, high in _scanned_together(len(rows.devices)):
             times = rows.times[rows.bounds(low)[0] : rows.bounds(high - 1)[1]]
             first, last = int(times.min()), int(times.max())
-            for block in self._reads.scan(rows.devices[low:high], names, first, last, RowChoice.WITH_VALUES):
+            for block in self._reads.scan_pages(rows.devices[low:high], names, first, last, RowChoice.WITH_VALUES):
                 positions = _nearest_rows(rows, low, block)
                 is_shared = rows.times[positions] == block.times
-                yield Overlap(positions[is_shared], {key: each.where(is_shared) for key, each in block.columns.items()})
+                if isinstance(block.columns, SparseColumns):
+                    yield Overlap(positions[is_shared], block.columns.where(is_shared))
+                else:
+                    columns = {key: column.expanded().where(is_shared) for key, column in block.columns.items()}
+                    yield Overlap(positions[is_shared], columns)
 
     def write(self, rows: DeviceRows) -> int:
         """Write rows, and return how many points the cluster has refused as expired. Any other refusal is raised."""
         expired = 0
         for piece, _ in block_calls(self.path, rows):
-            refused = self._writes.insert_blocks([TableBlock(block_of(piece), np.arange(len(piece)), piece.points)])
+            refused = self._writes.insert_blocks(
+                [TableBlock(block_in_form_of(piece), np.arange(len(piece)), piece.points)]
+            )
             expired += count_expired_points(piece, refused)
         return expired
 

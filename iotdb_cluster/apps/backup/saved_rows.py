@@ -9,7 +9,8 @@ from iotdb_cluster.apps.backup.parts import BackupPart
 from iotdb_cluster.apps.backup.rows import files_by_period, final_rows
 from iotdb_cluster.apps.backup.saved_files import FILES
 from iotdb_cluster.protocol.payloads.plans import encode_plan
-from iotdb_cluster.storage.columns.blocks import DeviceRows, block_of
+from iotdb_cluster.storage.columns.blocks import DeviceRows
+from iotdb_cluster.storage.columns.sparse_rows import block_in_form_of
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.storage.timeseries.schema.tree import SeriesRun
 from iotdb_cluster.types.helpers.sizes import CALL_BYTES
@@ -72,7 +73,7 @@ def block_calls(database: str, rows: DeviceRows) -> Iterator[tuple[DeviceRows, b
 
     A single row is never divided, so its plan may exceed `CALL_BYTES`.
     """
-    plan = encode_plan(BlockPlan(database, block_of(rows)))
+    plan = encode_plan(BlockPlan(database, block_in_form_of(rows)))
     if len(plan) <= CALL_BYTES or len(rows) == 1:
         yield rows, plan
         return

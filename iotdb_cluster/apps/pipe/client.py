@@ -18,7 +18,8 @@ from iotdb_cluster.errors import OutcomeUnknown, RequestError
 from iotdb_cluster.protocol.payloads import pipes as codec
 from iotdb_cluster.protocol.payloads.reader import PayloadReader, read_all
 from iotdb_cluster.storage.columns.blocks import ENDS, DeviceRows
-from iotdb_cluster.types.formats import MINIMUM_FORMAT
+from iotdb_cluster.storage.columns.sparse import SparseColumns
+from iotdb_cluster.types.formats import MINIMUM_FORMAT, Feature, supports
 from iotdb_cluster.types.patterns import BELOW
 from iotdb_cluster.types.pipes import (
     SCOPES_MAX,
@@ -46,6 +47,10 @@ _CELL_BYTES = 9
 _REPETITIONS = 4
 _CA_FLAG = "--ca-file"
 _DEVICES_OF_CALL = 20_000
+
+
+class SparseRowsUnknown(Exception):
+    """A node of the centre cannot read rows in sparse form. Delete when the minimum format is 13."""
 
 
 class _Response(NamedTuple):
@@ -163,13 +168,16 @@ class PipeClient(InternalSession):
     ) -> Iterator[DeviceRows]:
         """Yield the rows of the given devices, which must be sorted, from time `first` to `last`.
 
-        A user without the read privilege just gets no rows, so `confirm` or a `step` must follow.
+        The rows may have `SparseColumns` with more cells than fit into memory. A user without the read privilege just
+        gets no rows, so `confirm` or a `step` must follow.
         """
         begin = len(self.database.path)
         begun_s = self.pace.timer.now_s()
         with self._labelled():
-            for block in self.scan([self.database.path + device for device in devices], names, first, last):
-                self.pace.after_call(_OVERHEAD_BYTES + _CELL_BYTES * len(block) * (1 + len(block.columns)), begun_s)
+            for block in self.scan_pages([self.database.path + device for device in devices], names, first, last):
+                columns = block.columns
+                cells = 2 * columns.points if isinstance(columns, SparseColumns) else len(block) * len(columns)
+                self.pace.after_call(_OVERHEAD_BYTES + _CELL_BYTES * (len(block) + cells), begun_s)
                 relative_paths = tuple([device[begin:] for device in block.devices])
                 yield DeviceRows(relative_paths, np.cumsum(block.counts, dtype=ENDS), block.times, block.columns)
                 begun_s = self.pace.timer.now_s()
@@ -185,9 +193,15 @@ class PipeClient(InternalSession):
         for route in dict.fromkeys(routes):
             yield route, rows.where(np.array([of_device is route for of_device in routes]).repeat(rows.counts))
 
-    def write_rows(self, fencing_token: bytes, packed: bytes, route: Route | None = None) -> int:
-        """Write packed rows, and return how many of their points were refused as expired."""
-        body = self._ask("pipeRows", self._sender(fencing_token), packed, route=route).body
+    def write_rows(
+        self, fencing_token: bytes, packed: bytes, route: Route | None = None, *, is_sparse: bool = False
+    ) -> int:
+        """Write packed rows, and return how many of their points were refused as expired.
+
+        If they have the sparse form and the node cannot read that, nothing is sent, and `SparseRowsUnknown` is raised.
+        """
+        arguments = self._sender(fencing_token), packed
+        body = self._ask_once(route or self.default_route, "pipeRows", arguments, is_sparse=is_sparse).body
         return read_all(PayloadReader.i64, "expired points", body)
 
     def remove(self, fencing_token: bytes, removals: Sequence[Removal]) -> None:
@@ -217,25 +231,29 @@ class PipeClient(InternalSession):
         self.database = view.database
         return view
 
-    def _ask(self, method: str, *arguments: str | bytes | bool, route: Route | None = None) -> _Response:
+    def _ask(self, method: str, *arguments: str | bytes | bool) -> _Response:
         """Call a Thrift method, and retry after an unknown outcome only if `only_reads` is set.
 
         The retries of `Failover` are not used, because they would give up a slow request for checksums after 5 s, and
         start the same work again while the first is still running.
         """
-        failover = route or self.default_route
+        failover = self.default_route
         for _ in range(_REPETITIONS if self.only_reads else 0):
             with suppress(OutcomeUnknown):  # The last attempt raises it.
                 return self._ask_once(failover, method, arguments)
         return self._ask_once(failover, method, arguments)
 
-    def _ask_once(self, failover: Route, method: str, arguments: Sequence[str | bytes | bool]) -> _Response:
+    def _ask_once(
+        self, failover: Route, method: str, arguments: Sequence[str | bytes | bool], *, is_sparse: bool = False
+    ) -> _Response:
         def attempt(login: Login, timeout_ms: int) -> _Response:
             if (login.node_format or 0) < MINIMUM_FORMAT:
                 raise node_too_old(f"the node at {login.client.name} runs an earlier release")
             if login is not self._last_logins.get(failover):
                 self._last_logins[failover] = login
                 self.login_count += 1
+            if is_sparse and not supports(login.node_format or 0, Feature.SPARSE_PAGES):
+                raise SparseRowsUnknown
             begun_s = self.pace.timer.now_s()
             answer = login.client.call(method, (login.session_id, *arguments), timeout_ms)
             body = bytes(answer.body or b"")

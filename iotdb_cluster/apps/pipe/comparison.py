@@ -272,10 +272,10 @@ def _points_of(
             low, high = rows.bounds(place)
             for (name, data_type), column in rows.columns.items():
                 if (device, name) in keys:
-                    at = np.arange(low, high) if column.valid is None else low + np.flatnonzero(column.valid[low:high])
-                    if len(at) and types.setdefault((device, name), data_type) is not data_type:
+                    own = column.slice(low, high).present(rows.times[low:high])
+                    if len(own) and types.setdefault((device, name), data_type) is not data_type:
                         raise TypeChanged(f"a series {name} has got another type while it was compared: try again")
-                    points = _Points(rows.times[at], bits_of_values(column.values[at], data_type))
+                    points = _Points(own.times, bits_of_values(own.values, data_type))
                     parts.setdefault((device, name), []).append(points)
     return {key: _Points(*map(np.concatenate, zip(*chunks, strict=True))) for key, chunks in parts.items()}
 

@@ -27,14 +27,18 @@ from iotdb_cluster.cluster.metagroup.derived.pipe_deletes import judge_surplus
 from iotdb_cluster.sql.names import current_path_text
 from iotdb_cluster.storage.columns.blocks import ColumnKey, DeviceRows
 from iotdb_cluster.storage.columns.frames import Column, Mask
+from iotdb_cluster.storage.columns.runs import equal_numbers
+from iotdb_cluster.storage.columns.sparse import Cells, SparseColumns
+from iotdb_cluster.storage.columns.sparse_rows import series_of_points
 from iotdb_cluster.storage.columns.widening import check_no_wider
 from iotdb_cluster.types.paths import WILDCARD, nodes_of, series_path
 from iotdb_cluster.types.patterns import Pattern
 from iotdb_cluster.types.pipes import DIGEST_MAX_POINTS, WHOLE_DEVICE, RangeDigest, Removal, Scope, SeriesKey
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
+from iotdb_cluster.types.schema import DataType
 from iotdb_cluster.types.series_ranges import SeriesRanges
 from iotdb_cluster.types.spans import ALL_TIMES, MarkedSpan, SpanKind, joined, subtracted, within
-from iotdb_cluster.types.widening import NARROWER
+from iotdb_cluster.types.widening import NARROWER, check_not_widened
 
 _GROWTH_OF_EQUAL_PIECES = 8
 """The factor by which the next compared time range may have more points if the last one was equal on both sides.
@@ -357,7 +361,32 @@ class Copier:
         first, last = min(diff.first for diff in batch), max(diff.last for diff in batch)
         names = None if batch[0].name == WHOLE_DEVICE else sorted({diff.name for diff in batch})
         for scanned in side.rows(sorted({diff.device for diff in batch}), first, last, names):
-            yield _with_cells(scanned, self._wanted_cells(scanned, batch))
+            if isinstance(scanned.columns, SparseColumns):
+                cells = {of: self._wanted_points(scanned, of, own, batch) for of, own in scanned.columns.cells.items()}
+                yield replace(scanned, columns=SparseColumns(len(scanned), cells)).with_values()
+            else:
+                yield _with_cells(scanned, self._wanted_cells(scanned, batch))
+
+    def _wanted_points(self, rows: DeviceRows, data_type: DataType, cells: Cells, batch: Sequence[Difference]) -> Cells:
+        """Select among the points of one type in sparse rows, as `_wanted_cells` does among the cells of a table."""
+        places, names, series_of = series_of_points(rows.ends, cells)
+        carried = [self._schemas.carried.get(device, frozenset()) for device in rows.devices]
+        is_carried = np.array([(name, data_type) in carried[at] for at, name in zip(places, names, strict=True)], bool)
+        for number in np.flatnonzero(~is_carried).tolist():
+            for narrower in NARROWER.get(data_type, ()):
+                if (names[number], narrower) in carried[places[number]]:
+                    check_not_widened(f"a series {names[number]}", narrower, data_type)
+        is_wanted = is_carried[series_of]
+        if batch[0].name == WHOLE_DEVICE:
+            return cells.where(is_wanted)
+        keys = list(zip(map(rows.devices.__getitem__, places), names, strict=True))
+        of_series = {keys[number]: points for number, points in equal_numbers(series_of)}
+        is_named = np.zeros(len(is_wanted), np.bool_)
+        for diff in batch:
+            if (points := of_series.get(diff.key)) is not None:
+                times = rows.times[cells.rows[points]]
+                is_named[points] |= (diff.first <= times) & (times <= diff.last)
+        return cells.where(is_wanted & is_named)
 
     def _wanted_cells(self, rows: DeviceRows, batch: Sequence[Difference]) -> dict[ColumnKey, Mask]:
         """Return a mask for each column that selects the cells which the differences in `batch` call for.

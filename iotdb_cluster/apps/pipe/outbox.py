@@ -6,13 +6,15 @@ from datetime import UTC
 
 import numpy as np
 
-from iotdb_cluster.apps.pipe.client import PipeClient
+from iotdb_cluster.apps.pipe.client import PipeClient, SparseRowsUnknown
 from iotdb_cluster.apps.pipe.saved_values import SavedValues
 from iotdb_cluster.apps.pipe.schema_differences import series_text
 from iotdb_cluster.client.internal_session import Route
 from iotdb_cluster.errors import RequestError, ValueRefused
-from iotdb_cluster.protocol.payloads.packed_rows import CELLS_MAX, pack_rows
+from iotdb_cluster.protocol.payloads.packed_rows import CELLS_MAX, pack_rows, pack_sparse_rows
 from iotdb_cluster.storage.columns.blocks import DeviceRows, joined
+from iotdb_cluster.storage.columns.row_sizes import text_sizes
+from iotdb_cluster.storage.columns.sparse import SparseColumns
 from iotdb_cluster.types.dates.datetimes import exact_time_text
 from iotdb_cluster.types.helpers.sizes import CALL_BYTES, MIB
 from iotdb_cluster.types.pipes import Removal
@@ -105,13 +107,17 @@ class Outbox:
         self._points = 0
         self._size_bytes = 0
         for route, share in shares:
-            self._send_share(share, route)
+            self._send_share(share, route, is_sparse=isinstance(share.columns, SparseColumns))
 
-    def _send_share(self, rows: DeviceRows, route: Route | None) -> None:
+    def _send_share(self, rows: DeviceRows, route: Route | None, *, is_sparse: bool) -> None:
         pace = self._centre.pace
-        for part, packed in self._requests_of(rows):
+        for part, packed in self._requests_of(rows, is_sparse=is_sparse):
             begun_s = pace.timer.now_s()
-            expired = self._write(part, packed, route)
+            try:
+                expired = self._write(part, packed, route, is_sparse=is_sparse)
+            except SparseRowsUnknown:
+                self._send_share(part, route, is_sparse=False)
+                continue
             pace.after_write(part.points, begun_s)
             self._counts.points += part.points - expired
             self._counts.expired_points += expired
@@ -119,9 +125,9 @@ class Outbox:
                 self._note_too_old(part)  # The centre does not tell which of these rows it has refused.
             self._after_request()
 
-    def _write(self, rows: DeviceRows, packed: bytes, route: Route | None) -> int:
+    def _write(self, rows: DeviceRows, packed: bytes, route: Route | None, *, is_sparse: bool) -> int:
         try:
-            return self._centre.write_rows(self._fencing_token, packed, route)
+            return self._centre.write_rows(self._fencing_token, packed, route, is_sparse=is_sparse)
         except RequestError as error:
             # A frame or an entry that is too large has no code of its own. The row stays pending, so a wrong guess
             # costs nothing.
@@ -136,16 +142,16 @@ class Outbox:
         Return None if no row has more than `CALL_BYTES` of strings, a size that fits even the smallest limit that the
         centre may set for a request.
         """
-        lengths = {
-            name: np.array([len(value or b"") for value in column.values.tolist()])
-            for (name, data_type), column in rows.columns.items()
-            if data_type is DataType.TEXT
-        }
-        sizes = sum(lengths.values(), np.zeros(len(rows), np.int64))
+        sizes = text_sizes(rows)
         at = int(sizes.argmax())
         if sizes[at] <= CALL_BYTES:
             return None
-        name = max(lengths, key=lambda name: lengths[name][at])
+        texts = {
+            name: column.values[0]
+            for (name, of), column in rows.slice(at, at + 1).columns.items()
+            if of is DataType.TEXT
+        }
+        name = max(texts, key=lambda name: len(texts[name] or b""))
         series = series_text(self._centre.database.path, rows.slice(at, at + 1).devices[0], name)
         time = int(rows.times[at])
         return (
@@ -172,19 +178,22 @@ class Outbox:
             known = self.too_old.get(device, MarkedSpan(first, last))
             self.too_old[device] = MarkedSpan(min(first, known.first), max(last, known.last))
 
-    def _requests_of(self, rows: DeviceRows) -> Iterator[tuple[DeviceRows, bytes]]:
+    def _requests_of(self, rows: DeviceRows, *, is_sparse: bool) -> Iterator[tuple[DeviceRows, bytes]]:
         """Split rows into requests, and yield the rows and the packed bytes of each.
 
         Each request gets the size that the link allows at the moment when it is made.
         """
         low = 0
         points = rows.points
+        pack = pack_sparse_rows if is_sparse else pack_rows
+        # In sparse form, the limits on the points and bytes of a request are the stricter ones.
+        most_rows = CELLS_MAX if is_sparse else CELLS_MAX // len(rows.columns)
         while low < len(rows):
-            fitting = min(self._centre.pace.request_points * len(rows) // points, CELLS_MAX // len(rows.columns))
+            fitting = min(self._centre.pace.request_points * len(rows) // points, most_rows)
             count = min(max(1, fitting), len(rows) - low)
             while (part := rows.slice(low, low + count).with_values()).size_bytes > _ROWS_MAX_BYTES and count > 1:
                 count //= 2
-            while len(packed := pack_rows(part)) > CALL_BYTES and count > 1:
+            while len(packed := pack(part)) > CALL_BYTES and count > 1:
                 count = max(1, count * CALL_BYTES * 9 // (10 * len(packed)))
                 part = rows.slice(low, low + count).with_values()
             yield part, packed

@@ -25,6 +25,7 @@ LABELS_FILE = "_labels"
 """The name of the file with the saved tags, attributes and aliases, as SQL statements. `import` skips this file."""
 
 _BUFFER_MAX_BYTES = 16 * MIB
+_CELL_BYTES = 9
 
 
 class SavedValues:
@@ -59,11 +60,14 @@ class SavedValues:
                     raise PipeRefused(f"{self.directory} has other files, such as {path.name}: name a new directory")
 
     def add_rows(self, rows: DeviceRows) -> None:
-        if len(rows):
-            self._rows.append(rows)
-            self._size_bytes += rows.size_bytes
-        if self._size_bytes >= _BUFFER_MAX_BYTES:
-            self.flush()
+        # A file has a cell for each row and column, even if the rows are sparse.
+        step = max(1, _BUFFER_MAX_BYTES // (_CELL_BYTES * max(1, len(rows.columns))))
+        for low in range(0, len(rows), step):
+            part = rows.slice(low, min(low + step, len(rows)))
+            self._rows.append(part)
+            self._size_bytes += max(part.size_bytes, _CELL_BYTES * len(part) * len(rows.columns))
+            if self._size_bytes >= _BUFFER_MAX_BYTES:
+                self.flush()
 
     def add_labels(self, device: str, series: Measurement) -> None:
         path = series_text(self._centre.database.path, device, series.name)

@@ -17,9 +17,11 @@ from iotdb_cluster.client.calls.device_calls import DeviceBlock
 from iotdb_cluster.errors import CommandRefused
 from iotdb_cluster.protocol.payloads.plans import encode_plan
 from iotdb_cluster.protocol.payloads.renames import RenameAction, RenameRequest
-from iotdb_cluster.storage.columns.blocks import ENDS, ColumnKey, DeviceRows, Positions, block_of
+from iotdb_cluster.storage.columns.blocks import ENDS, ColumnKey, DeviceRows, Positions
 from iotdb_cluster.storage.columns.frames import Column, Mask, Points
-from iotdb_cluster.storage.columns.sparse import SparseColumn
+from iotdb_cluster.storage.columns.runs import equal_numbers
+from iotdb_cluster.storage.columns.sparse import Cells, SparseColumn, SparseColumns, cells_of
+from iotdb_cluster.storage.columns.sparse_rows import block_in_form_of, common_cells
 from iotdb_cluster.storage.columns.values import NATIVE, Value, Values, python_value
 from iotdb_cluster.storage.columns.widening import are_rounded, check_no_wider
 from iotdb_cluster.types.devices import Aggregation, DeviceScan, Partial, PartialFunction, RowChoice
@@ -27,7 +29,7 @@ from iotdb_cluster.types.paths import series_path, split_series
 from iotdb_cluster.types.plans import BlockPlan
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.schema import DataType
-from iotdb_cluster.types.widening import may_round
+from iotdb_cluster.types.widening import NARROWER, check_not_widened, may_round
 
 _DEVICES_AT_ONCE = 500
 """The most devices of one scan. A watch must be able to list them all as written."""
@@ -107,7 +109,9 @@ class PointCopier:
         self._found = Comparison()
         for batch in self._batches():
             names = frozenset(name for name, _ in batch.columns)
-            scan = DeviceScan(batch.old_devices, names, LEAST_TIME, GREATEST_TIME, RowChoice.WITH_VALUES)
+            scan = DeviceScan(
+                batch.old_devices, names, LEAST_TIME, GREATEST_TIME, RowChoice.WITH_VALUES, takes_sparse_pages=True
+            )
             for block in self.calls.devices.query(scan):
                 rows = self._renamed(block, batch)
                 missing = self._missing(rows, batch.database)
@@ -136,6 +140,9 @@ class PointCopier:
         """Return a page of old points with the new names and types, without those that would be rounded."""
         devices = tuple(batch.new_devices[position] for position in block.positions.tolist())
         rows = DeviceRows(devices, block.counts.cumsum(dtype=ENDS), block.times, {})
+        if isinstance(block.columns, SparseColumns):
+            parts = [part for pair in block.columns.cells.items() for part in self._renamed_cells(rows, *pair, batch)]
+            return replace(rows, columns=SparseColumns.of(len(rows), parts))
         cells: dict[ColumnKey, Points] = {}
         for key, column in block.columns.items():
             if not len(own := _cells_of(column, len(block))):
@@ -152,8 +159,46 @@ class PointCopier:
             )
         return _with_cells(rows, cells)
 
+    def _renamed_cells(
+        self, rows: DeviceRows, old_type: DataType, cells: Cells, batch: _Batch
+    ) -> Iterator[tuple[DataType, Cells]]:
+        """Do for the points of one type in a sparse page what `_renamed` does for columns."""
+        names, new_types = [""] * len(cells.names), np.zeros(len(cells.names), np.int64)
+        for at in cells.used:
+            if (cells.names[at], old_type) not in batch.columns:
+                raise WrittenMeanwhile(f"a series {cells.names[at]} got another type")
+            names[at], new_types[at] = batch.columns[cells.names[at], old_type]
+        for number, positions in equal_numbers(new_types[cells.columns]):
+            new_type, own = DataType(number), replace(cells.where(positions), names=names)
+            if may_round(old_type, new_type):
+                is_rounded = are_rounded(Column(own.values))
+                self._note_different_cells(rows, own.where(is_rounded), None)
+                own = own.where(~is_rounded)
+            yield new_type, replace(own, values=own.values.astype(NATIVE[new_type], copy=False))
+
+    def _missing_cells(self, rows: DeviceRows, columns: SparseColumns, database: str) -> SparseColumns:
+        """Do for sparse rows what `_missing` does for columns."""
+        is_missing = {data_type: np.ones(len(own.rows), np.bool_) for data_type, own in columns.cells.items()}
+        for positions, stored_columns in self.calls.database(database).overlaps(rows) if columns.points else ():
+            for stored_type, listed in cells_of(stored_columns, len(positions)):
+                for narrower in columns.cells.keys() & NARROWER.get(stored_type, ()):
+                    for name, _ in columns.keys() & {(listed.names[at], narrower) for at in listed.used}:
+                        check_not_widened(f"a series {name}", narrower, stored_type)
+                if (own := columns.cells.get(stored_type)) is not None:
+                    places, theirs = common_cells(own, listed.moved(positions))
+                    is_missing[stored_type][places] = False
+                    differs = _differ(own.values[places], listed.values[theirs])
+                    self._note_different_cells(rows, own.where(places[differs]), listed.values[theirs[differs]])
+        return SparseColumns(len(rows), {of: own.where(is_missing[of]) for of, own in columns.cells.items()})
+
+    def _note_different_cells(self, rows: DeviceRows, cells: Cells, stored: Values | None) -> None:
+        if len(cells.rows):
+            self._note_differences(rows, cells.names[cells.columns[0]], Points(cells.rows, cells.values), stored)
+
     def _missing(self, rows: DeviceRows, database: str) -> DeviceRows:
         """Return the points that their series lack, and count those for which the series have another value."""
+        if isinstance(rows.columns, SparseColumns):
+            return replace(rows, columns=self._missing_cells(rows, rows.columns, database)).with_values()
         cells = {key: _cells_of(column, len(rows)) for key, column in rows.columns.items()}
         is_missing = {key: np.ones(len(own), np.bool_) for key, own in cells.items()}
         for positions, columns in self.calls.database(database).overlaps(rows) if cells else ():
@@ -172,6 +217,7 @@ class PointCopier:
         return missing.with_values()
 
     def _note_differences(self, rows: DeviceRows, name: str, cells: Points, stored: Values | None) -> None:
+        """Count some points that differ. `name` is the measurement of the first, which may serve as the example."""
         if not len(cells):
             return
         self._found.different += len(cells)
@@ -192,7 +238,7 @@ class PointCopier:
         if not len(missing):
             self.calls.step(RenameRequest(RenameAction.END, database, token=token))
             return
-        block = encode_plan(BlockPlan(database, block_of(missing)))
+        block = encode_plan(BlockPlan(database, block_in_form_of(missing)))
         try:
             response = self.calls.step(RenameRequest(RenameAction.WRITE, database, token=token, plans=(block,)))
             self._found.has_expired_points |= response.has_expired_rows

@@ -12,8 +12,9 @@ from zlib_ng.zlib_ng import crc32
 
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.protocol.payloads.reader import PayloadReader, blob, each, i32, read_all, text
-from iotdb_cluster.storage.columns.blocks import ENDS, ColumnKey, DeviceRows
+from iotdb_cluster.storage.columns.blocks import ENDS, ColumnKey, DeviceRows, Ends
 from iotdb_cluster.storage.columns.frames import Column
+from iotdb_cluster.storage.columns.sparse import Cells, SparseColumns, cells_of
 from iotdb_cluster.storage.columns.values import DECIMALS, NATIVE, Values, blank, native, object_array
 from iotdb_cluster.storage.timeseries.parquet import decimals
 from iotdb_cluster.storage.timeseries.parquet.decimals import Integers
@@ -22,10 +23,15 @@ from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.schema import DataType
 
 CELLS_MAX = 1 << 20
-"""The maximum of rows times columns. A few bytes can stand for any number of them, so the reader checks this first."""
+"""The maximum of rows times columns, or of the rows and the points of the sparse form.
+
+A few bytes can stand for any number of them, so the reader checks this first.
+"""
 UNPACKED_MAX_BYTES = 64 * MIB
 NAMES_MAX = 4_000_000
 
+_SPARSE = -1
+"""Stands in place of the number of columns in the sparse form."""
 _CODEC = "zstd"
 _NONE, _PLAIN, _SCALED = range(3)
 """The states of a cell: no value, a plain value, or a decimal that is scaled to an integer.
@@ -33,6 +39,8 @@ _NONE, _PLAIN, _SCALED = range(3)
 Each column has three arrays: these states, its plain values, and its scaled ones.
 """
 _ARRAYS_OF_COLUMN = 3
+_ARRAYS_OF_TYPE = 2 + _ARRAYS_OF_COLUMN
+"""In the sparse form, all points of a type are one column, after two arrays with their measurements and rows."""
 
 
 def compressed(data: bytes) -> bytes:
@@ -73,63 +81,127 @@ def read_names(reader: PayloadReader) -> tuple[str, ...]:
 
 
 def pack_rows(rows: DeviceRows) -> bytes:
+    """Pack rows with a cell for each row and column."""
     arrays, heads, strings = [rows.counts.astype(np.int64), rows.times.astype(np.int64)], [], []
     for (name, data_type), column in rows.columns.items():
-        values = column.values if column.valid is None else column.values[column.valid]
-        kinds = np.full(len(values), _PLAIN)
-        digits, scaled = 0, np.empty(0, np.int64)
-        if data_type is DataType.TEXT:
-            strings += values.tolist()
-            plain = np.fromiter(map(len, values), np.int64, len(values))
-        elif data_type in DECIMALS and len(values):
-            values = native(values, data_type)
-            digits = decimals.estimate_digits(values).digits
-            integers, rest = decimals.split(Column(values), digits)
-            assert rest.valid is not None, "with digits, the plain values have a mask"
-            kinds[~rest.valid] = _SCALED
-            plain, scaled = decimals.bits_of(values[rest.valid]).astype(np.int64), integers.values[~rest.valid]
-        else:
-            plain = native(values, data_type).astype(np.int64)
-        if column.valid is not None:
-            kinds, own = np.full(len(rows), _NONE), kinds
-            kinds[column.valid] = own
+        digits, own_arrays, own_strings = _packed_column(column.expanded(), data_type)
         heads.append(text(name) + bytes((data_type, digits)))
-        arrays += (kinds, plain, scaled)
+        arrays += own_arrays
+        strings += own_strings
     # The arrays are compressed already, but their heads are not. These outweigh the values of a small request.
     return compressed(encode_names(rows.devices) + each(heads, bytes) + blob(pack(arrays)) + b"".join(strings))
 
 
+def pack_sparse_rows(rows: DeviceRows) -> bytes:
+    """Pack only the points of some rows. The receiver must know `Feature.SPARSE_PAGES`."""
+    arrays, heads, strings = [rows.counts.astype(np.int64), rows.times.astype(np.int64)], [], []
+    for data_type, by_row in SparseColumns.of(len(rows), cells_of(rows.columns, len(rows))).cells.items():
+        if not (used := by_row.used):
+            continue
+        # The values of one series resemble each other, and so have small differences.
+        cells = by_row.by_column()
+        digits, own_arrays, own_strings = _packed_column(Column(cells.values), data_type)
+        names = encode_names([cells.names[at] for at in used])
+        heads.append(names + bytes((data_type, digits)) + i32(len(cells.rows)))
+        arrays += (np.searchsorted(used, cells.columns).astype(np.int64), cells.rows.astype(np.int64), *own_arrays)
+        strings += own_strings
+    head = encode_names(rows.devices) + i32(_SPARSE) + each(heads, bytes)
+    return compressed(head + blob(pack(arrays)) + b"".join(strings))
+
+
+def _packed_column(column: Column, data_type: DataType) -> tuple[int, list[Integers], list[bytes]]:
+    """Return the digits by which a column is scaled, its three arrays, and its strings."""
+    values = column.values if column.valid is None else column.values[column.valid]
+    kinds = np.full(len(values), _PLAIN)
+    digits, scaled, strings = 0, np.empty(0, np.int64), []
+    if data_type is DataType.TEXT:
+        strings = values.tolist()
+        plain = np.fromiter(map(len, values), np.int64, len(values))
+    elif data_type in DECIMALS and len(values):
+        values = native(values, data_type)
+        digits = decimals.estimate_digits(values).digits
+        integers, rest = decimals.split(Column(values), digits)
+        assert rest.valid is not None, "with digits, the plain values have a mask"
+        kinds[~rest.valid] = _SCALED
+        plain, scaled = decimals.bits_of(values[rest.valid]).astype(np.int64), integers.values[~rest.valid]
+    else:
+        plain = native(values, data_type).astype(np.int64)
+    if column.valid is not None:
+        kinds, own = np.full(len(column.valid), _NONE), kinds
+        kinds[column.valid] = own
+    return digits, [kinds, plain, scaled], strings
+
+
 def unpack_rows(data: bytes) -> DeviceRows:
-    """Decode the bytes of `pack_rows`. Raises `MalformedInput`."""
+    """Decode the bytes of `pack_rows` or `pack_sparse_rows`. Raises `MalformedInput`."""
     return read_all(_read_rows, "packed rows", read_all(read_compressed, "packed rows", data))
 
 
 def _read_rows(reader: PayloadReader) -> DeviceRows:
     devices = read_names(reader)
-    heads = reader.each(lambda: (reader.text(), reader.ordinal(DataType, reader.u8()), reader.u8()), 6)
-    if not (devices and heads) or any(one >= other for one, other in pairwise(devices)):
-        raise MalformedInput("packed rows need a column, and devices in ascending order")
-    if len(devices) * len(heads) > CELLS_MAX:
-        raise MalformedInput(f"packed rows have more than {CELLS_MAX} cells")
+    if not devices or any(one >= other for one, other in pairwise(devices)):
+        raise MalformedInput("packed rows need devices in ascending order")
+    width = reader.i32()
+    if width == _SPARSE:
+        return _read_sparse_rows(reader, devices)
+    if not 0 < width <= CELLS_MAX:
+        raise MalformedInput(f"packed rows need a column, and may not have more than {CELLS_MAX} cells")
+    heads = [(reader.text(), reader.ordinal(DataType, reader.u8()), reader.u8()) for _ in range(width)]
     arrays = PackedArrays(reader.blob(), 2 + _ARRAYS_OF_COLUMN * len(heads))
-    counts = arrays.unpack(0, len(devices))
-    if not 0 < counts.min() <= counts.max() <= CELLS_MAX or int(counts.sum()) * len(heads) > CELLS_MAX:
-        raise MalformedInput(f"packed rows have a device without rows, or more than {CELLS_MAX} cells")
-    times = arrays.unpack(1, int(counts.sum()))
+    ends, times = _read_times(arrays, len(devices), len(heads))
     columns: dict[ColumnKey, Column] = {}
     for number, (name, data_type, digits) in enumerate(heads):
         place = 2 + _ARRAYS_OF_COLUMN * number
-        kinds = arrays.unpack(place, len(times))
-        is_plain, is_scaled, values = kinds == _PLAIN, kinds == _SCALED, blank(len(times), data_type)
-        values[is_plain] = _plain_values(arrays.unpack(place + 1, int(is_plain.sum())), data_type, reader)
-        if is_scaled.any():
-            if data_type not in DECIMALS or digits > decimals.DIGITS_MAX:
-                raise MalformedInput(f"packed rows: {name} cannot have values with {digits} digits")
-            scaled = arrays.unpack(place + 2, int(is_scaled.sum()))
-            values[is_scaled] = decimals.unscale(scaled, digits, NATIVE[data_type])
-        valid = is_plain | is_scaled
-        columns[name, data_type] = Column(values, None if valid.all() else valid)
-    return DeviceRows(devices, np.cumsum(counts, dtype=ENDS), times, columns)
+        columns[name, data_type] = _read_column(reader, arrays, place, len(times), data_type, digits)
+    return DeviceRows(devices, ends, times, columns)
+
+
+def _read_sparse_rows(reader: PayloadReader, devices: tuple[str, ...]) -> DeviceRows:
+    heads = reader.each(
+        lambda: (read_names(reader), reader.ordinal(DataType, reader.u8()), reader.u8(), reader.i32()), 10
+    )
+    counts = [count for *_, count in heads]
+    if not heads or len({data_type for _, data_type, *_ in heads}) < len(heads):
+        raise MalformedInput("packed rows need a column, and may list each type only once")
+    if min(counts) < 1 or sum(counts) > CELLS_MAX:
+        raise MalformedInput(f"packed rows have a type without points, or more than {CELLS_MAX} points")
+    arrays = PackedArrays(reader.blob(), 2 + _ARRAYS_OF_TYPE * len(heads))
+    ends, times = _read_times(arrays, len(devices), 1)
+    cells: dict[DataType, Cells] = {}
+    for number, (names, data_type, digits, count) in enumerate(heads):
+        place = 2 + _ARRAYS_OF_TYPE * number
+        columns, rows = arrays.unpack(place, count).astype(np.int32), arrays.unpack(place + 1, count)
+        column = _read_column(reader, arrays, place + 2, count, data_type, digits)
+        cells[data_type] = Cells(names, rows, columns, column.values).where(rows.argsort(kind="stable"))
+        if column.valid is not None or not cells[data_type].are_valid(len(times)):
+            raise MalformedInput("packed rows have points that are empty, out of order, or outside of the rows")
+    return DeviceRows(devices, ends, times, SparseColumns(len(times), cells))
+
+
+def _read_times(arrays: PackedArrays, device_count: int, width: int) -> tuple[Ends, Integers]:
+    """Return the end of each device's rows, and the timestamps. A row counts as `width` cells."""
+    if device_count * width > CELLS_MAX:
+        raise MalformedInput(f"packed rows have more than {CELLS_MAX} cells")
+    counts = arrays.unpack(0, device_count)
+    if not 0 < counts.min() <= counts.max() <= CELLS_MAX or int(counts.sum()) * width > CELLS_MAX:
+        raise MalformedInput(f"packed rows have a device without rows, or more than {CELLS_MAX} cells")
+    return np.cumsum(counts, dtype=ENDS), arrays.unpack(1, int(counts.sum()))
+
+
+def _read_column(
+    reader: PayloadReader, arrays: PackedArrays, place: int, count: int, data_type: DataType, digits: int
+) -> Column:
+    """Decode a column of `count` cells, whose three arrays begin at `place`."""
+    kinds = arrays.unpack(place, count)
+    is_plain, is_scaled, values = kinds == _PLAIN, kinds == _SCALED, blank(count, data_type)
+    values[is_plain] = _plain_values(arrays.unpack(place + 1, int(is_plain.sum())), data_type, reader)
+    if is_scaled.any():
+        if data_type not in DECIMALS or digits > decimals.DIGITS_MAX:
+            raise MalformedInput(f"packed rows: {data_type.name} cannot have values with {digits} digits")
+        scaled = arrays.unpack(place + 2, int(is_scaled.sum()))
+        values[is_scaled] = decimals.unscale(scaled, digits, NATIVE[data_type])
+    valid = is_plain | is_scaled
+    return Column(values, None if valid.all() else valid)
 
 
 def _plain_values(numbers: Integers, data_type: DataType, reader: PayloadReader) -> Values:

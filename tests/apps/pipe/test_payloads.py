@@ -15,10 +15,11 @@ from iotdb_cluster.cluster.metagroup.snapshot import decode_state, encode_state
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.protocol.payloads import packed_rows
 from iotdb_cluster.protocol.payloads import pipes as codec
-from iotdb_cluster.protocol.payloads.packed_rows import CELLS_MAX, pack_rows, unpack_rows
+from iotdb_cluster.protocol.payloads.packed_rows import CELLS_MAX, pack_rows, pack_sparse_rows, unpack_rows
 from iotdb_cluster.protocol.payloads.reader import PayloadReader, blob, i32, read_all
 from iotdb_cluster.storage.columns.blocks import ENDS, DeviceRows
 from iotdb_cluster.storage.columns.frames import Column
+from iotdb_cluster.storage.columns.sparse import Cells, SparseColumns
 from iotdb_cluster.types.formats import FORMAT_6
 from iotdb_cluster.types.pipes import DigestRequest, PipeSchema, Scope
 from iotdb_cluster.types.schema import DataType
@@ -69,6 +70,33 @@ def test_decimals_among_any_other_floats_and_gaps_keep_their_bits(data_type, wid
 def test_rows_out_of_bounds_are_refused(rows, message):
     with pytest.raises(MalformedInput, match=message):
         unpack_rows(pack_rows(rows))
+
+
+def test_the_sparse_form_keeps_each_bit_of_each_type():
+    assert cells_of(samples.ROWS) == cells_of(unpack_rows(pack_sparse_rows(samples.ROWS)))
+
+
+def test_the_bytes_of_the_sparse_form():
+    """Another version of zstd may write other bytes, so they are only read."""
+    data = bytes.fromhex(
+        "000003c12777ea3a0000013d28b52ffd60c1029d0900f20c292d704dd218b4ee0775799dbcc3d869ac2a0ed09bd8f4eb8c8270670340"
+        "d29baac7255a9fe21e6523ad91bdb74c013b94cf0d1b05f21112f14a16420b400a893e7dc4673a16467dbf17abab87d7680a1845c5f7"
+        "af9e83c060c1dd5dfd1dc71f5800587109a3eaef5ff63b82afbed4345483a4f01f30aabf08834383604b66ac96128b25c5ca68fdcb3f"
+        "a6c5fad9ff195db07ff2efeee6c4c6e43161543807728fe352e00f4220e0029aa1da063ea4e21140d102235ca4e081f7eb5c8dc1e2bd"
+        "1c9349b506e1d4080f2f8ee0dbd970ecb303a244e6f7c6a075e221b70dac56bbaa49de766d2bb204320c8821e71d561e64871f9b0dd0"
+        "39c0cbe70e8227171b001ef4420502aac37c86780935be872903391c0ce7f89a09c1d0884800b4b1f8a8ec5287046d5415e5cf43841c"
+        "25845f4028"
+    )
+    assert cells_of(samples.ROWS) == cells_of(unpack_rows(data))
+
+
+def test_sparse_rows_out_of_bounds_are_refused():
+    with pytest.raises(MalformedInput, match=f"more than {CELLS_MAX} points"):
+        unpack_rows(pack_sparse_rows(one_column(np.zeros(CELLS_MAX + 1))))
+    rows = one_column(np.zeros(3))
+    outside = Cells(["v"], np.array([3]), np.zeros(1, np.int32), np.zeros(1))
+    with pytest.raises(MalformedInput, match="outside of the rows"):
+        unpack_rows(pack_sparse_rows(replace(rows, columns=SparseColumns(3, {DataType.DOUBLE: outside}))))
 
 
 def test_no_flipped_bit_and_no_cut_gives_other_rows():

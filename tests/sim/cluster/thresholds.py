@@ -9,15 +9,19 @@ from iotdb_cluster.server.query import result_bytes
 from iotdb_cluster.server.query.aggregate import source_choice
 from iotdb_cluster.server.query.functions import windows
 from iotdb_cluster.server.query.plan import class_binder, planner
-from iotdb_cluster.server.query.scan import devices, row_scan, series_runs, store_pages
+from iotdb_cluster.server.query.scan import devices, part_aggregator, row_scan, series_runs, store_pages
+from iotdb_cluster.server.requests.into import copied_points
 from iotdb_cluster.storage.columns import runs
 from iotdb_cluster.storage.timeseries.parquet import reader
-from iotdb_cluster.storage.timeseries.read import chunks
+from iotdb_cluster.storage.timeseries.read import chunks, sparse_pages
 
 THRESHOLDS = (
     (source_choice, "MANY_SERIES"),
     (class_binder, "MANY_MATCHES"),
     (store_pages, "MANY_DEVICES"),
+    (part_aggregator, "MANY_SPARSE_COLUMNS"),
+    (sparse_pages, "MANY_COLUMNS"),
+    (copied_points, "MANY_COPIES"),
     (reader, "LONG_TEXT_BYTES"),
     (chunks, "FEW_RANGES"),
     (planner, "MANY_SERIES"),

@@ -11,7 +11,8 @@ from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.client.tables.collisions import fingerprints
 from iotdb_cluster.storage.columns.blocks import Positions
 from iotdb_cluster.storage.columns.frames import Mask
-from iotdb_cluster.storage.columns.values import DECIMALS, Times
+from iotdb_cluster.storage.columns.sparse import SparseColumns
+from iotdb_cluster.storage.columns.values import DECIMALS, Times, Values
 from iotdb_cluster.types.schema import DataType
 
 PAIR = np.dtype([*POINT.descr, ("stored", "i8"), ("stored_type", "i1")])
@@ -37,9 +38,10 @@ def read_back(session: InternalSession, points: Points, names: Names, cells_max:
         is_within = (points["time"] >= first) & (points["time"] <= last)
         for measurements, devices in index.devices_by_measurements(is_within).items():
             paths, wanted = ([names.texts[number] for number in numbers] for numbers in (devices, measurements))
-            for block in session.scan(paths, wanted, first, last):
+            for block in session.scan_pages(paths, wanted, first, last):
                 index.take(block, np.array(devices)[block.positions], names)
-                cells_max -= len(block) * len(block.columns)
+                columns = block.columns
+                cells_max -= columns.points if isinstance(columns, SparseColumns) else len(block) * len(columns)
                 if cells_max < 0:
                     return index.fill(pairs)
     return index.fill(pairs)
@@ -90,13 +92,26 @@ class _Index:
 
     def take(self, block: DeviceBlock, devices: NDArray[np.int64], names: Names) -> None:
         time_of, has_time = _find(self.times, block.times)
+        if isinstance(block.columns, SparseColumns):
+            device_of = devices.repeat(block.counts)
+            for data_type, listed in block.columns.cells.items():
+                cells = listed.where(has_time[listed.rows])
+                numbers = cells.columns_in({cells.names[at]: names.number_of(cells.names[at]) for at in cells.used})
+                series_of, has_series = _find(self._series, _series_keys(device_of[cells.rows], numbers))
+                cells = cells.where(has_series)
+                self._note(series_of[has_series], time_of[cells.rows], cells.values, data_type)
+            return
         for (name, data_type), column in block.columns.items():
             series_of, has_series = _find(self._series, _series_keys(devices, names.number_of(name)))
             is_candidate = has_time & has_series.repeat(block.counts)
             rows = np.flatnonzero(is_candidate if column.valid is None else is_candidate & column.valid)
-            places, is_found = _find(self._keys, series_of.repeat(block.counts)[rows] * len(self.times) + time_of[rows])
-            self._values[places[is_found]] = fingerprints(column.values[rows[is_found]])
-            self._types[places[is_found]] = data_type
+            self._note(series_of.repeat(block.counts)[rows], time_of[rows], column.values[rows], data_type)
+
+    def _note(self, series_of: Positions, time_of: Positions, values: Values, data_type: DataType) -> None:
+        """Record those of some stored points that are looked for, given the numbers of their series and times."""
+        places, is_found = _find(self._keys, series_of * len(self.times) + time_of)
+        self._values[places[is_found]] = fingerprints(values[is_found])
+        self._types[places[is_found]] = data_type
 
     def fill(self, pairs: Points) -> Points:
         pairs["stored"] = self._values[self._key_of]

@@ -13,6 +13,12 @@ from iotdb_cluster.server.query.plan.planner import QueryPlanner
 from iotdb_cluster.server.query.plan.scopes import BoundQuery
 from iotdb_cluster.server.query.rows import Rows
 from iotdb_cluster.server.query.selection import KnownSeries
+from iotdb_cluster.server.requests.into.copied_points import (
+    CopiedPoints,
+    counts_by_series,
+    points_by_series,
+    scanned_rows,
+)
 from iotdb_cluster.server.requests.into.select_into import (
     PAGE_BYTES,
     PAGE_ROWS,
@@ -26,7 +32,12 @@ from iotdb_cluster.sql.expressions import Call, Constant, Path, Time, paths_in
 from iotdb_cluster.sql.names import current_path_text
 from iotdb_cluster.sql.rules import CURRENT
 from iotdb_cluster.sql.tree import Item, Query
-from iotdb_cluster.storage.columns.frames import Points
+from iotdb_cluster.storage.columns.blocks import DeviceRows
+from iotdb_cluster.storage.columns.frames import Mask, Points
+from iotdb_cluster.storage.columns.sparse import cells_of
+from iotdb_cluster.storage.columns.sparse_rows import common_cells
+from iotdb_cluster.storage.columns.values import Values
+from iotdb_cluster.types.devices import DeviceScan, RowChoice
 from iotdb_cluster.types.paths import ROOT
 from iotdb_cluster.types.patterns import ANY_NODES
 from iotdb_cluster.types.schema import DataType
@@ -51,9 +62,10 @@ class IntoChanges:
         self._permissions = permissions
         self._planner = planner
         self._readable: dict[Copy, KnownSeries] = {}
-        self._points = Counter[Copy]()
-        self._present = Counter[Copy]()
-        self._different = Counter[Copy]()
+        self._points = Counter[tuple[str, str]]()
+        """The points of the query, by the device and measurement of their target. So are the next two counts."""
+        self._present = Counter[tuple[str, str]]()
+        self._different = Counter[tuple[str, str]]()
 
     async def answer(self, bound: BoundQuery) -> Answer:
         """Compare the query's rows with its targets, and return a row of counts for each target.
@@ -62,11 +74,14 @@ class IntoChanges:
         """
         targets = await checked_targets(self._planner.catalog, bound, self._permissions)
         self._readable = {copy: series for copy, series in targets.items() if series and self._may_read(series)}
-        with closing(self._planner.answer(bound)) as source:
-            while len(rows := await source.pages[0].page(PAGE_ROWS, PAGE_BYTES)):
-                self._context.check()
-                await self._count(stored_rows(rows, source), list(targets))
-                self._context.begin_call()
+        if (points := CopiedPoints.of(bound, list(targets))) is not None:
+            await self._count_copied(points)
+        else:
+            with closing(self._planner.answer(bound)) as source:
+                while len(rows := await source.pages[0].page(PAGE_ROWS, PAGE_BYTES)):
+                    self._context.check()
+                    await self._count(stored_rows(rows, source), list(targets))
+                    self._context.begin_call()
         return table_answer(_COLUMNS, [self._row_of(copy, series) for copy, series in targets.items()])
 
     def _may_read(self, series: KnownSeries) -> bool:
@@ -74,16 +89,50 @@ class IntoChanges:
 
     def _row_of(self, copy: Copy, series: KnownSeries | None) -> tuple[Cell, ...]:
         path = current_path_text(copy.path)
-        points = self._points[copy]
+        key = copy.device, copy.measurement
+        points = self._points[key]
         if series is not None and copy not in self._readable:
             return path, points, None, None
-        return path, points, points - self._present[copy], self._different[copy]
+        return path, points, points - self._present[key], self._different[key]
+
+    async def _count_copied(self, points: CopiedPoints) -> None:
+        """Compare the points of a plain copy with a scan of each target device over the same time range."""
+        finder = self._planner.catalog.finder
+        readable: dict[str, set[str]] = {}
+        for copy in self._readable:
+            readable.setdefault(copy.device, set()).add(copy.measurement)
+        async for page in points.pages(finder):
+            for rows in page:
+                self._points.update(points_by_series(rows))
+                if names := readable.get(rows.devices[0]):
+                    first, last = rows.times.item(0), rows.times.item(-1)
+                    scan = DeviceScan(
+                        rows.devices, frozenset(names), first, last, RowChoice.WITH_VALUES, takes_sparse_pages=True
+                    )
+                    async for stored in scanned_rows(finder, scan):
+                        self._compare_cells(rows, stored)
+            self._context.begin_call()
+
+    def _compare_cells(self, new: DeviceRows, stored: DeviceRows) -> None:
+        """Count the points of one device that are stored already. All stored rows lie within the times of the new."""
+        (device,) = new.devices
+        low, last = new.times.searchsorted(stored.times[[0, -1]]).tolist()
+        new = new.slice(low, last + 1)
+        nearest = new.times.searchsorted(stored.times)
+        targets = np.where(new.times[nearest] == stored.times, nearest, -1)
+        old = [cells.moved(targets) for _, cells in cells_of(stored.columns, len(stored))]
+        for _, cells in cells_of(new.columns, len(new)):
+            for other in old:
+                places, theirs = common_cells(cells, other)
+                differs = _differ(cells.values[places], other.values[theirs])
+                self._present.update(counts_by_series(device, cells.where(places)))
+                self._different.update(counts_by_series(device, cells.where(places[differs])))
 
     async def _count(self, rows: Rows, copies: Sequence[Copy]) -> None:
         by_device: dict[str, dict[Copy, Points]] = {}
         for copy, times, column in pieces_of(rows, copies):
             points = column.present(times)
-            self._points[copy] += len(points)
+            self._points[copy.device, copy.measurement] += len(points)
             if len(points) and copy in self._readable:
                 by_device.setdefault(copy.device, {})[copy] = points
         for new_points in by_device.values():
@@ -100,9 +149,9 @@ class IntoChanges:
             while len(rows := await pages.page(PAGE_ROWS, PAGE_BYTES)):
                 for copy, points in new_points.items():
                     column = rows.columns[places[self._readable[copy].path]]
-                    present, different = _overlap(points, column.present(rows.times))
-                    self._present[copy] += present
-                    self._different[copy] += different
+                    differs = _differ_at_common_times(points, column.present(rows.times))
+                    self._present[copy.device, copy.measurement] += len(differs)
+                    self._different[copy.device, copy.measurement] += int(differs.sum())
 
 
 def _select(series: Sequence[KnownSeries], first: int, last: int) -> BoundQuery:
@@ -111,15 +160,16 @@ def _select(series: Sequence[KnownSeries], first: int, last: int) -> BoundQuery:
     return binder.bind(dict.fromkeys(binder.patterns, series))
 
 
-def _overlap(new: Points, stored: Points) -> tuple[int, int]:
-    """Count the timestamps that are in both `new` and `stored`, and those among them whose values differ.
-
-    NaN equals NaN here.
-    """
+def _differ_at_common_times(new: Points, stored: Points) -> Mask:
+    """Tell for each timestamp that is in both `new` and `stored` whether their values differ."""
     _, new_places, stored_places = np.intersect1d(new.times, stored.times, return_indices=True)
-    stored_values = stored.values[stored_places]
-    new_values = new.values[new_places].astype(stored_values.dtype)
-    differs = new_values != stored_values
-    if stored_values.dtype.kind == "f":
-        differs &= ~(np.isnan(new_values) & np.isnan(stored_values))
-    return len(differs), int(differs.sum())
+    return _differ(new.values[new_places], stored.values[stored_places])
+
+
+def _differ(new: Values, stored: Values) -> Mask:
+    """Compare values in the type of the stored ones. NaN equals NaN here."""
+    new = new.astype(stored.dtype)
+    differs: Mask = new != stored
+    if stored.dtype.kind == "f":
+        differs &= ~(np.isnan(new) & np.isnan(stored))
+    return differs

@@ -1,6 +1,8 @@
 """SELECT INTO: writes the rows of a query to other series, page by page."""
 
-from collections.abc import Mapping, Sequence
+from collections import Counter
+from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
+from contextlib import closing
 from typing import NamedTuple
 
 import numpy as np
@@ -16,13 +18,15 @@ from iotdb_cluster.server.query.rows import Rows
 from iotdb_cluster.server.query.scan.catalog import CatalogReader
 from iotdb_cluster.server.query.selection import KnownSeries, OutputColumn
 from iotdb_cluster.server.requests.ingest.layout import PlacedBlock, RowBlocks
+from iotdb_cluster.server.requests.into.copied_points import CopiedPoints, points_by_series
 from iotdb_cluster.server.requests.into.tag_keys import inherited_tag_keys
 from iotdb_cluster.server.requests.into.targets import Copy, copies_of
 from iotdb_cluster.server.requests.permissions import INSERT_TIMESERIES, Permissions
 from iotdb_cluster.server.requests.writes import Writes
 from iotdb_cluster.sql.names import current_path_text
-from iotdb_cluster.storage.columns.blocks import ENDS, DeviceRows, block_of
+from iotdb_cluster.storage.columns.blocks import ENDS, ColumnKey, DeviceRows, block_of
 from iotdb_cluster.storage.columns.frames import Column
+from iotdb_cluster.storage.columns.sparse_rows import block_in_form_of
 from iotdb_cluster.storage.columns.values import TIME, WIDER, Times
 from iotdb_cluster.types.block import Block
 from iotdb_cluster.types.helpers.sizes import MIB
@@ -71,6 +75,10 @@ class SelectInto:
         self._rules = rules
         self.target_paths: list[str] = []
         """The paths of the target series, for the audit log. `answer` fills the list before it writes."""
+        self._has_begun = False
+        self._written = Counter[tuple[str, str]]()
+        """The points that `answer` has sent, by the device and measurement of their target. Refused ones count, too."""
+        self._refused_points = 0
 
     async def answer(self, planner: QueryPlanner, bound: BoundQuery, permissions: Permissions) -> Answer:
         """Run the query and write all its rows.
@@ -80,27 +88,17 @@ class SelectInto:
         existing = await checked_targets(CatalogReader(self._node, self._context), bound, permissions)
         copies = list(existing)
         self.target_paths += [copy.path for copy in copies]
-        written = dict.fromkeys(copies, 0)
-        found = planner.answer(bound)
-        has_begun, refused_points = False, 0
+        points = CopiedPoints.of(bound, copies)
         try:
-            while copies and len(rows := await found.pages[0].page(PAGE_ROWS, PAGE_BYTES)):
-                has_begun = True
-                self._context.begin_writing()
-                pieces = pieces_of(stored_rows(rows, found), copies)
-                refused = await self.write(pieces, bound.distinct)
-                for piece in pieces:
-                    written[piece.copy] += piece.points
-                if refused:
-                    refused_points = sum(each.points for each in refused)
-                    raise refused[0].error
-            await self.pass_on_tag_keys([copy for copy in copies if written[copy] or existing[copy]])
+            if points is None:
+                await self._write_rows(planner.answer(bound), bound, copies)
+            else:
+                await self._write_points(points.pages(planner.catalog.finder), bound, copies)
         except RequestError as error:
-            if not has_begun:
+            if not self._has_begun:
                 raise
-            raise _with_progress(error, sum(written.values()) - refused_points) from None
-        finally:
-            found.close()
+            raise _with_progress(error, self._written.total() - self._refused_points) from None
+        written = {copy: self._written[copy.device, copy.measurement] for copy in copies}
         written = written if any(written.values()) else {}
         labels = ["SourceDevice"] * bound.query.by_device + ["SourceColumn", "TargetTimeseries"]
         lines: list[tuple[Cell, ...]] = [
@@ -114,20 +112,59 @@ class SelectInto:
         if known.below(ROOT) and (claims := inherited_tag_keys(copies, known)):
             await self._writes.databases.enter_tag_keys(claims, self._node.context.write_deadline())
 
+    async def _write_rows(self, found: Answer, bound: BoundQuery, copies: Sequence[Copy]) -> None:
+        with closing(found):
+            while copies and len(rows := await found.pages[0].page(PAGE_ROWS, PAGE_BYTES)):
+                self._begin_writing()
+                pieces = pieces_of(stored_rows(rows, found), copies)
+                refused = await self.write(pieces, bound.distinct)
+                for piece in pieces:
+                    self._written[piece.copy.device, piece.copy.measurement] += piece.points
+                if refused:
+                    self._refused_points = sum(each.points for each in refused)
+                    raise refused[0].error
+
+    async def _write_points(
+        self, pages: AsyncIterator[list[DeviceRows]], bound: BoundQuery, copies: Sequence[Copy]
+    ) -> None:
+        props: dict[str, dict[ColumnKey, Properties]] = {}
+        for copy in copies:
+            column = bound.distinct[copy.place]
+            props.setdefault(copy.device, {})[copy.measurement, column.data_type] = _props(copy, column)
+        async for page in pages:
+            self._begin_writing()
+            placed, errors = await self._insert(
+                block_in_form_of(rows, props[rows.devices[0]], self._rules) for rows in page
+            )
+            for rows in page:
+                self._written.update(points_by_series(rows))
+            if errors:
+                masks = [np.isin(block.rows, list(errors)) for block in placed]
+                self._refused_points = sum(rows.where(mask).points for rows, mask in zip(page, masks, strict=True))
+                raise errors[min(errors)]
+
+    def _begin_writing(self) -> None:
+        self._has_begun = True
+        self._context.begin_writing()
+
+    async def _insert(self, blocks: Iterable[Block]) -> tuple[list[PlacedBlock], dict[int, RequestError]]:
+        """Write some blocks. Return them with the numbers of their rows, and the error of each refused row."""
+        placed: list[PlacedBlock] = []
+        count = 0
+        for block in blocks:
+            placed.append(PlacedBlock(block, np.arange(count, count + block.rows, dtype=np.int64)))
+            count += block.rows
+        errors = await self._writes.insert_rows(RowBlocks(count, placed, []), self._node.context.write_deadline())
+        self._context.begin_call()
+        return placed, errors
+
     async def write(self, pieces: Sequence[TargetValues], columns: Sequence[OutputColumn]) -> list[RefusedPieces]:
         """Write one page of results to their target series, and return an entry for each device with refused rows."""
         by_device: dict[tuple[str, str | None], list[TargetValues]] = {}
         for piece in pieces:
             if piece.points:
                 by_device.setdefault((piece.copy.device, piece.copy.row_label), []).append(piece)
-        placed: list[PlacedBlock] = []
-        count = 0
-        for members in by_device.values():
-            block = _block(members, columns, self._rules)
-            placed.append(PlacedBlock(block, np.arange(count, count + block.rows, dtype=np.int64)))
-            count += block.rows
-        errors = await self._writes.insert_rows(RowBlocks(count, placed, []), self._node.context.write_deadline())
-        self._context.begin_call()
+        placed, errors = await self._insert(_block(members, columns, self._rules) for members in by_device.values())
         if not errors:
             return []
         refused = (_refused(members, block, errors) for members, block in zip(by_device.values(), placed, strict=True))

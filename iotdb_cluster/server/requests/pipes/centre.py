@@ -6,6 +6,7 @@ is its *target*.
 
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
+from itertools import repeat
 from typing import NamedTuple
 
 import numpy as np
@@ -29,9 +30,11 @@ from iotdb_cluster.server.requests.statements.float_constants import find_change
 from iotdb_cluster.server.requests.widening import TypeChange, Widening
 from iotdb_cluster.server.requests.writes import Writes
 from iotdb_cluster.sql.statements import DeleteData
-from iotdb_cluster.storage.columns.blocks import DeviceRows
+from iotdb_cluster.storage.columns.blocks import ColumnKey, DeviceRows
 from iotdb_cluster.storage.columns.expired_rows import count_expired_points
 from iotdb_cluster.storage.columns.rearrangement import blocks_without_empty_cells
+from iotdb_cluster.storage.columns.sparse import SparseColumns
+from iotdb_cluster.storage.columns.sparse_rows import series_of_points
 from iotdb_cluster.types import paths
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.patterns import BELOW
@@ -198,15 +201,27 @@ def _check_columns(rows: DeviceRows, known: Columns) -> None:
 
     An insert would create a missing series without its properties, and would round values for another type.
     """
+    for name, data_type in _unknown_columns(rows, known):
+        raise ChangeRunning(f"a series {name} of the type {data_type.name} was deleted or widened at the centre")
+
+
+def _unknown_columns(rows: DeviceRows, known: Columns) -> Iterator[ColumnKey]:
+    kinds = [known.get(device, frozenset()) for device in rows.devices]
+    if isinstance(rows.columns, SparseColumns):
+        for data_type, cells in rows.columns.cells.items():
+            places, names, _ = series_of_points(rows.ends, cells)
+            keys = zip(names, repeat(data_type))
+            yield from (key for place, key in zip(places, keys, strict=True) if key not in kinds[place])
+        return
     starts = rows.ends - rows.counts
-    numbers: dict[frozenset[tuple[str, int]], int] = {}
-    kind_of = np.array([numbers.setdefault(known.get(device, frozenset()), len(numbers)) for device in rows.devices])
+    numbers: dict[frozenset[ColumnKey], int] = {}
+    kind_of = np.array([numbers.setdefault(kind, len(numbers)) for kind in kinds])
     for key, column in rows.columns.items():
         lacks = np.array([key not in kind for kind in numbers])[kind_of]
         if column.valid is not None:
             lacks &= np.logical_or.reduceat(column.valid, starts)
         if lacks.any():
-            raise ChangeRunning(f"a series {key[0]} of the type {key[1].name} was deleted or widened at the centre")
+            yield key
 
 
 class _SchemaChanges(NamedTuple):

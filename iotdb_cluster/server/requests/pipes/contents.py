@@ -129,7 +129,7 @@ async def _count(
     totals = DigestTable()
     points = 0
     begin = len(request.database.path)
-    scan = DeviceScan(devices, None, scope.first, scope.last, RowChoice.WITH_VALUES)
+    scan = DeviceScan(devices, None, scope.first, scope.last, RowChoice.WITH_VALUES, takes_sparse_pages=True)
     cursor = DeviceCursor(call.catalog.finder, scan, min(PAGE_CELLS, 2 * request.max_points))
     while cursor.has_more:
         if (points > request.max_points or len(totals) > _DIGESTS_MAX) and scope.first < scope.last:
