@@ -13,6 +13,7 @@ import pyarrow.parquet as pq
 
 from iotdb_cluster.apps.backup.day_columns import RESERVED_NAMES, column_names, free_name, shared_columns
 from iotdb_cluster.apps.backup.day_footers import DayFooters
+from iotdb_cluster.apps.backup.day_lists import ListedColumns
 from iotdb_cluster.apps.backup.device_tags import DeviceTags
 from iotdb_cluster.client.tables.arrow import in_pieces
 from iotdb_cluster.client.tables.parquet_footer import while_footer_fits
@@ -27,6 +28,7 @@ from iotdb_cluster.storage.columns.arrow_arrays import (
 from iotdb_cluster.storage.columns.blocks import ENDS, ColumnKey, DeviceRows
 from iotdb_cluster.storage.columns.frames import Column
 from iotdb_cluster.storage.columns.mixed_numbers import in_common_type
+from iotdb_cluster.storage.columns.sparse import COLUMNS_MAX
 from iotdb_cluster.storage.columns.widening import with_moved_values
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.types.helpers.sizes import MIB
@@ -118,6 +120,13 @@ class DayFormat:
             self._add_column(key, is_binary=False)
         self.schema = self._schema(column_names(self._columns, published_names))
         self.rows_in_memory = max(1, CELLS_IN_MEMORY // len(self.schema))
+        """The number of rows that fit into memory with a cell for each column."""
+        self._lists: ListedColumns | None = None
+        self.table_schema = self.schema
+        """The columns of the tables that `tables_of` gives and `write` takes: for a wide database, those of lists."""
+        if len(self._columns) > COLUMNS_MAX:
+            self._lists = ListedColumns(self._columns, [self._types[key] for key in self._columns])
+            self.table_schema = pa.schema([*map(self.schema.field, _FIXED), *self._lists.fields])
 
     def _add_column(self, key: ColumnKey, *, is_binary: bool) -> None:
         self._types[key] = pa.binary() if is_binary else self._types.get(key, ARROW[key[1]])
@@ -147,20 +156,50 @@ class DayFormat:
     # -- writing -------------------------------------------------------------------------------------------------------
 
     def tables_of(self, rows: DeviceRows) -> Iterator[Any]:
-        """Convert rows to Arrow tables that have all columns of the database.
+        """Convert rows to Arrow tables of `table_schema`.
 
-        The rows are divided into batches first, because the added empty columns may need much memory.
+        Unless their values are listed, the rows are divided first, because the added empty columns need memory.
         """
+        if self._lists is not None:
+            yield pa.Table.from_arrays(
+                [*self._fixed_arrays(rows), *self._lists.lists_of(rows)], schema=self.table_schema
+            )
+            return
         for low in range(0, len(rows), self.rows_in_memory):
             yield self._table_of(rows.slice(low, min(low + self.rows_in_memory, len(rows))))
 
     def _table_of(self, rows: DeviceRows) -> Any:
+        fixed = self._fixed_arrays(rows)
+        return self._with_tags(fixed, [self._array_of(rows, key) for key in self._columns])
+
+    def _fixed_arrays(self, rows: DeviceRows) -> list[Any]:
         device_of_row = np.repeat(np.arange(len(rows.devices)), rows.counts)
-        arrays = [pa.array(rows.devices, pa.string()).take(device_of_row), times_to_arrow(rows.times, self.precision)]
-        arrays += [self._array_of(rows, key) for key in self._columns]
-        tags = [self.tags.of(device) for device in rows.devices]
-        arrays += [pa.array([own.get(key) for own in tags], pa.string()).take(device_of_row) for key in self._tag_keys]
-        return pa.Table.from_arrays(arrays, schema=self.schema)
+        return [pa.array(rows.devices, pa.string()).take(device_of_row), times_to_arrow(rows.times, self.precision)]
+
+    def _with_tags(self, fixed: Sequence[Any], values: Sequence[Any]) -> Any:
+        """Build a table of `schema` from the devices and times of its rows, and the columns of the measurements."""
+        devices = fixed[0].dictionary_encode()
+        tags = [self.tags.of(device) for device in devices.dictionary.to_pylist()]
+        of_keys = [
+            pa.array([own.get(key) for own in tags], pa.string()).take(devices.indices) for key in self._tag_keys
+        ]
+        return pa.Table.from_arrays([*fixed, *values, *of_keys], schema=self.schema)
+
+    def in_batches(self, tables: Iterable[Any]) -> Iterator[Any]:
+        """Regroup tables into ones that just fit into memory. The borders depend only on the rows."""
+        if self._lists is None:
+            return in_pieces(tables, min(ROW_GROUP_ROWS, self.rows_in_memory), TEXT_BYTES_IN_MEMORY)
+        most_rows = min(ROW_GROUP_ROWS, self._lists.most_rows)
+        return in_pieces(tables, most_rows, TEXT_BYTES_IN_MEMORY, self._lists.sizes_in)
+
+    def _row_groups(self, tables: Iterable[Any]) -> Iterator[Any]:
+        """Convert tables of `table_schema` to the row groups of a file."""
+        for table in self.in_batches(tables):
+            if self._lists is None:
+                yield table.combine_chunks()
+                continue
+            for low, high, values in self._lists.wide_arrays_of(table):
+                yield self._with_tags([table[name][low:high].combine_chunks() for name in _FIXED], values)
 
     def _array_of(self, rows: DeviceRows, key: ColumnKey) -> Any:
         """Return the values of one published column as an Arrow array.
@@ -186,7 +225,7 @@ class DayFormat:
 
         Equal rows give equal bytes, however they are divided into tables.
         """
-        schema, size, rows = self.schema, min(ROW_GROUP_ROWS, self.rows_in_memory), 0
+        schema, rows = self.schema, 0
         if day in OUTSIDE_CALENDAR:
             # Readers fail on timestamps that they cannot convert.
             schema = schema.set(_FIXED.index("time"), pa.field("time", pa.int64()))
@@ -196,8 +235,8 @@ class DayFormat:
             for (node, data_type), name in self._measurements_in(self.schema).items()
         }
         with pq.ParquetWriter(file, schema, compression="zstd") as writer:
-            for table in while_footer_fits(in_pieces(tables, size, TEXT_BYTES_IN_MEMORY), _TOO_WIDE_REMEDY):
-                writer.write_table((table if schema is self.schema else table.cast(schema)).combine_chunks(), size)
+            for table in while_footer_fits(self._row_groups(tables), _TOO_WIDE_REMEDY):
+                writer.write_table(table if schema is self.schema else table.cast(schema), len(table))
                 rows += len(table)
                 footer.add(self.footers.footer_of(table, columns))
             if metadata := footer.metadata():
@@ -209,15 +248,18 @@ class DayFormat:
     def rows_of(self, table: Any) -> DeviceRows:
         """Convert a non-empty Arrow table in the published format back to rows, and remember the tags of its devices.
 
-        The table may have the schema of an earlier run of `publish`.
+        The table may have `table_schema`, or the schema of an earlier run of `publish`.
         """
         encoded = table["device"].combine_chunks().dictionary_encode()
         devices, ends = encoded.dictionary.to_pylist(), np.bincount(encoded.indices.to_numpy()).cumsum()
+        times = column_from_arrow(table["time"], None).values
+        if self._lists is not None and table.schema == self.table_schema:
+            return DeviceRows(tuple(devices), ends.astype(ENDS), times, self._lists.columns_of(table))
         for key, name in _tags_in(table.schema).items():
             self.tags.remember(key, devices, table[name].take(ends - 1).to_pylist())
         names = self._measurements_in(table.schema)
         columns = {key: column_from_arrow(table[name], key[1]) for key, name in names.items()}
-        rows = DeviceRows(tuple(devices), ends.astype(ENDS), column_from_arrow(table["time"], None).values, columns)
+        rows = DeviceRows(tuple(devices), ends.astype(ENDS), times, columns)
         return self._without_outdated_columns(rows)
 
     def _without_outdated_columns(self, rows: DeviceRows) -> DeviceRows:
@@ -283,9 +325,9 @@ def by_day(rows: Iterable[DeviceRows], form: DayFormat, spill: Path) -> Iterator
     """
     batches: dict[int, list[int]] = {}
     numbers = count()
-    with pa.ipc.new_file(spill, form.schema, options=pa.ipc.IpcWriteOptions(compression="lz4")) as writer:
+    with pa.ipc.new_file(spill, form.table_schema, options=pa.ipc.IpcWriteOptions(compression="lz4")) as writer:
         tables = chain.from_iterable(map(form.tables_of, rows))
-        for table in in_pieces(tables, form.rows_in_memory, TEXT_BYTES_IN_MEMORY):
+        for table in form.in_batches(tables):
             days = np.clip(table["time"].cast(pa.int64()).to_numpy() // form.precision.per_day, *OUTSIDE_CALENDAR)
             order = np.argsort(days, kind="stable")
             found, starts = np.unique(days[order], return_index=True)

@@ -307,7 +307,8 @@ class Publisher:
         for file in files:
             part.pull(file, self.scratch, f"{directory}/{file.name}")
         span = times[0][0], times[-1][1]
-        rows = final_rows(self.scratch, root, files, part.content.deletions, part.widened_series(), span, part.buckets)
+        deletions, widened = part.content.deletions, part.widened_series()
+        rows = final_rows(self.scratch, root, files, deletions, widened, span, part.buckets, by_points=True)
         return _only_within(rows, times)
 
     def _make_day(self, update: _Update, day: int, tables: Iterable[Any]) -> None:

@@ -7,7 +7,7 @@ from iotdb_cluster.apps.backup.parts import ALL_BUCKETS
 from iotdb_cluster.storage.columns.blocks import DeviceRows
 from iotdb_cluster.storage.columns.row_sizes import copied, text_sizes
 from iotdb_cluster.storage.columns.widening import WidenedSeries
-from iotdb_cluster.storage.timeseries.jobs.file_rows import pieces_of
+from iotdb_cluster.storage.timeseries.jobs.file_rows import pieces_of, sparse_piece_rows
 from iotdb_cluster.storage.timeseries.memory.deletions import Deletion
 from iotdb_cluster.storage.timeseries.parquet.file_health import FileHealth
 from iotdb_cluster.storage.timeseries.parquet.file_layout import select_devices
@@ -44,11 +44,14 @@ def final_rows(
     span: Span = (LEAST_TIME, GREATEST_TIME),
     buckets: Buckets = ALL_BUCKETS,
     only: Container[str] | None = None,
+    *,
+    by_points: bool = False,
 ) -> Iterator[DeviceRows]:
     """Yield the rows of verified files, sorted by device and time, with overwrites and deletions applied.
 
     The result is limited to the time range `span`, to the devices in `buckets` (hash partitions), and to the devices in
-    `only`, if that is given. Each column of a batch has at least one value.
+    `only`, if that is given. Each column of a batch has at least one value. With `by_points`, the caller promises not
+    to make the empty cells of wide sparse rows, and gets far more of these rows in a batch.
     """
     opened = OpenedFiles(disk, directory, 0, FileHealth())
     sources = [(file, load_index(disk, directory, file)) for file in sorted(files, key=lambda file: file.version)]
@@ -63,6 +66,8 @@ def final_rows(
 
     pieces = [pieces_of(opened, source, deletions, span, select, devices) for source in own]
     row_target = StoreSettings().rows_per_piece_with(widest)
+    if by_points:
+        row_target = max(row_target, sparse_piece_rows(own, widest))
     # Each band of a device has only some of its columns, so a step can take a whole piece of rows from each.
     tiles_of_device = Counter(device for file, index in own if file.is_tile for device in index.devices)
     for rows in merged(pieces, row_target * max(tiles_of_device.values(), default=1)):

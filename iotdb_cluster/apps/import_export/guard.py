@@ -22,8 +22,8 @@ _NEGATIVE_NUMBER = r"^-(0|[1-9]\d*)(\.\d+)?([eE][+-]?\d+)?$"
 
 def guarded(table: pa.Table) -> pa.Table:
     """Put an apostrophe before everything in the headings and strings of a table that looks like a formula."""
-    columns = [_guarded(each) if pa.types.is_string(each.type) else each for each in table.columns]
-    return pa.table(columns, names=_guarded(pa.array(table.column_names, pa.string())).to_pylist())
+    columns = [guarded_texts(each) if pa.types.is_string(each.type) else each for each in table.columns]
+    return pa.table(columns, names=guarded_texts(pa.array(table.column_names, pa.string())).to_pylist())
 
 
 def guarded_tables(schema: pa.Schema, tables: Iterator[pa.Table]) -> tuple[pa.Schema, Iterator[pa.Table]]:
@@ -39,7 +39,8 @@ def unguarded(texts: pa.Array) -> pa.Array:
     return pc.replace_substring_regex(texts, f"{_CELL_END}'{_LATER_FORMULA}", r"\1\2")
 
 
-def _guarded(texts: pa.Array) -> pa.Array:
+def guarded_texts(texts: pa.Array) -> pa.Array:
+    """Put an apostrophe before everything in some strings that looks like a formula."""
     marked = pc.replace_substring_regex(texts, f"{_CELL_END}{_LATER_FORMULA}", r"\1'\2")
     marked = pc.replace_substring_regex(marked, f"^{_FIRST_FORMULA}", r"'\1")
     return pc.if_else(pc.match_substring_regex(texts, _NEGATIVE_NUMBER), texts, marked)

@@ -8,12 +8,12 @@ import json
 import shutil
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 from dataclasses import asdict, dataclass
 from functools import partial
 from itertools import chain
 from pathlib import Path
-from typing import NamedTuple
+from typing import BinaryIO, NamedTuple
 
 import pyarrow as pa
 import pyarrow.parquet
@@ -34,6 +34,8 @@ from iotdb_cluster.apps.import_export.exporter.formats import (
 from iotdb_cluster.apps.import_export.exporter.iotdb_csv import write_iotdb_csv
 from iotdb_cluster.apps.import_export.exporter.lines import LineExport
 from iotdb_cluster.apps.import_export.exporter.mixed_types import split_by_types
+from iotdb_cluster.apps.import_export.exporter.sparse_series import ListedRows, SparseSeries
+from iotdb_cluster.apps.import_export.exporter.sparse_texts import SparseLines, write_sparse_csv
 from iotdb_cluster.apps.import_export.exporter.target_file import TargetFile
 from iotdb_cluster.apps.import_export.guard import guarded_tables
 from iotdb_cluster.apps.import_export.importer.layout import IOTDB, PLAIN, TOOL
@@ -44,12 +46,15 @@ from iotdb_cluster.cluster.metagroup.databases.tag_keys import TagKeys
 from iotdb_cluster.errors import CommandRefused
 from iotdb_cluster.sql.names import name_text, path_text
 from iotdb_cluster.sql.times import time_literal
+from iotdb_cluster.storage.columns.wide_arrays import most_wide_rows
 from iotdb_cluster.system.new_files import make_directories, synced, write_file
 from iotdb_cluster.types.paths import ROOT, split_series, stored_path
 from iotdb_cluster.types.precision import Precision
 
 PARTS_SUFFIX = ".export"
 STATE_FILE = "state.json"
+_TEXT_CELLS = 1 << 20
+"""The cells of sparse series that a writer of tables converts to text at a time."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -114,6 +119,22 @@ class Parts:
         self.state = State(state.source, columns_of(table.schema), state.rows + len(table), state.parts + 1, last)
         write_file(self.directory / STATE_FILE, json.dumps(asdict(self.state)).encode())
 
+    def fill(self, schema: pa.Schema, tables: Iterable[pa.Table], on_progress: Callable[[int], None]) -> list[pa.Table]:
+        """Save fetched tables in parts, and return the last ones, which do not fill a part."""
+        rest: list[pa.Table] = []
+        on_progress(self.state.rows)
+        for table in tables:
+            rest.append(table)
+            if is_part(rest):
+                self.add(joined(schema, rest))
+                rest = []
+            on_progress(self.state.rows + sum(map(len, rest)))
+        return rest
+
+    def tables(self, rest: Iterable[pa.Table]) -> Iterator[pa.Table]:
+        """Yield all fetched rows: those of the saved parts, and then `rest`."""
+        return chain(map(_read_part, self.paths()), rest)
+
     def paths(self) -> list[Path]:
         return [self._path(number) for number in range(self.state.parts)]
 
@@ -159,34 +180,74 @@ def export_query(
     is_query = source.lower().split(None, 1)[:1] == ["select"]
     begin = None if state.last_time is None else state.last_time + 1
     query = source if is_query else select_of(source, session.precision, begin)
+    sparse = None
     if not is_query:
         # In this dialect, a path means all series below it.
         session.dialect = "2020"
-    with _rows_of(session, query) as (schema, tables):
-        _check_headings(_labelled(schema, kind, form, typed_header=typed_header), kind)
+        sparse = SparseSeries.find(session, select_of(source, session.precision, 1, 0))
+    fetching = (
+        _rows_of(session, query) if sparse is None else nullcontext((sparse.listed_schema, sparse.listed_tables(begin)))
+    )
+    with fetching as (schema, tables):
+        _check_headings(_labelled(sparse.schema if sparse else schema, kind, form, typed_header=typed_header), kind)
         if state.parts and state.columns != columns_of(schema):
             raise CommandRefused(f"{source}: has other columns than when the export began; run it without --resume")
         tables = skip_rows(tables, state.rows, state.last_time) if is_query else tables
-        rest: list[pa.Table] = []
-        on_progress(state.rows)
-        for table in tables:
-            rest.append(table)
-            if is_part(rest):
-                parts.add(joined(schema, rest))
-                rest = []
-            on_progress(parts.state.rows + sum(map(len, rest)))
-    schema = with_binary(schema, chain(map(pa.parquet.read_schema, parts.paths()), (each.schema for each in rest)))
-    tables = (file.noted(table.cast(schema)) for table in chain(map(_read_part, parts.paths()), rest))
-    labelled = _labelled(schema, kind, form, typed_header=typed_header)
-    tables = (table.rename_columns(labelled.names) for table in tables)
-    if guard and kind == CSV and form == PLAIN:
-        labelled, tables = guarded_tables(labelled, tables)
+        rest = parts.fill(schema, tables, on_progress)
     # The tag keys are read after the rows, so that they cover a device that has appeared meanwhile.
-    write = _writer_of(session, kind, form, on_note)
+    output = _Output(
+        _tag_keys(session) if kind in (PARQUET, LINES) else TagKeys(), kind, form, typed_header, guard, on_note
+    )
     with file.writing() as out:
-        rows = write(labelled, tables, out)
+        if sparse is None:
+            schema = with_binary(
+                schema, chain(map(pa.parquet.read_schema, parts.paths()), (each.schema for each in rest))
+            )
+            rows = output.write(schema, (file.noted(table.cast(schema)) for table in parts.tables(rest)), out)
+        elif rows := output.write_sparse(sparse, lambda: map(sparse.rows_of, parts.tables(rest)), out):
+            file.note_values()
     parts.remove()
     return Exported(rows, file.kept)
+
+
+@dataclass(frozen=True, slots=True)
+class _Output:
+    """Writes the fetched rows in the format of an export. The fields are as in `export_query`."""
+
+    tag_keys: TagKeys
+    kind: str
+    form: str
+    typed_header: bool
+    guard: bool
+    on_note: Callable[[str], None]
+
+    def write(self, schema: pa.Schema, tables: Iterator[pa.Table], out: BinaryIO) -> int:
+        """Write tables that have the columns of `schema`, and return the number of rows or lines."""
+        labelled = _labelled(schema, self.kind, self.form, typed_header=self.typed_header)
+        tables = (table.rename_columns(labelled.names) for table in tables)
+        if self.guard and self.kind == CSV and self.form == PLAIN:
+            labelled, tables = guarded_tables(labelled, tables)
+        return self._writer()(labelled, tables, out)
+
+    def write_sparse(self, series: SparseSeries, read: Callable[[], Iterator[ListedRows]], out: BinaryIO) -> int:
+        """Write the rows of sparse series like `write`. Each call of `read` returns them from the start."""
+        if self.kind == LINES:
+            return SparseLines(LineExport(self.tag_keys, self.on_note), series).write(read(), out)
+        schema = with_binary(series.with_binary(read()), ())
+        if self.kind == CSV and self.form == PLAIN:
+            labelled = _labelled(schema, self.kind, self.form, typed_header=self.typed_header)
+            labelled = guarded_tables(labelled, iter(()))[0] if self.guard else labelled
+            return write_sparse_csv(series, labelled, read(), out, guard=self.guard)
+        # Only the writer of Parquet keeps the empty cells as small as they are.
+        most_rows = most_wide_rows(len(schema)) if self.kind == PARQUET else max(1, _TEXT_CELLS // len(schema))
+        return self.write(schema, series.wide_tables(schema, read(), most_rows), out)
+
+    def _writer(self) -> Writer:
+        if self.kind == PARQUET:
+            return partial(write_parquet, tag_keys=self.tag_keys)
+        if self.kind == LINES:
+            return LineExport(self.tag_keys, self.on_note).write
+        return {PLAIN: WRITERS[self.kind], TOOL: write_tool_csv, IOTDB: write_iotdb_csv}[self.form]
 
 
 def _labelled(schema: pa.Schema, kind: str, form: str, *, typed_header: bool) -> pa.Schema:
@@ -215,14 +276,6 @@ def _read_part(path: Path) -> pa.Table:
     """
     with pa.parquet.ParquetFile(path) as file:
         return file.read()
-
-
-def _writer_of(session: InternalSession, kind: str, form: str, on_note: Callable[[str], None]) -> Writer:
-    if kind == PARQUET:
-        return partial(write_parquet, tag_keys=_tag_keys(session))
-    if kind == LINES:
-        return LineExport(_tag_keys(session), on_note).write
-    return {PLAIN: WRITERS[kind], TOOL: write_tool_csv, IOTDB: write_iotdb_csv}[form]
 
 
 def _tag_keys(session: InternalSession) -> TagKeys:

@@ -59,12 +59,15 @@ class LineExport:
                 for first in range(0, len(rows), step):
                     lines = self._lines(device, own_columns, rows.slice(first, step))
                     if lines and not count:
-                        out.write(self._preamble().encode())
+                        out.write(self.preamble().encode())
                     out.writelines(lines)
                     count += len(lines)
+        self.give_notes()
+        return count
+
+    def give_notes(self) -> None:
         for note in self._notes():
             self._on_note(note)
-        return count
 
     def _notes(self) -> Iterator[str]:
         """Yield what the user must know before loading the file: renamed devices, and line breaks in strings."""
@@ -77,7 +80,7 @@ class LineExport:
                 "changes: send the file to /write instead"
             )
 
-    def _preamble(self) -> str:
+    def preamble(self) -> str:
         """Return the comments that begin the file.
 
         The title tells `import` the unit of the timestamps, and `influx -import` needs the other lines.
@@ -99,30 +102,44 @@ class LineExport:
         joined = pc.binary_join_element_wise(*fields, "", null_handling="replace")
         has_values = pc.not_equal(joined, "")
         listed = pc.utf8_slice_codeunits(joined.filter(has_values), len(","))
-        times_ns = _times_ns(device, times.filter(has_values)).cast(pa.string())
-        lines = concatenated(f"{self._names.head_of(device)} ", listed, " ", times_ns, "\n")
+        times_ns = times_in_ns(device, times.filter(has_values)).cast(pa.string())
+        lines = concatenated(f"{self.head_of(device)} ", listed, " ", times_ns, "\n")
         return list(lines.cast(pa.binary()).to_pylist())
 
     def _fields(
         self, device: str, column: SeriesColumn, times: pa.ChunkedArray, values: pa.ChunkedArray
     ) -> pa.ChunkedArray:
         """Return the string `,key=value` for each value of one series, and null for each gap."""
+        texts = self.value_texts(device, column, times, values)
+        return concatenated(f",{self.key_of(device, column)}", texts)
+
+    def head_of(self, device: str) -> str:
+        """Return the start of a device's lines: its measurement and its tags. Raises `CommandRefused`."""
+        return self._names.head_of(device)
+
+    def key_of(self, device: str, column: SeriesColumn) -> str:
+        """Return the string `key=` for a series whose values were formatted. Raises `CommandRefused`."""
+        return f"{self._names.field_of(device, column.measurement, _FIELD_TYPES[column.type_name])}="
+
+    def value_texts(
+        self, device: str, column: SeriesColumn, times: pa.ChunkedArray, values: pa.ChunkedArray
+    ) -> pa.ChunkedArray:
+        """Format the values of one series, with null for each gap. Raises `CommandRefused`."""
         series = series_path(device, column.measurement)
         if pa.types.is_binary(values.type):
             values = _as_strings(series, column, values)
         field_type = _FIELD_TYPES[column.type_name]
-        key = f",{self._names.field_of(device, column.measurement, field_type)}="
         if field_type == "integer":
-            return concatenated(key, values.cast(pa.int64()).cast(pa.string()), "i")
+            return concatenated(values.cast(pa.int64()).cast(pa.string()), "i")
         if field_type == "string":
             strings = date_texts(values) if column.type_name == LogicalType.DATE.name else values
             if pc.any(pc.match_substring(strings, "\n")).as_py():
                 self._series_with_line_break = series
-            return concatenated(key, '"', pc.replace_substring_regex(strings, r'["\\]', r"\\\0"), '"')
+            return concatenated('"', pc.replace_substring_regex(strings, r'["\\]', r"\\\0"), '"')
         if field_type == "decimal" and (row := pc.index(pc.is_finite(values), False).as_py()) >= 0:
             time = time_texts(times.slice(row, 1))[0]
             raise cannot_hold(series, f"it is {values[row]} at {time}. Leave such points out, or export it as Parquet")
-        return concatenated(key, values.cast(pa.string()))
+        return values.cast(pa.string())
 
 
 def _by_device(table: pa.Table, columns: list[SeriesColumn]) -> Iterator[tuple[str, list[SeriesColumn], pa.Table]]:
@@ -155,7 +172,7 @@ def _as_strings(series: str, column: SeriesColumn, values: pa.ChunkedArray) -> p
         raise cannot_hold(series, "it has strings that are not UTF-8. Leave it out, or export it as Parquet") from None
 
 
-def _times_ns(device: str, times: pa.ChunkedArray) -> pa.ChunkedArray:
+def times_in_ns(device: str, times: pa.ChunkedArray) -> pa.ChunkedArray:
     unit_ns = 10**9 // Precision(times.type.unit).per_second
     numbers = times.cast(pa.int64())
     for time in pc.min_max(numbers).as_py().values():

@@ -44,12 +44,16 @@ class TargetFile:
             raise CommandRefused(f"{self._path} exists, and may be the only copy of its points: choose another name")
 
     def noted(self, table: pa.Table) -> pa.Table:
-        """Record whether a table has any values, and return it. Every table of the export must pass through here.
+        """Record whether a table has any values, and return it. Every table of a query must pass through here.
 
         A query with windows has rows even if there are no points, but those rows have no values.
         """
         self._has_values |= any(map(_has_value, table.schema.names, table.columns))
         return table
+
+    def note_values(self) -> None:
+        """Record that the export has values, for rows that do not pass through `noted`."""
+        self._has_values = True
 
     @contextmanager
     def writing(self) -> Iterator[BinaryIO]:
