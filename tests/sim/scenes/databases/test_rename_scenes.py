@@ -264,6 +264,7 @@ def test_nobody_gains_or_loses_access(scene):
         f"GRANT READ_DATA ON {OLD}.** TO ROLE staff",
         f"GRANT WRITE_DATA ON {NEW}.** TO USER bert",
         "GRANT READ_DATA ON root.plant.** TO USER carl",
+        f"GRANT USER bert PRIVILEGES 'CREATE_TIMESERIES' ON {OLD}",
     )
     output = scene.refusal(OLD, NEW)
     assert "user anna would lose READ_DATA" in output

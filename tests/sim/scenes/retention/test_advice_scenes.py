@@ -105,6 +105,7 @@ def test_a_renaming_carries_all_results_along_and_totals_stay_equal(hourly):
     plant.rename(plant.edge, "root.plant.pmup", "root.plant.pump")
     assert renamed(results) == plant.results()
 
+    assert "cannot write outside its database" in run_rename(plant.centre, "root.ulm.pmup", "root.other.pump").output
     plant.rename(plant.centre, "root.ulm.pmup", "root.ulm.pump")
     assert {(series.replace("pmup", "pump"), time): value for (series, time), value in centre.items()} == (
         plant.centre.content()
