@@ -17,6 +17,9 @@ CONSTANTS = {
     "characters in a statement": "sql.limits:MAX_STATEMENT_CHARACTERS",
     "tokens in a statement": "sql.limits:MAX_TOKENS",
     "tokens in an INSERT": "sql.limits:MAX_TOKENS_OF_ROWS",
+    "separate time ranges of a [DELETE by value](sql.md#delete-by-value)": (
+        "server.requests.statements.value_deletes:RANGES_MAX"
+    ),
     "levels of nested parentheses": "sql.limits:MAX_DEPTH",
     "nested operations in an expression": "sql.expressions:MAX_DEPTH",
     "matches of the paths of a query": "server.query.plan.scope_binder:MAX_MATCHES",
