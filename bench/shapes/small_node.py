@@ -22,12 +22,12 @@ from iotdb_cluster import __main__ as start
 from iotdb_cluster.cluster.controllers.repairs import history_checks, repair
 from iotdb_cluster.cluster.controllers.startup import group_maker
 from iotdb_cluster.server.node import ordering_keeper, process, summary_keeper
-from iotdb_cluster.server.node.host.memory import return_freed_memory
 from iotdb_cluster.server.query.scan.summaries import upkeep
 from iotdb_cluster.storage.timeseries.jobs.compaction import CompactionJob
 from iotdb_cluster.storage.timeseries.jobs.flush import FlushJob
 from iotdb_cluster.storage.timeseries.ordering.jobs import OrderingJob
 from iotdb_cluster.system import background_time
+from iotdb_cluster.system.allocators import return_freed_memory
 from iotdb_cluster.system.machine_memory import Memory
 from iotdb_cluster.types.helpers.sizes import MIB
 

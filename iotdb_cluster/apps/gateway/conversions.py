@@ -10,6 +10,7 @@ from contextlib import contextmanager, nullcontext
 
 from iotdb_cluster.errors import Busy
 from iotdb_cluster.system.admission import SMALL_REQUEST_BYTES
+from iotdb_cluster.system.allocators import return_freed_memory
 from iotdb_cluster.system.switch_interval import SHORT_INTERVAL
 from iotdb_cluster.types.helpers.sizes import MIB
 
@@ -49,3 +50,5 @@ class Conversions:
                 yield
         finally:
             permits.release()
+            if not is_batch:
+                return_freed_memory()  # The node on the same machine may need it next.

@@ -36,7 +36,6 @@ from iotdb_cluster.server.node.children.sql_port import SqlPortSupervisor
 from iotdb_cluster.server.node.cluster_node import ClusterNode
 from iotdb_cluster.server.node.configuration.config import password_cost
 from iotdb_cluster.server.node.host.interpreter import warn_without_lock
-from iotdb_cluster.server.node.host.memory import keep_freed_memory, return_freed_memory
 from iotdb_cluster.server.node.host.systemd import notify, send_watchdog_messages
 from iotdb_cluster.server.node.members_file import keep_members_file
 from iotdb_cluster.server.node.peers.peer_connection import Connector
@@ -58,6 +57,7 @@ from iotdb_cluster.storage.logstore.disk import RealDisk
 from iotdb_cluster.storage.logstore.journal import Journal
 from iotdb_cluster.storage.logstore.settings import JournalSettings
 from iotdb_cluster.system.admission import Admission
+from iotdb_cluster.system.allocators import keep_freed_memory, return_freed_memory
 from iotdb_cluster.system.interruptions import print_interruption
 from iotdb_cluster.system.large_queries import LargeQueries
 from iotdb_cluster.system.machine_memory import read_memory

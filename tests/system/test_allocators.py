@@ -6,7 +6,7 @@ from unittest.mock import Mock
 
 import pyarrow as pa
 
-from iotdb_cluster.server.node.host.memory import keep_freed_memory, return_freed_memory
+from iotdb_cluster.system.allocators import keep_freed_memory, return_freed_memory
 
 
 def test_the_c_library_takes_the_settings():

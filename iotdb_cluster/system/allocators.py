@@ -32,7 +32,7 @@ def keep_freed_memory() -> bool:
 
 
 def return_freed_memory() -> None:
-    """Return the memory that flushes and compactions have freed to the operating system.
+    """Return the memory that large jobs, such as flushes and compactions, have freed to the operating system.
 
     Otherwise a node without load keeps 200 MB more than it needs.
 
