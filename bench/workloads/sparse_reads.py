@@ -26,7 +26,7 @@ from iotdb_cluster.types.schema import DataType
 POINTS, TAGS, FEW_SERIES = 1_000_000, 5_000, 10
 SPAN_MS = 6 * 3_600_000
 WIDE_FILE_SHARE = 20
-"""A wide file gets only this fraction of the time range, because it must hold a cell for each row and tag."""
+"""A wide file gets only this fraction of the points, because it must hold a cell for each row and tag."""
 FLUSHES = 4
 ROUNDS = 15
 _REQUESTS_A_FLUSH = 10
@@ -76,13 +76,12 @@ def sparse_reads(run: Run) -> None:
         sparse_s, _ = (_load(cluster, device) for device in devices)
         run.add("sparse flushes and their merges, CPU s", cluster, sparse_s)
     _one_series(run, devices[0])
-    for cluster in run.clusters:
-        # An earlier release would take hours.
-        for name, read in {} if isinstance(cluster, EarlierRelease) else READERS.items():
+    # An earlier release would take hours.
+    for cluster in [each for each in run.clusters if not isinstance(each, EarlierRelease)]:
+        for name, read in READERS.items():
             if run.only in name:
                 _compare(run, cluster, name, read, devices)
-        if not isinstance(cluster, EarlierRelease) and run.only in "wide CSV, wide Parquet, `publish`":
-            _wide_files(run, cluster, points // WIDE_FILE_SHARE)
+        _wide_files(run, cluster, points // WIDE_FILE_SHARE)
 
 
 class _Reading:
@@ -125,7 +124,7 @@ def _compare(run: Run, cluster: Cluster, name: str, read: Callable[[_Reading], N
             read(reading)
         costs.append(reading.cpu_s)
     for column, value in zip(("sparse, CPU s", "dense, CPU s", "ratio"), (*costs, costs[0] / costs[1]), strict=True):
-        run.keep(name, column if len(run.systems) == 1 else f"{cluster.name}: {column}", value)
+        run.keep(name, column if cluster is run.systems[0] else f"{cluster.name}: {column}", value)
     print(f"{cluster.name}: {name}: {run.figures[name]}", file=sys.stderr, flush=True)
 
 
@@ -309,11 +308,12 @@ def _wide_files(run: Run, cluster: Cluster, points: int) -> None:
         Device.of("short_sparse", points, min(TAGS, points), is_sparse=True),
         Device.of("short_dense", points, FEW_SERIES, is_sparse=False),
     ]
-    for device in devices:
+    writers = {"`export` as wide CSV": _csv, "`export` as wide Parquet": _parquet, "`publish`": _publish}
+    chosen = [name for name in writers if run.only in name]
+    for device in devices if chosen else ():
         _load(cluster, device)
-    for name, read in (("wide CSV", _csv), ("wide Parquet", _parquet), ("`publish`", _publish)):
-        if run.only in name or run.only not in ("wide CSV", "wide Parquet", "`publish`"):
-            _compare(run, cluster, f"{name} of {points:,} points", read, devices)
+    for name in chosen:
+        _compare(run, cluster, f"{name}, {points:,} points", writers[name], devices)
 
 
 def _check_tables(device: Device, tables: Iterator[pa.Table | pa.RecordBatch], time_name: str) -> None:

@@ -3,12 +3,14 @@
 from collections import Counter
 from random import Random
 from typing import Any
+from unittest.mock import patch
 
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from iotdb_cluster.storage.columns import sparse
+from iotdb_cluster.storage.columns.blocks import MergedOrder
 from iotdb_cluster.storage.timeseries.parquet import file_form, writer
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.types.plans import CreateSeriesPlan, DeletePlan, InsertPlan
@@ -124,6 +126,15 @@ def test_few_wide_rows_are_sparse_until_a_compaction_has_enough_of_them(bench: A
     assert bench.compact()
     assert {"dense": 1} == layouts(bench.disk)
     assert [(time, time / 2) for time in range(160)] == read_all(bench.store, "root.sg.d.s599")
+
+
+def test_few_full_rows_are_converted_at_once_and_then_divided_into_row_groups(bench: Any, monkeypatch: Any) -> None:
+    monkeypatch.setattr(file_form, "SPARSE_GROUP_BYTES", 30_000)
+    names = wide_device(bench, 300)
+    bench.write(tablet("root.sg.d", dict.fromkeys(names, (D, [0.5] * 10)), list(range(10))))
+    with patch.object(MergedOrder, "rows", autospec=True, side_effect=MergedOrder.rows) as pieces:
+        bench.flush()
+    assert (1, [(2,) * 5]) == (pieces.call_count, [index.row_groups for index in bench.indexes])
 
 
 def test_files_with_other_columns_of_the_same_rows_are_merged_into_a_dense_one(bench_over: Any) -> None:

@@ -1,9 +1,10 @@
 """Chooses whether a data file gets the sparse form, before the file is written (docs/internals/storage.md)."""
 
 from collections.abc import Iterable, Iterator, Sequence
+from itertools import chain
 
 from iotdb_cluster.storage.columns.blocks import DeviceRows, MergedOrder
-from iotdb_cluster.storage.columns.sparse import COLUMNS_MAX, is_sparse
+from iotdb_cluster.storage.columns.sparse import COLUMNS_MAX, SparseColumns, is_sparse
 
 SPARSE_GROUP_BYTES = 4 * 1024 * 1024
 """The memory of a row group of a sparse file: about 100,000 numbers. A reader of one series decodes them all."""
@@ -41,11 +42,22 @@ def sparse_group_rows(parts: Sequence[DeviceRows], rows: int) -> int:
     return max(1, rows * SPARSE_GROUP_BYTES // sum([part.size_bytes for part in parts]))
 
 
+def _sparse_pieces(rows: DeviceRows) -> Iterator[DeviceRows]:
+    """Convert dense rows all at once, because that visits each column, and then divide them into row groups."""
+    if isinstance(rows.columns, SparseColumns):
+        yield rows
+        return
+    rows = MergedOrder([rows]).sparse_rows()
+    count = sparse_group_rows([rows], len(rows))
+    for low in range(0, len(rows), count):
+        yield rows.slice(low, min(low + count, len(rows)))
+
+
 def sparse_groups(pieces: Iterable[DeviceRows]) -> Iterator[DeviceRows]:
-    """Join consecutive pieces of rows while they fit into a row group of a sparse file, and make them sparse."""
+    """Make pieces of rows sparse, and join or divide them so that each about fills a row group of a sparse file."""
     waiting: list[DeviceRows] = []
     size = 0
-    for piece in pieces:
+    for piece in chain.from_iterable(map(_sparse_pieces, pieces)):
         piece_bytes = piece.size_bytes
         if waiting and size + piece_bytes > SPARSE_GROUP_BYTES:
             yield MergedOrder(waiting).sparse_rows()
