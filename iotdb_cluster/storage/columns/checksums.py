@@ -118,7 +118,7 @@ def row_hashes(of_devices: Hashes, times: Times) -> Hashes:
 
 def salts_of(keys: Sequence[ColumnKey]) -> Hashes:
     """Return the salt of each column: a hash of its measurement and type, which goes into the hashes of its points."""
-    return np.array([_salt(key) for key in keys], np.uint64)
+    return np.frombuffer(b"".join(map(_salt, keys)), "<u8")
 
 
 def point_hashes(of_rows: Hashes, salts: Hashes | np.uint64, values: Values, data_type: DataType) -> Hashes:
@@ -166,7 +166,7 @@ def _digests(devices: Sequence[str], name: str, numbers: Sequence[NDArray[np.int
 
 def _hashes(mixed_times: Hashes, key: ColumnKey, column: Column) -> Hashes:
     """Return the hash of the point in each row of a column, and 0 for a row without a value."""
-    hashes = point_hashes(mixed_times, _salt(key), column.values, key[1])
+    hashes = point_hashes(mixed_times, salts_of([key])[0], column.values, key[1])
     if column.valid is not None:
         hashes *= column.valid
     return hashes
@@ -183,8 +183,8 @@ def _mixed(numbers: Hashes) -> Hashes:
 
 
 @lru_cache(16_384)
-def _salt(key: ColumnKey) -> np.uint64:
-    return np.uint64(int.from_bytes(_digest(bytes((key[1],)) + key[0].encode()), "little"))
+def _salt(key: ColumnKey) -> bytes:
+    return _digest(bytes((key[1],)) + key[0].encode())
 
 
 def _digest(data: bytes) -> bytes:

@@ -36,6 +36,7 @@ from iotdb_cluster.storage.columns.values import (
     python_value,
 )
 from iotdb_cluster.storage.timeseries.memory.deletions import Deletion, spans_left, times_within
+from iotdb_cluster.storage.timeseries.memory.name_list import NameList
 from iotdb_cluster.types.schema import DataType
 
 ROWS_PER_BLOCK = 512
@@ -278,6 +279,9 @@ class MemoryTable:
         self._row_devices: set[str] = set()
         self._row_bytes = 0
         self._new_blocks = 0
+        self._names = NameList()
+        self._name_bytes = 0
+        """The memory of the names of the sparse blocks, including those that `put_back` has brought."""
 
     def __bool__(self) -> bool:
         return bool(self.blocks or self.rows)
@@ -285,6 +289,11 @@ class MemoryTable:
     @property
     def points(self) -> int:
         return sum([block.points for block in self.blocks]) + sum([len(row[3]) for row in self.rows])
+
+    @property
+    def block_bytes(self) -> int:
+        """The memory of the blocks and of their names."""
+        return sum([block.size_bytes for block in self.blocks]) + self._name_bytes
 
     def add_row(self, row: Row, clean: int) -> int:
         """Add one row. Return by how many bytes the memory grew."""
@@ -327,18 +336,26 @@ class MemoryTable:
         Return the bytes that this table gained.
         """
         older.settle()
+        gained = older.block_bytes
         blocks, older.blocks = older.blocks, []
+        self._name_bytes, older._name_bytes = self._name_bytes + older._name_bytes, 0
         self.blocks = [*blocks, *self.blocks]
         self._new_blocks = len(self.blocks)
-        return sum([block.size_bytes for block in blocks])
+        return gained
 
     def _append(self, rows: DeviceRows, clean: int) -> int:
+        name_bytes = 0
+        if isinstance(rows.columns, SparseColumns):
+            before = self._names.size_bytes
+            rows = DeviceRows(rows.devices, rows.ends, rows.times, self._names.shared(rows.columns))
+            name_bytes = self._names.size_bytes - before
+            self._name_bytes += name_bytes
         block = MemoryBlock(rows, clean)
         if block.size_bytes >= _COPIED_BYTES and has_texts(rows):
             block.rows = copied(rows, 0, len(rows))
         self.blocks.append(block)
         self._new_blocks += 1
-        return block.size_bytes
+        return block.size_bytes + name_bytes
 
     def view(
         self,
