@@ -94,6 +94,9 @@ class SelectInto:
                 await self._write_rows(planner.answer(bound), bound, copies)
             else:
                 await self._write_points(points.pages(planner.catalog.finder), bound, copies)
+            await self.pass_on_tag_keys(
+                [copy for copy in copies if existing[copy] or self._written[copy.device, copy.measurement]]
+            )
         except RequestError as error:
             if not self._has_begun:
                 raise
