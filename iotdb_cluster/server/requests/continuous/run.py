@@ -5,6 +5,7 @@ This module chooses the windows and finds the series. `update.py` computes and w
 
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
+from dataclasses import replace
 from functools import partial
 
 import structlog
@@ -26,6 +27,7 @@ from iotdb_cluster.server.requests.continuous.reach import Neighbours
 from iotdb_cluster.server.requests.continuous.reads import WindowReader
 from iotdb_cluster.server.requests.continuous.targets import BoundPart, RunTargets, names_of, warnings_of
 from iotdb_cluster.server.requests.continuous.update import WindowUpdate, check_current
+from iotdb_cluster.server.requests.deleted_times import delete_times
 from iotdb_cluster.server.requests.into.select_into import SelectInto
 from iotdb_cluster.server.requests.into.targets import Copy
 from iotdb_cluster.server.requests.permissions import INSERT_TIMESERIES, READ_TIMESERIES, Permissions
@@ -73,6 +75,7 @@ class ContinuousQueryRun:
         self._reader = WindowReader(node, context, self._statement)
         group_client = node.group_client.guarded(partial(_check_before_write, node, query))
         self._writes = Writes(node.context, node.cluster, group_client, limits_databases=False)
+        self._delete_times = partial(delete_times, replace(node, group_client=group_client))
         self._into = SelectInto(node, self._writes, context, RESULT_WRITES)
 
     async def targets(self) -> RunTargets:
@@ -118,7 +121,9 @@ class ContinuousQueryRun:
         if not (copies or targets.left_out):
             return RunResult(windows.stop, _NO_SERIES, deferred_from=empty.deferred_from)
         mixes = self._losses_by_mixed_devices(parts, windows)
-        update = WindowUpdate(self._node, self._query, self._reader, self._into, targets, windows, empty)
+        update = WindowUpdate(
+            self._node, self._query, self._reader, self._into, self._delete_times, targets, windows, empty
+        )
         while windows and parts:
             with self._context.batch(is_divisible=len(windows) > 1):
                 parts += await update.compute(parts.pop())

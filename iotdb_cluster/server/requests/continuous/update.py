@@ -19,7 +19,7 @@ For example, the hourly sum of 08:00 is 240, and the points of that hour expire.
 arrives for 08:30, the 240 stays and a loss is listed. If the hour had had no result, it would be revived with 1.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import reduce
 
 import numpy as np
@@ -51,7 +51,6 @@ from iotdb_cluster.server.requests.continuous.results import (
     Target,
 )
 from iotdb_cluster.server.requests.continuous.targets import BoundPart, RunTargets, names_of
-from iotdb_cluster.server.requests.deleted_times import delete_times
 from iotdb_cluster.server.requests.into.select_into import RefusedPieces, SelectInto, TargetValues, pieces_of
 from iotdb_cluster.server.requests.into.targets import Copy
 from iotdb_cluster.server.requests.lost_files import record_lost_files
@@ -85,6 +84,7 @@ class WindowUpdate:
         query: ContinuousQuery,
         reader: WindowReader,
         into: SelectInto,
+        delete_times: Callable[[str, Sequence[DeletedTimes]], Awaitable[None]],
         targets: RunTargets,
         windows: range,
         empty_windows: EmptyWindows,
@@ -93,6 +93,8 @@ class WindowUpdate:
         self._query = query
         self._reader = reader
         self._into = into
+        self._delete_times = delete_times
+        """Deletes results from a database. Like `into`, it refuses once the run is superseded or has lost a right."""
         self._targets = targets
         self._windows = windows
         self._empty_windows = empty_windows
@@ -271,7 +273,7 @@ class WindowUpdate:
         edges = np.flatnonzero(np.diff(np.isin(times, removed), prepend=False, append=False))
         spans = SpanList.of(zip(times[edges[::2]].tolist(), times[edges[1::2] - 1].tolist(), strict=True))
         if (database := self._node.cluster.ready_state().database_of(copy.device)) is not None:
-            await delete_times(self._node, database, [DeletedTimes(copy.device, (copy.measurement,), spans)])
+            await self._delete_times(database, [DeletedTimes(copy.device, (copy.measurement,), spans)])
 
     async def _write(self, pieces: Sequence[TargetValues], part: BoundPart) -> None:
         self.refused.note_attempt(pieces)

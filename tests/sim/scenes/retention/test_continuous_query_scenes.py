@@ -14,12 +14,14 @@ from iotdb_cluster.cluster.replication.group_client import GroupClient
 from iotdb_cluster.errors import Unsupported
 from iotdb_cluster.pending import Pending
 from iotdb_cluster.server.requests.continuous.run import ContinuousQueryRun
+from iotdb_cluster.server.requests.continuous.update import WindowUpdate
 from iotdb_cluster.server.requests.into.select_into import SelectInto
 from iotdb_cluster.storage.timeseries.parquet import manifest
 from iotdb_cluster.types.backlog import Backlog
 from iotdb_cluster.types.patterns import overlap
 from tests.sim.bugs.fit import FitCheck
 from tests.sim.cluster.moving_scene import MovingScene
+from tests.sim.cluster.query_scene import FINE, QueryScene
 
 pytestmark = pytest.mark.slow
 
@@ -269,6 +271,29 @@ def test_a_run_of_a_dropped_query_does_not_create_its_dropped_target_again():
         plant.sql("DROP DATABASE root.sums")
     plant.run_ms(3_000)
     assert tuple(DATABASES) == plant.leader().node.cluster.state.databases
+
+
+def test_a_run_of_a_dropped_query_deletes_no_result():
+    scene = QueryScene()
+    scene.write("d", [scene.start])
+    scene.sql(FINE)
+    scene.until(lambda: scene.queries.queries[0].first_pending > scene.start)
+    remove, held, go_on = WindowUpdate._remove, [], Pending()
+
+    async def held_remove(update, target, removed):
+        if len(removed):
+            held.append(target)
+            await go_on
+        await remove(update, target, removed)
+
+    with patch.object(WindowUpdate, "_remove", held_remove):
+        scene.sql("DELETE FROM root.raw.d.s")
+        scene.until(lambda: bool(held))
+        scene.sql("DROP CQ fine")
+        scene.sql(f"INSERT INTO root.fine.d(time, s) VALUES ({scene.start}, 7)")
+        go_on.resolve(None)
+        scene.run_ms(1_000)
+    assert {scene.start: 7} == scene.points("root.fine.d")
 
 
 @pytest.mark.long
