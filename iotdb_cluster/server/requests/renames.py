@@ -3,6 +3,7 @@
 Each step may be repeated, also at another node: the only state between two steps is a watch in the data groups.
 """
 
+from collections.abc import Iterator, Sequence
 from contextlib import nullcontext
 from dataclasses import replace
 from functools import partial
@@ -10,10 +11,13 @@ from typing import TypeVar, assert_never
 
 import numpy as np
 
+from iotdb_cluster.cluster.controllers.clocks.guarded_time import guarded_time_ns
+from iotdb_cluster.cluster.controllers.retention.expiry import expiry_of
 from iotdb_cluster.cluster.controllers.retention.pending_windows import PendingWindows
 from iotdb_cluster.cluster.metagroup.derived.continuous_query_steps import PointsChanged
 from iotdb_cluster.cluster.metagroup.member import continuous_query_plan
-from iotdb_cluster.errors import ChangeRunning, MalformedInput, OutOfTtl, PathNotFound, RowsNotWritten
+from iotdb_cluster.errors import ChangeRunning, MalformedInput, OutOfTtl, PathNotFound, RequestError, RowsNotWritten
+from iotdb_cluster.pending import gather
 from iotdb_cluster.protocol.payloads.plans import decode_plan
 from iotdb_cluster.protocol.payloads.renames import RenameAction, RenameRequest, RenameResponse
 from iotdb_cluster.protocol.payloads.schemas import encode_schemas
@@ -24,8 +28,11 @@ from iotdb_cluster.server.requests.audit import audited
 from iotdb_cluster.server.requests.ingest.layout import PlacedBlock
 from iotdb_cluster.server.requests.lost_files import report_changes
 from iotdb_cluster.server.requests.sessions import Session
+from iotdb_cluster.server.requests.ttl_changes import TtlChanges
 from iotdb_cluster.server.requests.watches import DatabaseWatch
 from iotdb_cluster.server.requests.writes import Writes
+from iotdb_cluster.storage.columns.blocks import DeviceRows, rows_of
+from iotdb_cluster.types.block import Block
 from iotdb_cluster.types.buckets import buckets_of
 from iotdb_cluster.types.formats import Feature
 from iotdb_cluster.types.identity import META_GROUP
@@ -41,6 +48,7 @@ from iotdb_cluster.types.plans import (
     open_database_plan,
 )
 from iotdb_cluster.types.spans import ALL_TIMES
+from iotdb_cluster.types.ttl_rules import expired_for
 from iotdb_cluster.types.write_rules import RESULT_WRITES
 
 _Plan = TypeVar("_Plan", BlockPlan, ChangePropertiesPlan)
@@ -153,12 +161,27 @@ class RenameStep:
             watch.region_plan(WatchedBlockPlan(watch.database, part, watch.token), part.devices[0]) for part in parts
         ]
         async with watch.ending():
-            outcomes = await watch.send_all(plans, RowsNotWritten)
-        errors = [error for each in outcomes if isinstance(each, RowsNotWritten) for error, _ in each.refusals]
-        for error in errors:
-            if error.code != OutOfTtl.code:
-                raise error
-        return RenameResponse(has_expired_rows=bool(errors))
+            outcomes = await gather([watch.send_all([plan], RowsNotWritten) for plan in plans])
+        expired = [rows for part, errors in zip(parts, outcomes, strict=True) for rows in _expired_rows(part, errors)]
+        if expired:
+            await self._check_expired(watch.database, expired)
+        return RenameResponse(has_expired_rows=bool(expired))
+
+    async def _check_expired(self, database: str, refused: Sequence[DeviceRows]) -> None:
+        """Raise `ChangeRunning` unless rows that were refused as expired are older than their present TTL.
+
+        A data group may still follow a shorter TTL, as after a SET TTL that has timed out. The old series would then be
+        deleted with the only copy of these rows. So the group is told the present TTL, and the rows are sent again.
+        """
+        node = self._node
+        time_ns = await guarded_time_ns(node.context, node.cluster)
+        expiry = expiry_of(node.cluster.ready_state(), time_ns)
+        for rows in refused:
+            limits = np.repeat([expired_for(device, expiry) for device in rows.devices], rows.counts)
+            if (rows.times > limits).any():
+                ttls = TtlChanges(node.context, node.cluster, node.group_client)
+                await ttls.expire(database, node.context.write_deadline())
+                raise ChangeRunning(f"{database} followed an earlier TTL")
 
     async def _drop_if_empty(self) -> None:
         """Drop the database unless it has a series. It is sealed first, so that it cannot get one before the DROP."""
@@ -174,6 +197,14 @@ class RenameStep:
             await watch.end()
             raise
         await self._writes.databases.drop([database], self._node.context.write_deadline())
+
+
+def _expired_rows(block: Block, errors: Sequence[RequestError]) -> Iterator[DeviceRows]:
+    """Yield the rows of a block that its data group has refused as expired, and raise any other refusal."""
+    for error, positions in (pair for each in errors if isinstance(each, RowsNotWritten) for pair in each.refusals):
+        if error.code != OutOfTtl.code:
+            raise error
+        yield rows_of(block).where(np.isin(np.arange(block.rows), positions))
 
 
 def _decoded(data: bytes, kind: type[_Plan]) -> _Plan:

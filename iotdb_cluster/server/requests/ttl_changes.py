@@ -60,6 +60,13 @@ class TtlChanges:
         guarded = [database for database in databases if needs_guard(state, database)]
         await self._expire(state, databases, guarded, time_ns, deadline)
 
+    async def expire(self, database: str, deadline: Deadline) -> None:
+        """Tell the data groups of a database now what has expired by its present TTLs, even if it has none."""
+        await self._cluster.catch_up(deadline)
+        time_ns = await guarded_time_ns(self._context, self._cluster)
+        state = self._cluster.ready_state()
+        await self._expire(state, [database], [database] if needs_guard(state, database) else [], time_ns, deadline)
+
     async def _expire(
         self, state: MetaState, databases: list[str], guarded: list[str], time_ns: int, deadline: Deadline
     ) -> None:

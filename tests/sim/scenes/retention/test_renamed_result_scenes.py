@@ -2,7 +2,7 @@
 
 from functools import partial
 from itertools import count
-from unittest.mock import patch
+from unittest.mock import AsyncMock, patch
 
 import pytest
 
@@ -10,6 +10,7 @@ from iotdb_cluster.errors import NoLeader
 from iotdb_cluster.pending import Pending
 from iotdb_cluster.server.requests.continuous.run import ContinuousQueryRun
 from iotdb_cluster.server.requests.continuous.update import WindowUpdate
+from iotdb_cluster.server.requests.ttl_changes import TtlChanges
 from iotdb_cluster.types.spans import MarkedSpan
 from tests.sim.cluster.lost_files import lose_files
 from tests.sim.cluster.query_scene import COARSE, COARSE_MS, FINE, FINE_MS
@@ -55,6 +56,17 @@ def test_points_that_expire_meanwhile_change_no_result():
     scene.come_to_rest()
     assert scene.points("root.fine.other") == scene.points("root.fine.new")
     assert scene.sums("old", COARSE_MS) == scene.points("root.coarse.new")
+
+
+@pytest.mark.parametrize("ttl", ["INF", "1d"])
+def test_a_data_group_that_still_follows_an_earlier_ttl_makes_no_point_count_as_expired(ttl):
+    scene = RenameScene(ttl_check_interval_ms=60_000)
+    scene.write("old", range(scene.start, scene.start + COARSE_MS, 4_000))
+    scene.run("CREATE DATABASE root.moved", "SET TTL TO root.moved 5m", f"SET TTL TO root.raw {ttl}")
+    with patch.object(TtlChanges, "_expire", AsyncMock()):  # The node dies before it has told the data groups.
+        scene.sql(f"SET TTL TO root.moved {ttl}")
+    scene.rename(OLD, "root.moved.new")
+    assert scene.written["old"] == scene.points("root.moved.new")
 
 
 def test_a_window_with_points_of_both_names_is_computed_again():
