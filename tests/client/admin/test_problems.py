@@ -57,7 +57,9 @@ def certificate(days):
 
 
 def test_the_manual_lists_every_kind_with_its_severity():
-    rows = re.findall(r"(?m)^\| `(\w+)` \| (fault|warning) \|", (PROJECT / "docs" / "problems.md").read_text())
+    faults, warnings = (PROJECT / "docs" / "problems.md").read_text().split("\n## Warnings\n")
+    tables = {"fault": faults, "warning": warnings}
+    rows = [(kind, severity) for severity, table in tables.items() for kind in re.findall(r"(?m)^\| `(\w+)` ", table)]
     assert [(check.kind, check.severity) for check in CHECKS] == rows
 
 
