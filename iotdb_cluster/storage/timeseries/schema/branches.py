@@ -22,7 +22,8 @@ class Branch:
         """The number of devices on all levels below, and the number of their series."""
         self.size_bytes = 0
         """The memory of this branch and of all below it. A shared template counts where it was used first."""
-        self._oldest_first: list[str] | None = []
+        self._oldest_first: list[str] | None = None
+        """None until a listing needs it. A list for every branch would double the time of a garbage collection."""
 
     def oldest_first(self) -> Sequence[str]:
         """Return the paths of the children, sorted by their creation numbers. The list may grow while it is read."""
