@@ -50,6 +50,9 @@ def follow_the_page(session, collector, send):
             elif statement.startswith("EXPLAIN CHANGES"):
                 assert {(0, 0)} == {row[2:] for row in rows}, statement
             collector.wait_for_a_row()
+        if statements[0].startswith("DELETE TIMESERIES"):
+            # The pipe would leave out the series with the new type, as the page says.
+            session.execute(f"DELETE TIMESERIES {CENTRE}.pump.running")
         if "DELETE FROM" in statements[0] or "* 10" in statements[0]:
             send()
         if statements[0].startswith("CREATE DATABASE"):
@@ -114,7 +117,7 @@ def test_the_recipes_keep_every_point_and_label(tmp_path, node_count):
             assert history | points == points_below(session, CENTRE)
 
     (tmp_path / "journal").write_text("\n".join(json.dumps(line, default=str) for line in logs))
-    (search,) = tagged_examples(PAGE, "audit")
+    (search,) = tagged_examples(PAGE.with_name("housekeeping.md"), "audit")
     found = Reader(tmp_path, {"journalctl -u iotdb-cluster -o cat": "cat journal"}, {}).run(search)
     deletions = {
         statement for _, statements in steps() for statement in statements if re.match("DELETE .*root.plant", statement)
