@@ -16,6 +16,7 @@ from iotdb_cluster.apps.pipe import copier
 from iotdb_cluster.client.calls import sparse_blocks
 from iotdb_cluster.errors import CommandRefused
 from iotdb_cluster.protocol.payloads import packed_rows
+from iotdb_cluster.server.requests.into import copied_points
 from iotdb_cluster.storage.columns import sparse, wide_arrays
 from iotdb_cluster.types.schema import DataType
 from tests.apps.backup.conftest import command
@@ -175,6 +176,15 @@ def test_a_copy_keeps_to_its_times_and_to_its_condition(plant):
     plant.query("SELECT * INTO root.some.a(::) FROM root.plant.a WHERE t02 <= 0")
     times = {time for name, time in points if name == ".t02"}
     assert {key: points[key] for key in points if key[1] in times} == points_below(plant, "root.some.a")
+
+
+def test_a_copy_that_overwrites_its_sources_does_not_read_its_own_results(plant, monkeypatch):
+    monkeypatch.setattr(copied_points, "PAGE_CELLS", 30)
+    a, b = (points_below(plant, f"root.plant.{device}") for device in "ab")
+    names = ", ".join(f"{device}.{name}" for device in "ab" for name in TYPES)
+    targets = ", ".join(f"root.plant.{device}({', '.join(TYPES)})" for device in "bc")
+    plant.query(f"SELECT {names} INTO {targets} FROM root.plant")
+    assert (b | a, b) == tuple(points_below(plant, f"root.plant.{device}") for device in "bc")
 
 
 def test_aggregates_of_many_series_equal_those_of_each_one(plant):
