@@ -7,6 +7,7 @@ import tempfile
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from datetime import datetime
 from functools import partial
 from pathlib import Path
 from typing import NamedTuple
@@ -78,6 +79,10 @@ def sparse_reads(run: Run) -> None:
     _one_series(run, devices[0])
     # An earlier release would take hours.
     for cluster in [each for each in run.clusters if not isinstance(each, EarlierRelease)]:
+        # All threads must count again. The query loads the libraries that a node needs for its first one.
+        cluster.restart()
+        cluster.timed("SELECT tag0001 FROM root.dense.plc LIMIT 1")
+        cluster.wait_until_idle()
         for name, read in READERS.items():
             if run.only in name:
                 _compare(run, cluster, name, read, devices)
@@ -253,8 +258,8 @@ def _continuous_query(reading: _Reading) -> None:
 
     def has_caught_up() -> bool:
         time.sleep(0.2)
-        until = reading.query("SHOW CQS")["ComputedUntil"].cast(pa.int64())[0].as_py()
-        return until is not None and until > device.times[-1]
+        until = reading.query("SHOW CQS")["ComputedUntil"][0].as_py()
+        return until is not None and 1000 * datetime.fromisoformat(until).timestamp() > device.times[-1]
 
     with reading.timed():
         cluster.session.execute(f"CREATE CQ hourly BEGIN {select} END")
