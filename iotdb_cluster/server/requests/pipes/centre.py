@@ -213,18 +213,6 @@ def _unknown_columns(rows: DeviceRows, known: Columns) -> Iterator[ColumnKey]:
             keys = zip(names, repeat(data_type))
             yield from (key for place, key in zip(places, keys, strict=True) if key not in kinds[place])
         return
-    for name, data_type in _unknown_columns(rows, known):
-        raise ChangeRunning(f"a series {name} of the type {data_type.name} was deleted or widened at the centre")
-
-
-def _unknown_columns(rows: DeviceRows, known: Columns) -> Iterator[ColumnKey]:
-    kinds = [known.get(device, frozenset()) for device in rows.devices]
-    if isinstance(rows.columns, SparseColumns):
-        for data_type, cells in rows.columns.cells.items():
-            places, names, _ = series_of_points(rows.ends, cells)
-            keys = zip(names, repeat(data_type))
-            yield from (key for place, key in zip(places, keys, strict=True) if key not in kinds[place])
-        return
     starts = rows.ends - rows.counts
     numbers: dict[frozenset[ColumnKey], int] = {}
     kind_of = np.array([numbers.setdefault(kind, len(numbers)) for kind in kinds])
