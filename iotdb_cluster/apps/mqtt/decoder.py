@@ -1,7 +1,7 @@
 """Converts a batch of MQTT messages to rows. A bad message has no effect on the others."""
 
 from bisect import bisect_right
-from collections.abc import Sequence
+from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass, field, replace
 
 import numpy as np
@@ -15,7 +15,7 @@ from iotdb_cluster.apps.mqtt.overwrites import OverwriteCheck
 from iotdb_cluster.apps.mqtt.records import Devices, Record, RecordReader
 from iotdb_cluster.apps.mqtt.remarks import About, Remarks
 from iotdb_cluster.apps.mqtt.times import ArrivalTimes, OwnClockCheck, StatedTimes, TimeCheck
-from iotdb_cluster.apps.mqtt.values import Point, RowCollector, Spellings
+from iotdb_cluster.apps.mqtt.values import Point, RowCollector, Series, Spellings, parse_string
 from iotdb_cluster.client.tables.mixed_rows import MixedRows
 from iotdb_cluster.storage.columns.frames import Mask
 from iotdb_cluster.storage.columns.values import Times
@@ -38,7 +38,7 @@ class Decoded:
     lines: list[Batch] = field(default_factory=list)
     """The rows from line protocol, each with its measurement and tags. The cluster chooses their devices."""
     marks: list[Point] = field(default_factory=list)
-    """The values that are strings such as `n/a`. They stand for a missing value, unless their series is TEXT."""
+    """The strings such as `n/a` that are not among the rows. They are missing values, unless their series is TEXT."""
     spellings: Spellings = field(default_factory=dict)
     remarks: Remarks = field(default_factory=Remarks)
 
@@ -50,9 +50,16 @@ class Decoder:
     """Converts batches of MQTT messages to rows.
 
     Use one for all batches, because it remembers paths, the last timestamps and the latest values.
+    `find_text_series` is the method of the sink, and `decode` passes its errors on.
     """
 
-    def __init__(self, mapping: Mapping, precision: Precision) -> None:
+    def __init__(
+        self,
+        mapping: Mapping,
+        precision: Precision,
+        find_text_series: Callable[[Sequence[Point]], Collection[Series]] = lambda marks: (),
+    ) -> None:
+        self._find_text_series = find_text_series
         self._mapping = mapping
         self._precision = precision
         # The lines of a batch are read after its records, which would look like a step of the clock to one object.
@@ -102,6 +109,7 @@ class Decoder:
 
         kept_positions, kept_times, kept_rows = [], [], []
         first_times = np.where(is_stated, times, arrivals).tolist()
+        text_series = self._series_that_store_marks(records, first_times, is_stated)
         for row, (position, device, values, packed, marks, _, _) in enumerate(records):
             time = first_times[row]
             if not is_stated[row]:
@@ -109,10 +117,14 @@ class Decoder:
                     decoded.remarks.note_retained(position)
                     continue
                 time = self._record_arrivals.next_time([(device, name) for name in (*values, *marks)], time)
-            if marks:
-                decoded.marks += [Point(position, device, node_of(name), time, text) for name, text in marks.items()]
-            if packed is not None:
-                collector.add_row(device, packed)
+            parts = [] if packed is None else [packed]
+            for name, text in marks.items():
+                if (device, node_of(name)) in text_series:
+                    parts.append(collector.row_of({name: text}))
+                else:
+                    decoded.marks.append(Point(position, device, node_of(name), time, text))
+            for part in parts:
+                collector.add_row(device, part)
                 kept_positions.append(position)
                 kept_times.append(time)
                 kept_rows.append(row)
@@ -120,6 +132,30 @@ class Decoder:
             rows = collector.rows_at(np.array(kept_times, np.int64))
             rests_ns = np.where(is_stated, stated.rests_ns(len(records)), 0)[kept_rows]
             decoded.records.append(self._batch_of(rows, kept_positions, rests_ns, decoded.remarks))
+
+    def _series_that_store_marks(self, records: list[Record], times: list[int], is_stated: Mask) -> set[Series]:
+        """Return the series whose marks, such as `n/a`, will be stored, and must be compared like any other string.
+
+        A TEXT series takes these marks. It exists already, or a string of this batch will create it. Marks without a
+        timestamp need no answer, because arrival times never collide.
+        """
+        marks = [
+            Point(record.position, record.device, node_of(name), times[row], text)
+            for row, record in enumerate(records)
+            if record.marks and is_stated[row]
+            for name, text in record.marks.items()
+        ]
+        if not marks:
+            return set()
+        marked = {(mark.device, mark.name) for mark in marks}
+        with_strings = {
+            series
+            for record, has_time in zip(records, is_stated.tolist(), strict=True)
+            for name, value in record.values.items()
+            if has_time and isinstance(value, str)
+            if (series := (record.device, node_of(name))) in marked and parse_string(value) is None
+        }
+        return {*with_strings, *self._find_text_series([mark for mark in marks if mark[1:3] not in with_strings])}
 
     def _add_lines(self, messages: Sequence[Message], group: list[tuple[int, bytes]], decoded: Decoded) -> None:
         last_lines = np.cumsum([data.count(b"\n") + 1 for _, data in group]).tolist()

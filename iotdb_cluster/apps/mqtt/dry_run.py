@@ -1,6 +1,6 @@
 """Shows which points each MQTT message would become in a dry run, using an in-memory model of the schema."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from contextlib import closing
 from dataclasses import replace
 from typing import Any
@@ -14,9 +14,9 @@ from iotdb_cluster.apps.mqtt.decoder import Decoded
 from iotdb_cluster.apps.mqtt.mapping import Mapping
 from iotdb_cluster.apps.mqtt.message import Message
 from iotdb_cluster.apps.mqtt.placement import Placement
-from iotdb_cluster.apps.mqtt.remarks import series_text
+from iotdb_cluster.apps.mqtt.remarks import Remarks, series_text
 from iotdb_cluster.apps.mqtt.sinks import Stored
-from iotdb_cluster.apps.mqtt.values import Point, points_of, type_of
+from iotdb_cluster.apps.mqtt.values import Point, Series, points_of, type_of
 from iotdb_cluster.client.encoding.time_texts import format_timestamp
 from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.errors import ClusterError, PathExists, RequestError, StatusCode
@@ -84,6 +84,9 @@ class PrintingSink:
         self._inner_paths: set[str] = set()
         for path, data_type in (existing or {}).items():
             self._create(path, data_type)
+
+    def find_text_series(self, marks: Sequence[Point]) -> Collection[Series]:
+        return Placement(self._mapping.prefix, self._write, Remarks()).find_places(marks, self._find_texts)
 
     def store(self, messages: Sequence[Message], decoded: Decoded) -> Stored:
         remarks, written, refused = decoded.remarks.copy(), [], []

@@ -17,7 +17,7 @@ from typing import Protocol
 
 from iotdb_cluster.apps.line_protocol.values import add_reason
 from iotdb_cluster.apps.mqtt.remarks import About, Remarks, series_text
-from iotdb_cluster.apps.mqtt.values import Point, parse_string, type_of
+from iotdb_cluster.apps.mqtt.values import Point, Series, parse_string, type_of
 from iotdb_cluster.errors import ErrorKind, PathIllegal, RequestError, StatusCode
 from iotdb_cluster.types import second_series
 from iotdb_cluster.types.paths import MAX_LEVELS, check_series, name_of, nodes_of, series_path
@@ -91,6 +91,19 @@ class Placement:
         In such a series, "none" may mean that a fault has ended. If the series of a mark is not TEXT, the mark goes to
         an existing TEXT series to which refused strings of that series may have gone. The other marks are dropped.
         """
+        found = self.find_places(marks, find_texts)
+        strings = [
+            mark._replace(device=place[0], name=place[1])
+            for mark in marks
+            if (place := found.get((mark.device, mark.name)))
+        ]
+        errors = self._write(strings) if strings else {}
+        for at, error in errors.items():
+            add_reason(self._remarks.refused, strings[at].position, name_of(strings[at].name), error.message)
+        return [each for at, each in enumerate(strings) if at not in errors]
+
+    def find_places(self, marks: Sequence[Point], find_texts: FindTexts) -> dict[Series, Series]:
+        """Return the existing TEXT series that takes the marks of each series, where there is one."""
         examples = {(each.device, each.name): each for each in marks}
         own = [each for each in examples.values() if not _fault_of(each)]
         found = {series: series for series in find_texts(own, is_guess=False)}
@@ -102,15 +115,7 @@ class Placement:
         }
         for other in find_texts([point for _, point in guesses.values()], is_guess=True):
             found.setdefault(guesses[other][0], other)
-        strings = [
-            mark._replace(device=place[0], name=place[1])
-            for mark in marks
-            if (place := found.get((mark.device, mark.name)))
-        ]
-        errors = self._write(strings) if strings else {}
-        for at, error in errors.items():
-            add_reason(self._remarks.refused, strings[at].position, name_of(strings[at].name), error.message)
-        return [each for at, each in enumerate(strings) if at not in errors]
+        return found
 
     def _write_legal(self, points: Sequence[Point]) -> dict[int, RequestError]:
         """Write the points whose paths are legal, and return the errors of all refused points by position.

@@ -1,6 +1,7 @@
 """The interface of a sink, which stores decoded messages, and the sink that writes them to the cluster."""
 
-from collections.abc import Sequence
+from collections.abc import Collection, Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import replace
 from typing import NamedTuple, Protocol
 
@@ -14,7 +15,7 @@ from iotdb_cluster.apps.mqtt.message import Message
 from iotdb_cluster.apps.mqtt.placement import Placement
 from iotdb_cluster.apps.mqtt.remarks import Remarks
 from iotdb_cluster.apps.mqtt.session import SubscriberSession
-from iotdb_cluster.apps.mqtt.values import Point, point_at, rows_of
+from iotdb_cluster.apps.mqtt.values import Point, Series, point_at, rows_of
 from iotdb_cluster.client.connections.statuses import is_transient
 from iotdb_cluster.errors import ErrorKind, RequestError, RowsRefused, StatusCode, StatusError
 from iotdb_cluster.types.precision import Precision
@@ -51,6 +52,9 @@ class Sink(Protocol):
     def precision(self) -> Precision:
         """The timestamp precision of the destination. Raises `RequestError` if it is not known yet."""
 
+    def find_text_series(self, marks: Sequence[Point]) -> Collection[Series]:
+        """Return the series whose marks, such as `n/a`, an existing TEXT series takes. Raises like `store`."""
+
     def store(self, messages: Sequence[Message], decoded: Decoded) -> Stored:
         """Store the points of the messages, and return once they are durable. A dry run only prints them.
 
@@ -77,17 +81,26 @@ class ClusterSink:
     def precision(self) -> Precision:
         return self._session.precision
 
+    def find_text_series(self, marks: Sequence[Point]) -> Collection[Series]:
+        with self._reporting_refusal():
+            return Placement(self._prefix, self._write_points, Remarks()).find_places(marks, self._find_texts)
+
     def store(self, messages: Sequence[Message], decoded: Decoded) -> Stored:
         self._session.write_to_leaders(is_wanted=len(messages) >= BACKLOG_MIN_MESSAGES)
-        try:
+        with self._reporting_refusal():
             stored = self._store(decoded)
+        if causes := list(dict.fromkeys(stored.remarks.refused.values())):
+            self._session.report_refusal(causes[:_CAUSES_REPORTED])
+        return stored
+
+    @contextmanager
+    def _reporting_refusal(self) -> Iterator[None]:
+        try:
+            yield
         except RequestError as error:
             if is_listed(error) and error.code != StatusCode.WRONG_LOGIN_PASSWORD_ERROR:
                 self._session.report_refusal([error.message], error.code)
             raise
-        if causes := list(dict.fromkeys(stored.remarks.refused.values())):
-            self._session.report_refusal(causes[:_CAUSES_REPORTED])
-        return stored
 
     def _store(self, decoded: Decoded) -> Stored:
         remarks, values = decoded.remarks.copy(), list[RefusedValue]()

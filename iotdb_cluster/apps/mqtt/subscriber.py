@@ -99,7 +99,9 @@ class Subscriber:
         pause_s, last_code = FIRST_RETRY_S, None
         while not self._is_stopped():
             try:
-                self._decoder = self._decoder or Decoder(self._mapping, self._sink.precision)
+                self._decoder = self._decoder or Decoder(
+                    self._mapping, self._sink.precision, self._sink.find_text_series
+                )
                 # Each attempt has the same arrival times, so an attempt that had an effect leaves no double points.
                 decoded = decoded or self._decoder.decode(messages)
                 stored = self._sink.store(messages, decoded)

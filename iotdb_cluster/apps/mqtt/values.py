@@ -29,6 +29,9 @@ _MAY_BE_NUMBER = re.compile(r"[^\w:/]{0,3}[0-9][^:]*")
 
 Value = bool | int | float | str
 
+Series = tuple[str, str]
+"""The device and the name of a series, as the cluster stores them."""
+
 Spellings = dict[tuple[int, str, object], str]
 """The original text of converted values, such as `007` for 7.
 

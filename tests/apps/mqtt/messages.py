@@ -31,6 +31,6 @@ def notices(*messages, prefix="root.p", **mapping):
 
 def _lines(messages, prefix, options):
     lines, mapping = [], Mapping(prefix, **options)
-    decoded = Decoder(mapping, Precision.MS).decode(messages)
-    PrintingSink(replace(mapping, zone=UTC), lines.append).store(messages, decoded)
+    sink = PrintingSink(replace(mapping, zone=UTC), lines.append)
+    sink.store(messages, Decoder(mapping, Precision.MS, sink.find_text_series).decode(messages))
     return [" ".join(line.partition(" -> ")[2].split()) for line in lines]

@@ -23,8 +23,8 @@ class Plant:
         self.restart()
 
     def restart(self):
-        self._decoder = Decoder(self.mapping, self._collector.precision)
         self._sink = ClusterSink(self._collector, self.prefix)
+        self._decoder = Decoder(self.mapping, self._collector.precision, self._sink.find_text_series)
 
     def arrived(self, *pairs):
         return [message(payload, topic, at_ns=next(self._arrivals)) for topic, payload in pairs]

@@ -63,3 +63,24 @@ def test_a_value_in_a_second_series_is_not_replaced_either(root, collector):
     sent = reading(0, v=1), reading(1_100, v="hot"), reading(1_200, v="cold")
     assert [False, False, True] == [bool(plant.store(plant.arrived(each)).refused) for each in sent]
     assert [{0: 1}, {1: "hot"}] == [points for _, points in sorted(plant.points().items())]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("batches", "bad", "kept"),
+    [
+        ([[(0, "ok")], [(1_100, "hot")], [(1_200, "none"), (5_000, "ok")]], [[], [], [0]], "hot"),
+        ([[(0, "ok")], [(1_100, "none")], [(1_200, "hot")]], [[], [], [0]], "none"),
+        ([[(0, "ok")], [(1_100, "none")], [(1_200, "n/a")], [(1_100, "none")]], [[], [], [0], []], "none"),
+        ([[(1_100, "none"), (1_200, "hot")]], [[0]], "hot"),
+        ([[(1_100, "none"), (1_100, "hot")]], [[]], "hot"),
+        ([[(0, 1)], [(1_100, "hot")], [(1_200, "none")]], [[], [], [0]], "hot"),
+        ([[(0, 1)], [(1_100, "n/a")], [(1_200, 2), (1_300, "n/a")]], [[], [], []], 2),
+        ([[(0, 1)], [(1_100, "2.5"), (1_200, "n/a")]], [[], []], 2.5),
+    ],
+)
+def test_a_mark_is_compared_like_any_string_if_it_is_stored(root, collector, batches, bad, kept):
+    plant = Plant(root, collector)
+    sent = [plant.arrived(*[reading(us, v=value) for us, value in batch]) for batch in batches]
+    assert bad == [sorted(plant.store(messages).refused) for messages in sent]
+    assert [kept] == [points[1] for points in plant.points().values() if points.get(1) is not None]
