@@ -499,6 +499,10 @@ def test_behind_nginx_below_a_path(visit: Visit, http: Http, machine: str, tmp_p
             wait_for((tmp_path / "nginx.pid").exists, "nginx listens")
             proxy = Http(f"http://{PROXY_NAME}:{port}")
             page = visit(proxy, "/db" + chart_of(machine, "oil"))
+            # The recipe makes requests remote, so the default password of root logs nobody in.
+            for statement in ("CREATE USER proxied 'long secret'", "GRANT READ_DATA ON root.** TO USER proxied"):
+                assert 200 == http.post("/rest/v2/nonQuery", {"sql": statement}).status
+            log_in(page, "proxied", "long secret")
             expect(counts(page)).to_have_text(["6000"])
             assert 6_000 == len(downloaded(page))
             page = visit(proxy, "/plain" + chart_of(machine, "oil"))

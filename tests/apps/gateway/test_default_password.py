@@ -13,7 +13,7 @@ from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import DefaultPasswordRefused, StatusError
 from iotdb_cluster.protocol.rpc import stream
 from iotdb_cluster.types.identity import is_same_machine
-from tests.apps.gateway.rig import gateway
+from tests.apps.gateway.rig import ROOT, gateway
 from tests.nodes.rig import one_node
 
 REMEDY = "ALTER USER root SET PASSWORD"
@@ -108,3 +108,19 @@ def test_a_remote_request_never_gets_the_session_of_a_local_one(site, monkeypatc
     assert 204 == write(5)
     assert [1, 2, 3, 5] == [value for _, value in root.query("SELECT bar FROM root.plant.press")]
     assert {"is_needed": False} == http.get("/api/login", headers={}).json
+
+
+@pytest.mark.parametrize("header", [{"X-Forwarded-For": "192.0.2.7"}, {"Forwarded": "for=192.0.2.7"}])
+def test_a_request_through_a_proxy_is_not_local(site, header):
+    _, http, root = site
+
+    def write(value, headers):
+        line = f"press bar={value} {SECONDS + value}"
+        return http.post("/write", line, headers=headers, db="plant", precision="s").status
+
+    assert [204, 204, 204, 503] == [write(1, ROOT), write(2, ROOT), write(3, ROOT), write(4, {**ROOT, **header})]
+    answer = http.post("/rest/v2/query", {"sql": "SHOW DATABASES"}, headers={**ROOT, **header})
+    assert (401, True) == (answer.status, REMEDY.encode() in answer.body)
+    assert {"is_needed": True} == http.get("/api/login", headers=header).json
+    root.execute(f"{REMEDY} 'chosen'")
+    assert 204 == write(5, {"Authorization": "Token root:chosen", **header})
