@@ -56,6 +56,8 @@ class InsertRows(Statement):
     aligned: bool = False
     rests_ns: tuple[int, ...] = field(default=(), repr=False, compare=False)
     """For each of `times`, the nanoseconds that the cluster's unit has cut off, or `AT_NOW` or `AFTER_NOW`."""
+    time_doubt: str = field(default="", repr=False, compare=False)
+    """A message if one of the statement's local times is repeated or skipped by a change of the clocks."""
 
 
 AT_NOW, AFTER_NOW = -1, -2
@@ -75,6 +77,8 @@ class DeleteData(Statement):
     uses_now: bool = field(default=False, repr=False, compare=False)
     numeric_bounds: tuple[int, ...] | None = field(default=None, repr=False, compare=False)
     """The bounds that were written as numbers, and not as dates. It is None for a call without SQL."""
+    time_doubt: str = field(default="", repr=False, compare=False)
+    """A message if one of the statement's local times is repeated or skipped by a change of the clocks."""
 
 
 @dataclass(frozen=True, slots=True)

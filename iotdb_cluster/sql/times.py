@@ -182,6 +182,29 @@ def timestamp_of(text: str, zone: tzinfo | None, precision: Precision = Precisio
     return time
 
 
+def doubt_about_local_time(text: str, zone: tzinfo, *, is_bound: bool) -> str:
+    """Return a message if a valid timestamp has no offset, and the clocks of `zone` repeat or skip it, or else "".
+
+    A date alone means the beginning of its day, which is never in doubt. So does midnight as the bound of a range.
+    """
+    found = _TIMESTAMP.fullmatch(text)
+    if found is None or found[5] is None or found[9] or found[12]:
+        return ""
+    year, month, day, hour, minute, second = [int(part or 0) for part in found.group(1, 3, 4, 5, 6, 7)]
+    before = datetime(year, month, day, hour, minute, second, tzinfo=zone)
+    after = before.replace(fold=1)
+    if before.utcoffset() == after.utcoffset() or (is_bound and not (hour or minute or second)):
+        return ""
+    problem = "occurs twice" if before.timestamp() < after.timestamp() else "does not exist"
+    old, new = [
+        moment.isoformat().removeprefix(f"{moment.replace(tzinfo=None).isoformat()}") for moment in (before, after)
+    ]
+    return (
+        f"the local time {text[:40]} {problem} in the session's time zone, because the clocks change. "
+        f"Append its offset: {old} before the change, or {new} after it"
+    )
+
+
 def rest_of(text: str, precision: Precision) -> int:
     """Return the nanoseconds that `timestamp_of` cuts off from a valid timestamp."""
     found = _TIMESTAMP.fullmatch(text)

@@ -23,7 +23,13 @@ def delete(reader: Reader) -> DeleteData | DeleteByValue:
     check_durations(reader, start)
 
     def points_in(span: tuple[int, int]) -> DeleteData:
-        return DeleteData(patterns, *span, uses_now=reader.has_read_now, numeric_bounds=_numeric_bounds(reader, *span))
+        return DeleteData(
+            patterns,
+            *span,
+            uses_now=reader.has_read_now,
+            numeric_bounds=_numeric_bounds(reader, *span),
+            time_doubt=reader.doubt_about_dates(are_bounds=True),
+        )
 
     if (span := time_span(where)) is not None:
         return points_in(span)

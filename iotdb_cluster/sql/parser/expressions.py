@@ -78,6 +78,7 @@ def with_quoted_time(reader: Reader, constant: Constant) -> Constant:
     if not LEAST_TIME <= time <= GREATEST_TIME:
         raise_semantic_error(f"{constant.text[:60]}: the time does not fit in 64 bits")
     reader.dates.add(time)
+    reader.date_texts.append(constant.value)
     return Constant(time, constant.text)
 
 

@@ -15,6 +15,7 @@ from iotdb_cluster.sql.times import (
     BadTime,
     CalendarDuration,
     add_duration,
+    doubt_about_local_time,
     duration_of,
     is_timestamp,
     timestamp_of,
@@ -66,6 +67,8 @@ class Reader:
         self.has_read_now = False
         self.dates: set[int] = set()
         """The times that have been read as a date or with `now()`, and not as a number."""
+        self.date_texts: list[str] = []
+        """The dates that have been read, as the statement spells them."""
         self.position = 0
         """The index of the next token."""
         self.tokens, self._invalid = split(source.text, source.rules)
@@ -265,10 +268,16 @@ class Reader:
         self.dates.add(time)
         return time
 
+    def doubt_about_dates(self, *, are_bounds: bool) -> str:
+        """Return a message about the first date read so far that the clocks repeat or skip, or "" if there is none."""
+        doubts = (doubt_about_local_time(text, self.source.zone, is_bound=are_bounds) for text in self.date_texts)
+        return next(filter(None, doubts), "")
+
     def _date(self, token: Token) -> int:
         try:
             if self.is_strict and not v2020.EXACT_TIME.fullmatch(token.text):
                 raise BadTime("a time looks like 2020-02-03 04:05:06, with .789 and +08:00 where needed")
+            self.date_texts.append(token.content)
             return timestamp_of(token.content, self.source.zone, self.source.precision)
         except BadTime as error:
             raise token.error(f"{shown(token.text)}: {error}", is_semantic=self.is_2020) from None

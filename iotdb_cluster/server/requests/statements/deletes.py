@@ -26,6 +26,7 @@ class DeleteStatements:
     def check_times(self, statement: sql.DeleteData) -> bool:
         """Refuse a time range that is probably a mistake. Return False, after a warning, if it has no time at all."""
         check_bounds(self._update, statement)
+        self._update.doubt(statement.time_doubt)
         if statement.uses_now:
             check_now_for_delete(self._node, statement)
         # Equal bounds, as in `time > 5 AND time < 5`, are an ordinary empty range.

@@ -19,6 +19,7 @@ from iotdb_cluster.types.plans import InsertPlan, PlanKind
 
 class InsertStatements:
     def __init__(self, update: UpdateContext) -> None:
+        self._update = update
         self._node = update.node
         self._writes = update.writes
         self._session = update.session
@@ -29,8 +30,10 @@ class InsertStatements:
     async def insert(self, statements: Sequence[sql.InsertRows]) -> list[Outcome]:
         """Write the rows of INSERT statements together, and return an outcome for each.
 
-        The caller has checked the privileges. For a guarded session, values that collide refuse all statements.
+        The caller has checked the privileges. For a guarded session, values that collide refuse all statements, and so
+        does a local time that the clocks repeat or skip.
         """
+        self._update.doubt(next((statement.time_doubt for statement in statements if statement.time_doubt), ""))
         if not self._session.is_guarded:
             return await self._insert(statements)
         collisions = InsertCollisions(self._node, self._session, statements)
@@ -40,6 +43,7 @@ class InsertStatements:
         return outcomes
 
     async def insert_one(self, statement: sql.InsertRows) -> None:
+        self._update.doubt(statement.time_doubt)
         if not self._session.is_guarded:
             return await self._insert_one(statement)
         collisions = InsertCollisions(self._node, self._session, [statement])
