@@ -231,3 +231,30 @@ def test_a_user_learns_only_the_number_of_dependants_that_they_may_not_list(node
         assert "in its time range: daily, hourly." in of_queries
         assert of_pipes.endswith("at their centres, too: raw, and 1 that you may not list")
     root.execute("DROP CQ secret")
+
+
+def test_statements_on_databases_and_users_name_no_dependant_that_the_user_may_not_list(node, root):
+    root.execute_batch(
+        [
+            "CREATE USER keeper 'long secret'",
+            "GRANT MANAGE_DATABASE, MANAGE_USER ON root.** TO USER keeper",
+            "CREATE USER author 'long secret'",
+            "GRANT ALL ON root.** TO USER author",
+            "CREATE TIMESERIES root.kept.d.f FLOAT",
+        ]
+    )
+    with Session([node.client_address], user="author", password="long secret") as author:
+        author.execute(
+            "CREATE CQ secret_cq BEGIN SELECT avg(f) INTO root.out.kept(f) FROM root.kept.d GROUP BY(1y) END"
+        )
+    send_once(node.client_address, "secret_pipe", "root.kept", "root.kept_copy")
+    root.execute("INSERT INTO root.kept.d(time, f) VALUES (now() - 1000d, 1)")
+    with Session([node.client_address], user="keeper", password="long secret") as keeper:
+        with pytest.raises(RequestError, match="a continuous query that you may not list would lose") as refused:
+            keeper.execute("SET TTL TO root.kept 1h")
+        assert "secret" not in str(refused.value)
+        for statement in ("SET TTL TO root.kept 900d", "DROP USER author", "DROP DATABASE root.kept"):
+            keeper.execute(statement)
+            assert ": 1 that you may not list" in keeper.warning
+            assert "secret" not in keeper.warning
+    root.execute("DROP CQ secret_cq")

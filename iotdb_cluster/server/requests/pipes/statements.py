@@ -16,6 +16,7 @@ from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.errors import MetadataRefused
 from iotdb_cluster.server.query.answer import Answer, Cell, table_answer
 from iotdb_cluster.server.query.node_parts import NodeParts
+from iotdb_cluster.server.requests.dependant_names import names_text
 from iotdb_cluster.server.requests.permissions import MAINTAIN, READ_TIMESERIES, Permissions
 from iotdb_cluster.server.requests.pipes.call import USE_PIPE, database_in
 from iotdb_cluster.server.requests.sessions import Session
@@ -111,29 +112,29 @@ def _warnings_of_drop(state: MetaState, pipe: Pipe, time_ns: int) -> Iterator[st
             yield f"DROP PIPE has dropped two pipes {name}: the incoming one to {target}, and the one from {database}"
 
 
-def warning_of_dropped_sources(state: MetaState, databases: Sequence[str]) -> str:
+def warning_of_dropped_sources(state: MetaState, databases: Sequence[str], permissions: Permissions) -> str:
     """Return the warning of DROP DATABASE about the pipes that end with these databases, or "" if there are none.
 
     `state` is the meta state before the DROP.
     """
-    names = [pipe.name for database in databases for pipe in state.pipes.readers_of(database)]
+    names = names_text([pipe for database in databases for pipe in state.pipes.readers_of(database)], permissions)
     if not names:
         return ""
     return (
-        f"these pipes have ended with their database: {', '.join(names)}. Their centres keep what was sent, and get "
+        f"these pipes have ended with their database: {names}. Their centres keep what was sent, and get "
         "no new points until you start the sender once with --adopt"
     )
 
 
-def warning_of_holding_pipes(node: NodeParts, rule: str) -> str:
+def warning_of_holding_pipes(node: NodeParts, rule: str, permissions: Permissions) -> str:
     """Return the warning of SET TTL that expired points stay until some pipes have sent them, or "" if none do.
 
     `rule` is the path or pattern whose TTL was set. Call this after the change.
     """
     state = node.cluster.ready_state()
     pipes = [pipe for database in databases_of_rule(state, rule) for pipe in state.pipes.readers_of(database)]
-    names = [pipe.name for pipe in pipes if holds_expiry(state, pipe, node.agreed_time_ns())]
-    return f"expired points stay until these pipes have sent them: {', '.join(names)}" if names else ""
+    names = names_text([pipe for pipe in pipes if holds_expiry(state, pipe, node.agreed_time_ns())], permissions)
+    return f"expired points stay until these pipes have sent them: {names}" if names else ""
 
 
 def _outgoing(node: NodeParts, session: Session) -> Iterator[Pipe]:

@@ -32,6 +32,7 @@ from iotdb_cluster.server.requests.continuous.parts import RULES, check_items, p
 from iotdb_cluster.server.requests.continuous.reach import reach_of
 from iotdb_cluster.server.requests.continuous.run import ContinuousQueryRun
 from iotdb_cluster.server.requests.continuous.targets import SharedTarget, warnings_of
+from iotdb_cluster.server.requests.dependant_names import USE_CQ, may_list, names_text
 from iotdb_cluster.server.requests.into.targets import target_patterns
 from iotdb_cluster.server.requests.permissions import INSERT_TIMESERIES, MAINTAIN, READ_TIMESERIES, Permissions
 from iotdb_cluster.server.requests.sessions import Session
@@ -56,8 +57,6 @@ from iotdb_cluster.types.patterns import BELOW, overlap
 from iotdb_cluster.types.precision import LEAST_TIME
 from iotdb_cluster.types.schema import DataType
 from iotdb_cluster.types.spans import ALL_TIMES
-
-USE_CQ = "USE_CQ"
 
 PATTERNS_MAX = 4_096
 DEVICE_PATTERNS_MAX = 256
@@ -131,7 +130,7 @@ class ContinuousQueryChanges:
             raise PathNotFound(
                 "the query finds no series. It is in the current dialect, where ** matches all below a path"
             )
-        fit = TtlFit(node, query, node.cluster.ready_state())
+        fit = TtlFit(node, query, node.cluster.ready_state(), self._permissions)
         await fit.check(self._catalog)
         deadline = node.context.write_deadline()
         await add_query(node, query, deadline)
@@ -194,32 +193,34 @@ def check_size(query: ContinuousQuery) -> None:
         _check_count(len(devices), DEVICE_PATTERNS_MAX, f"{what} below {len(devices)} paths")
 
 
-def warning_of_dropped_user(before: MetaState, user: str) -> str:
+def warning_of_dropped_user(before: MetaState, user: str, permissions: Permissions) -> str:
     """Return the warning of DROP USER that this user's continuous queries have stopped, or "" if there are none.
 
     `before` is the meta state before the user was dropped.
     """
     queries = before.continuous_queries.queries
-    names = [query.name for query in queries if query.user == user and before.accounts.has_user(user, query.identity)]
-    if not names:
+    stopped = [query for query in queries if query.user == user and before.accounts.has_user(user, query.identity)]
+    if not stopped:
         return ""
+    example = stopped[0].name if may_list(stopped[0], permissions) else "name"
     return (
-        f"continuous queries of {user} have stopped: {', '.join(names)}. Take each one over with "
-        f"ALTER CQ {names[0]} OWNER TO CURRENT_USER, or drop it"
+        f"continuous queries of {user} have stopped: {names_text(stopped, permissions)}. Take each one over with "
+        f"ALTER CQ {example} OWNER TO CURRENT_USER, or drop it"
     )
 
 
-def warning_of_waiting_expiry(after: MetaState, rule: str) -> str:
+def warning_of_waiting_expiry(after: MetaState, rule: str, permissions: Permissions) -> str:
     """Return the warning of SET TTL that expired points stay until continuous queries have read them, or "".
 
     `rule` is the path or pattern whose TTL was set, and `after` is the meta state after that change.
     """
     guards = filter(None, map(after.continuous_queries.guard_of, databases_of_rule(after, rule)))
     names = sorted({name for guard in guards for name in guard.waits_for})
-    if not names:
+    queries = [query for name in names if (query := after.continuous_queries.find(name))]
+    if not queries:
         return ""
     return (
-        f"expired points stay until these continuous queries have read them: {', '.join(names)}. "
+        f"expired points stay until these continuous queries have read them: {names_text(queries, permissions)}. "
         "SHOW CONTINUOUS QUERIES has their progress"
     )
 

@@ -5,8 +5,8 @@ from collections.abc import Mapping, Sequence
 from iotdb_cluster.errors import ChangeRunning, MetadataRefused, PathNotFound, RequestError
 from iotdb_cluster.server.query.context import CONSISTENCY_STRONG, QueryContext
 from iotdb_cluster.server.query.scan.catalog import CatalogReader
+from iotdb_cluster.server.requests.dependant_names import USE_CQ
 from iotdb_cluster.server.requests.permissions import CREATE_TIMESERIES, READ_TIMESERIES, Permissions
-from iotdb_cluster.server.requests.statements.continuous_queries import USE_CQ
 from iotdb_cluster.server.requests.statements.dependants import find_dependants
 from iotdb_cluster.server.requests.statements.float_constants import find_changed_comparison
 from iotdb_cluster.server.requests.statements.update_context import UpdateContext

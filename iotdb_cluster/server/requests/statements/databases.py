@@ -122,7 +122,7 @@ class DatabaseStatements:
                     raise MetadataRefused(f"{path} is not a database; nothing was deleted")
         self._update.affected += found
         await self._writes.databases.drop(found, self._deadline)
-        self._update.warn(warning_of_dropped_sources(state, found))
+        self._update.warn(warning_of_dropped_sources(state, found, self._update.permissions))
 
     # -- times to live -----------------------------------------------------------------------------------------------
 
@@ -159,15 +159,15 @@ class DatabaseStatements:
             if devices and path not in devices:
                 raise MetadataRefused(f"{path} is not a device. A TTL needs one, or a pattern such as {path}{BELOW}")
         await self._check_queries(state, path, ttl_ms)
-        node = self._node
+        node, permissions = self._node, self._update.permissions
         await TtlChanges(node.context, node.cluster, node.group_client).set(path, ttl_ms, self._deadline)
-        self._update.warn(warning_of_waiting_expiry(self._node.cluster.ready_state(), path))
-        self._update.warn(warning_of_holding_pipes(self._node, path))
+        self._update.warn(warning_of_waiting_expiry(self._node.cluster.ready_state(), path, permissions))
+        self._update.warn(warning_of_holding_pipes(self._node, path, permissions))
         after = node.cluster.ready_state()
         databases = databases_of_rule(after, path)
         for query in after.continuous_queries.queries:
             if any(map(query.reads_from, databases)):
-                self._update.warn(TtlFit(node, query, after).warning())
+                self._update.warn(TtlFit(node, query, after, permissions).warning())
 
     async def _check_queries(self, before: MetaState, path: str, ttl_ms: int | None) -> None:
         """Refuse a change of a TTL after which a continuous query is certain to lose results."""
@@ -176,7 +176,7 @@ class DatabaseStatements:
         above = path.removesuffix(BELOW)
         after = before.with_ttl(above if above in before.databases else path, ttl_ms)
         for query in before.continuous_queries.queries:
-            await TtlFit(self._node, query, after).check(self._finder, before)
+            await TtlFit(self._node, query, after, self._update.permissions).check(self._finder, before)
 
     async def _warn_of_ttl(self, statement: sql.SetTtl) -> None:
         if statement.ttl_ms != FOR_EVER and statement.database not in self._created:

@@ -9,19 +9,15 @@ from collections.abc import Iterator, Sequence
 from typing import assert_never
 
 from iotdb_cluster.cluster.controllers.retention.dependants import Dependants, dependants_of
-from iotdb_cluster.cluster.metagroup.derived.continuous_query import ContinuousQuery
-from iotdb_cluster.cluster.metagroup.derived.pipe import IncomingPipe, Pipe
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.server.query.scan.catalog import CatalogReader
-from iotdb_cluster.server.requests.permissions import READ_TIMESERIES, Permissions
-from iotdb_cluster.server.requests.statements.continuous_queries import USE_CQ
+from iotdb_cluster.server.requests.dependant_names import may_list, names_text
+from iotdb_cluster.server.requests.permissions import Permissions
 from iotdb_cluster.sql import statements as sql
 from iotdb_cluster.sql.rules import Rules
 from iotdb_cluster.types.paths import ROOT, WILDCARD, node_of, series_path, split_series
 from iotdb_cluster.types.patterns import ANY_NODES, BELOW, WILDCARDS
 from iotdb_cluster.types.schema import ALIAS, DataType
-
-_Dependant = ContinuousQuery | Pipe | IncomingPipe
 
 _OF_FLOATS = (
     "stored FLOAT values keep their bits as DOUBLE, so -999.9 becomes -999.9000244, and a condition such as "
@@ -89,7 +85,7 @@ def effect_of_lost_alias(state: MetaState, path: str, alias: str, permissions: P
         return ""
     return (
         f"these continuous queries name the series by its former alias {alias}, and no longer read it: "
-        f"{_names(stopped, permissions)}. Drop them, and create them again with the measurement"
+        f"{names_text(stopped, permissions)}. Drop them, and create them again with the measurement"
     )
 
 
@@ -97,10 +93,10 @@ def _of_deleted_points(dependants: Dependants, permissions: Permissions) -> Iter
     if dependants.followers:
         yield (
             f"these continuous queries follow a DELETE, and change or remove their results in its time range: "
-            f"{_names(dependants.followers, permissions)}. A TTL frees space without touching them"
+            f"{names_text(dependants.followers, permissions)}. A TTL frees space without touching them"
         )
     if pipes := [pipe for pipe in dependants.following_pipes if pipe.options.carries_deletes]:
-        yield f"these pipes follow a DELETE, and delete at their centres, too: {_names(pipes, permissions)}"
+        yield f"these pipes follow a DELETE, and delete at their centres, too: {names_text(pipes, permissions)}"
     yield from _of_sources(dependants, permissions)
 
 
@@ -109,12 +105,12 @@ def _of_deleted_series(dependants: Dependants, permissions: Permissions) -> Iter
     if queries := [query for query in dependants.followers if query not in dependants.writers]:
         yield (
             "the results that these continuous queries have stored for the series stay: "
-            f"{_names(queries, permissions)}. `iotdb-cluster rename` carries them along to a new name. For a new "
+            f"{names_text(queries, permissions)}. `iotdb-cluster rename` carries them along to a new name. For a new "
             "type, see docs/corrections.md"
         )
     # Only the user of a pipe with --deletes expects the centre to follow.
     if pipes := [pipe for pipe in dependants.senders if pipe.options.carries_deletes]:
-        names = _names(pipes, permissions)
+        names = names_text(pipes, permissions)
         yield f"DELETE TIMESERIES is not replicated, so the centres of these pipes keep the series: {names}"
     yield from _of_sources(dependants, permissions)
 
@@ -124,24 +120,24 @@ def _of_sources(dependants: Dependants, permissions: Permissions) -> Iterator[st
     if dependants.writers:
         yield (
             "these continuous queries write the series, and can compute only those results again whose raw points "
-            f"still exist: {_names(dependants.writers, permissions)}"
+            f"still exist: {names_text(dependants.writers, permissions)}"
         )
     if dependants.receivers:
         yield (
             "these pipes write the series, and can send only those points again that their edges still have: "
-            f"{_names(dependants.receivers, permissions)}"
+            f"{names_text(dependants.receivers, permissions)}"
         )
 
 
 def _of_widening(dependants: Dependants, rules: Rules, permissions: Permissions) -> Iterator[str]:
     if dependants.followers:
-        names = _names(dependants.followers, permissions)
+        names = names_text(dependants.followers, permissions)
         yield f"these continuous queries widen their results, too, if those need it: {names}"
     if dependants.following_pipes:
-        names = _names(dependants.following_pipes, permissions)
+        names = names_text(dependants.following_pipes, permissions)
         yield f"these pipes widen the series at their centres, too: {names}"
     for pipe in dependants.receivers:
-        if _may_list(pipe, permissions):
+        if may_list(pipe, permissions):
             writer = f"the pipe {pipe.name} writes to {rules.path_text(pipe.target.path)}"
         else:
             writer = "a pipe that you may not list writes the series"
@@ -153,17 +149,3 @@ def _of_widening(dependants: Dependants, rules: Rules, permissions: Permissions)
 
 def _renamed(pattern: str, last_node: str) -> str:
     return series_path(split_series(pattern)[0], last_node)
-
-
-def _names(dependants: Sequence[_Dependant], permissions: Permissions) -> str:
-    names = [dependant.name for dependant in dependants if _may_list(dependant, permissions)]
-    if hidden := len(dependants) - len(names):
-        names.append(f"{'and ' if names else ''}{hidden} that you may not list")
-    return ", ".join(names)
-
-
-def _may_list(dependant: _Dependant, permissions: Permissions) -> bool:
-    if isinstance(dependant, ContinuousQuery):
-        return permissions.has(USE_CQ, ROOT)
-    database = dependant.options.database if isinstance(dependant, Pipe) else dependant.target.path
-    return permissions.has(READ_TIMESERIES, database)

@@ -12,6 +12,8 @@ from iotdb_cluster.errors import MetadataRefused
 from iotdb_cluster.server.query.node_parts import NodeParts
 from iotdb_cluster.server.query.scan.catalog import CatalogReader
 from iotdb_cluster.server.requests.continuous.parts import RULES
+from iotdb_cluster.server.requests.dependant_names import may_list
+from iotdb_cluster.server.requests.permissions import Permissions
 from iotdb_cluster.types.messages.wording import duration_in_words
 from iotdb_cluster.types.paths import split_series
 from iotdb_cluster.types.plans import FOR_EVER
@@ -32,10 +34,11 @@ class TtlFit:
     Points are kept for their TTL, plus `ttl_max_wait_s`.
     """
 
-    def __init__(self, node: NodeParts, query: ContinuousQuery, state: MetaState) -> None:
+    def __init__(self, node: NodeParts, query: ContinuousQuery, state: MetaState, permissions: Permissions) -> None:
         precision = state.precision
         self._query = query
         self._state = state
+        self._may_name = may_list(query, permissions)
         self._max_wait_ms = 1_000 * node.context.settings.ttl_max_wait_s
         now = precision.from_ns(node.context.clock.wall_ns())
         self._needed_ms = _longest_need(query, precision, now) // precision.per_ms
@@ -56,7 +59,8 @@ class TtlFit:
             changes = [(FOR_EVER if before is None else shortest_ttl_ms(before, self._query), self._shortest_ms)]
         ttl_ms = min((new for old, new in changes if new < old), default=FOR_EVER)
         if self._is_too_short(ttl_ms):
-            remedy = "" if before is None else f". To shorten the TTL anyway, first run DROP CQ {self._query.name}"
+            drop = f"run DROP CQ {self._query.name}" if self._may_name else "ask a user with USE_CQ to drop the query"
+            remedy = "" if before is None else f". To shorten the TTL anyway, first {drop}"
             raise MetadataRefused(f"nothing has changed, because {self._problem('would', ttl_ms)}{remedy}")
 
     def warning(self) -> str:
@@ -67,8 +71,11 @@ class TtlFit:
         return ttl_ms != FOR_EVER and self._needed_ms > ttl_ms + self._max_wait_ms
 
     def _problem(self, verb: str, ttl_ms: int) -> str:
+        query = (
+            f"the continuous query {self._query.name}" if self._may_name else "a continuous query that you may not list"
+        )
         return (
-            f"the continuous query {self._query.name} {verb} lose results. It needs points for up to "
+            f"{query} {verb} lose results. It needs points for up to "
             f"{duration_in_words(self._needed_ms)}, but some have a TTL of {duration_in_words(ttl_ms)}, and wait for "
             f"at most {duration_in_words(self._max_wait_ms)} more (ttl_max_wait_s). Set a longer TTL, or compute "
             "these windows from the results of shorter ones"

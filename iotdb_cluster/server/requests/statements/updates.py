@@ -228,7 +228,7 @@ class UpdateExecutor:
                 for warning in await changes.carry_out(statement):
                     update.warn(warning)
             case account_sql.DropUser(user):
-                warning = warning_of_dropped_user(self._node.cluster.ready_state(), user)
+                warning = warning_of_dropped_user(self._node.cluster.ready_state(), user, update.permissions)
                 await AccountStatements(self._node).carry_out(statement, update)
                 update.warn(warning)
             case sql.DropJob():
