@@ -7,6 +7,7 @@ from functools import cache
 import numpy as np
 
 from iotdb_cluster.client.session import Session
+from iotdb_cluster.storage.columns.sparse import cells_of
 from iotdb_cluster.types.paths import node_of
 
 _Point = tuple[str, str, int, object]
@@ -47,9 +48,8 @@ def _device_of(database: str, head: str) -> str:
 def _stored(session: Session, database: str) -> Iterator[_Point]:
     for block in session.scan(f"root.{database}.**"):
         devices = np.array(block.devices, object).repeat(block.counts)
-        for (name, _), column in block.columns.items():
-            present = column.present(np.arange(len(block)))
-            rows = zip(
-                devices[present.times], block.times[present.times].tolist(), present.values.tolist(), strict=True
+        for _, cells in cells_of(block.columns, len(block)):
+            names = map(cells.names.__getitem__, cells.columns.tolist())
+            yield from zip(
+                devices[cells.rows], names, block.times[cells.rows].tolist(), cells.values.tolist(), strict=True
             )
-            yield from [(device, name, time, value) for device, time, value in rows]
