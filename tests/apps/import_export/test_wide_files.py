@@ -4,6 +4,7 @@ import json
 
 import pytest
 
+from iotdb_cluster.apps.import_export.importer import table_parts
 from iotdb_cluster.apps.import_export.importer.sources import csv_table, json_rows
 from iotdb_cluster.errors import MalformedInput, ValueRefused
 from tests.counting import lines_in
@@ -62,8 +63,9 @@ def test_the_option_for_types_may_name_a_series_whose_cells_are_empty(read):
         read(text, prefix="root.p", device_columns=["tag"], types={"root.p.d9.s1": "TEXT"})
 
 
-def test_columns_that_are_converted_in_several_calls_keep_their_order(read, monkeypatch):
+def test_columns_that_are_converted_and_sent_in_several_calls_keep_their_values(read, monkeypatch):
     monkeypatch.setattr(csv_table, "_COLUMNS_AT_ONCE", 3)
+    monkeypatch.setattr(table_parts, "_DENSE_COLUMNS_MAX", 4)
     row = {f"s{number}": number + 0.5 for number in range(10)}
     assert {name: [value] for name, value in row.items()} == read(as_csv([{"time": BEGIN_MS} | row])).values
 

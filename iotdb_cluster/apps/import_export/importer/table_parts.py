@@ -25,6 +25,8 @@ TIME, DEVICE = "\0time", "\0device"
 """The names of the time and device columns in the tables that are passed to `insert_table`. No series can have them."""
 _SPARSE_COLUMNS_MAX = 100
 """The most sparse columns in one table. More would save requests, but each adds an empty cell to all other rows."""
+_DENSE_COLUMNS_MAX = 10_000
+"""The most other columns in one table. The client needs about 3 kB for each while it sends them."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -130,7 +132,9 @@ class TableSource:
 def _dense_parts(rows: Rows) -> Iterator[Rows]:
     """Divide the values into parts whose columns span all their rows. A part of sparse columns has few rows."""
     sparse = [each for each in rows.values if not isinstance(each.at, slice)]
-    yield replace(rows, values=[each for each in rows.values if isinstance(each.at, slice)])
+    dense = [each for each in rows.values if isinstance(each.at, slice)]
+    for start in range(0, len(dense), _DENSE_COLUMNS_MAX):
+        yield replace(rows, values=dense[start : start + _DENSE_COLUMNS_MAX])
     for start in range(0, len(sparse), _SPARSE_COLUMNS_MAX):
         group = sparse[start : start + _SPARSE_COLUMNS_MAX]
         own = np.unique(np.concatenate([np.asarray(each.at) for each in group]))

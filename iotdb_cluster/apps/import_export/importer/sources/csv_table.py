@@ -47,7 +47,7 @@ NO_END = f"a text in quotes begins here and does not end (a row may have {RECORD
 _IN_SINGLE_QUOTES = f"^{IN_SINGLE_QUOTES.pattern}$"
 _BARE_CELLS_MAX = 50
 """The most cells without quotes that are looked at in a piece of a column."""
-_COLUMNS_AT_ONCE = 20_000
+_COLUMNS_AT_ONCE = 10_000
 """The most columns that Arrow converts in one call. Meanwhile, it needs 5 kB for each, however few rows there are."""
 
 
