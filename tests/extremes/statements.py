@@ -147,6 +147,9 @@ STANDARD_QUERIES = {
     "computed columns": Statement(140, lambda n: f"SELECT {each('s0*#.5', n)} FROM d0 LIMIT 5000", _long),
     "aggregates": Statement(140, lambda n: f"SELECT {each('avg(s0+#)', n)} FROM d0", _long),
     "listed values": Statement(15_000, lambda n: f"SELECT count(*) FROM d0 WHERE s0 IN ({each('#', n, ',')})", _long),
+    "elements of an array": Statement(
+        9_000, lambda n: f"SELECT count(*) FROM d0 WHERE s0 = ANY('{{{each('#', n, ',')}}}')", _long
+    ),
     "listed rows": Statement(5_000, lambda n: f"SELECT count(*) FROM (VALUES {each('(#)', n)}) AS t(n)", _one_string),
     "conditions": Statement(200, lambda n: f"SELECT count(*) FROM d0 WHERE {each('s0+1=#', n, ' OR ')}", _long),
     "branches": Statement(200, lambda n: f"SELECT max(CASE {each('WHEN s0=# THEN #', n, ' ')} END) FROM d0", _long),

@@ -1,6 +1,6 @@
 """Turns the text of a query into a tree, and refuses all other statements."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import lru_cache
 from itertools import pairwise
@@ -29,6 +29,8 @@ If such forms nest, only this limit bounds its work.
 
 _TOKEN_BYTES = 4_000
 """The memory that each token of a statement takes while it is parsed, translated and planned, as measured for IN."""
+_ELEMENT_BYTES = 17_000
+"""The same for each element of an array, as measured for `= ANY($1)`."""
 
 _POSTGRES = sqlglot.Dialect.get_or_raise("postgres")
 
@@ -58,6 +60,25 @@ class Query:
     is_explain: bool = False
     zones: frozenset[str] = frozenset()
     """The time zones that the query names."""
+
+
+def check_arrays(values: Iterable[object], most_bytes: float) -> None:
+    """Raise `PgError` if the translation of the arrays among some values would need more than `most_bytes` of memory.
+
+    An array is a list, or a string such as `{1,2}`.
+    """
+    count = 0
+    for value in values:
+        if isinstance(value, list):
+            count += len(value)
+        elif isinstance(value, str) and value.lstrip().startswith("{"):
+            count += value.count(",") + 1
+    if count * _ELEMENT_BYTES > most_bytes:
+        raise PgError(
+            SqlState.OUT_OF_MEMORY,
+            f"the arrays of the statement have {count:,} elements, but pg_memory_limit_mb leaves memory for "
+            f"{int(most_bytes // _ELEMENT_BYTES):,}: divide it into several queries",
+        )
 
 
 def parse(text: str, most_bytes: float = inf) -> Query:
@@ -114,6 +135,7 @@ def _query_of(text: str, most_bytes: float) -> Query:
     while tokens and tokens[-1].token_type is TokenType.SEMICOLON:
         tokens.pop()
     _check_first_word(tokens)
+    check_arrays([token.text for token in tokens if token.token_type in _STRINGS], most_bytes)
     if len(tokens) * _TOKEN_BYTES > most_bytes:
         raise PgError(
             SqlState.OUT_OF_MEMORY,

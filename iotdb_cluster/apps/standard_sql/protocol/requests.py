@@ -9,6 +9,7 @@ import structlog
 
 from iotdb_cluster.apps.standard_sql.backends import IDLE, Backend
 from iotdb_cluster.apps.standard_sql.catalog.casts import oid_parameters
+from iotdb_cluster.apps.standard_sql.engine.parsing import check_arrays
 from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState, StatementTimedOut
 from iotdb_cluster.apps.standard_sql.pg_types import TEXT, TYPES, pg_type_of
 from iotdb_cluster.apps.standard_sql.protocol import commands
@@ -218,6 +219,7 @@ class RequestLoop:
             parameter_of(at + 1, values[at], types[at], is_binary=is_binary)
             for at, is_binary in enumerate(formats_for(formats, len(values)))
         ]
+        check_arrays([each.value for each in parameters], self._session.guard.statement_max_bytes)
         size = prepared.text_bytes + sum(len(value or b"") for value in values)
         self._session.portals.add(name, Portal(prepared, parameters, _formats(body), size))
         self._channel.send(FromServer.BIND_COMPLETE)

@@ -248,3 +248,16 @@ def test_a_free_permit_goes_to_the_waiting_user_who_has_the_fewest():
         wait_for(lambda: len(permits._waiting) == 2, "root waits")
         permits.free(first)
         assert ("root", None) == (root.result().user, anna.result())
+
+
+@pytest.mark.parametrize("array", ["%b", "%t", "'@'"])
+def test_an_array_that_is_too_long_for_the_memory_is_refused_before_it_is_translated(connection, monkeypatch, array):
+    def has_five(count):
+        numbers = list(range(count))
+        sql = f"SELECT 5 = ANY({array})".replace("@", f"{{{str(numbers)[1:-1]}}}")
+        return connection.execute(sql, [numbers] if "%" in array else None).fetchone()[0]
+
+    monkeypatch.setattr(QueryGuard, "statement_max_bytes", 10 * MIB)
+    with pytest.raises(psycopg.errors.OutOfMemory, match="have 6,000 elements, but pg_memory_limit_mb leaves"):
+        has_five(6_000)
+    assert has_five(100)
