@@ -12,10 +12,11 @@ import pyarrow as pa
 import pyarrow.csv
 import pytest
 
-from iotdb_cluster.apps.gateway.rest import grafana
+from iotdb_cluster.apps.gateway.rest import bodies, grafana
 from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.client.session import Session
 from tests.apps.gateway.rig import ROOT, Http, gateway
+from tests.counting import calls_in
 from tests.nodes.rig import RunningNode, free_ports, wait_for
 
 SUCCESS = {"code": 200, "message": "SUCCESS_STATUS"}
@@ -394,3 +395,11 @@ def test_a_query_for_a_billion_rows_is_refused_and_the_next_one_is_served(http: 
 def test_a_comment_does_not_make_the_columns_of_a_listing_series(http):
     found = http.post("/rest/v2/query", {"sql": "/* all */ SHOW DATABASES"}).json
     assert (None, "Database") == (found["expressions"], found["column_names"][0])
+
+
+def test_the_parser_of_a_long_body_lets_other_threads_run_and_gives_the_same_values(monkeypatch):
+    text = json.dumps([1, -2.5, 1e300, 2**70, "3", None] * 100)
+    calls_when_short = calls_in(lambda: bodies._parsed(text))
+    monkeypatch.setattr(bodies, "_UNINTERRUPTED_MAX_CHARACTERS", 100)
+    assert calls_in(lambda: bodies._parsed(text)) >= calls_when_short + 400
+    assert repr(json.loads(text)) == repr(bodies._parsed(text))

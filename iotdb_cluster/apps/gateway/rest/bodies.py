@@ -10,6 +10,9 @@ from iotdb_cluster.apps.gateway.requests import Call, HttpRefused
 from iotdb_cluster.apps.gateway.rest.json_shape import check_shape
 from iotdb_cluster.errors import MalformedInput
 
+_UNINTERRUPTED_MAX_CHARACTERS = 4_000_000
+"""The longest JSON that is parsed in one piece, which takes up to a tenth of a second."""
+
 
 def query_of(call: Call, kind: type[Any] = dict) -> Any:
     """Check the request's login, and then parse its body as a JSON object, or as a list if `kind` says so.
@@ -40,10 +43,15 @@ def json_of(call: Call, kind: type[Any] = dict) -> Any:
 
 
 def _parsed(text: str) -> Any:
-    """Parse JSON without garbage collections. No other thread runs meanwhile, and they would triple that time."""
+    """Parse JSON without garbage collections, which would triple the time.
+
+    Other threads can run only while the parser calls Python code. So for a long text, it does that for each number.
+    """
     gc.disable()
     try:
-        return json.loads(text)
+        if len(text) <= _UNINTERRUPTED_MAX_CHARACTERS:
+            return json.loads(text)
+        return json.loads(text, parse_float=lambda digits: float(digits), parse_int=lambda digits: int(digits))
     finally:
         gc.enable()
 
