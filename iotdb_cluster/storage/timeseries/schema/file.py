@@ -13,6 +13,7 @@ measurement is [name, type, encoding, compression], followed by a list of pairs 
 The manifest contains the valid length of the file and its CRC-32. The next flush cuts off the rest after a crash.
 """
 
+import io
 import json
 import zlib
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
@@ -268,7 +269,7 @@ def decode_schema(data: bytes, path: str) -> SchemaTree:
     tree = SchemaTree()
     removals: list[tuple[Pattern, Buckets | None]] = []
     offset = 0
-    for line in data.splitlines(keepends=True):
+    for line in io.BytesIO(data):
         try:
             match json.loads(line):
                 case ["remove", str(pattern), *buckets]:
@@ -293,7 +294,8 @@ def whole_schema(series: Mapping[str, Iterable[SeriesRun]]) -> Iterator[Change]:
 
 
 def encode_changes(changes: Iterable[Change]) -> bytes:
-    return "".join([_ENCODER.encode(change) + "\n" for change in changes]).encode("ascii")
+    # Other threads wait during a join of strings, but not during a large join of bytes.
+    return b"".join([f"{_ENCODER.encode(change)}\n".encode("ascii") for change in changes])
 
 
 def decoded_runs(database: str, changes: Any) -> tuple[SeriesRun, ...]:
