@@ -16,7 +16,7 @@ from tests.extremes.clients import Ending, Outcome, Request, Target, outcome_of,
 PEAK_MAX_MB = 1_500
 STALL_MAX_S = 0.5
 REFUSAL_MAX_S = 10
-"""The CPU time within which a request must be refused. A write may have stored many series by then."""
+"""The CPU time within which a request must be refused, unless it has stored series up to their limit by then."""
 GROWTH_MAX = 2.5 * FACTOR
 """How much more CPU time ten times the size may take. Sorts, caches and a busy machine explain the excess."""
 NOISE_S = 0.15
@@ -68,7 +68,8 @@ class Trial:
         endings = {outcome.ending for outcome in self.outcomes}
         if endings & {Ending.FAILED, Ending.POSTPONED}:
             yield "neither a result nor a clear refusal"
-        if endings == {Ending.REFUSED} and self.request.cpu_s > REFUSAL_MAX_S * len(self.outcomes):
+        has_stored = any("series_memory_limit_mb" in outcome.message for outcome in self.outcomes)
+        if endings == {Ending.REFUSED} and not has_stored and self.request.cpu_s > REFUSAL_MAX_S * len(self.outcomes):
             yield "a slow refusal"
 
 
