@@ -19,6 +19,9 @@ from iotdb_cluster.types.helpers.passwords import Hasher
 from iotdb_cluster.types.identity import Node, NodeId, address_text
 from iotdb_cluster.types.membership import majority_of
 
+PROBE_ROUND_MS = 1_000
+"""The interval and timeout of the probes between nodes, unless the election timeout is longer."""
+
 
 class AddressBook(Protocol):
     """The known nodes and their addresses, from the meta log and from what other nodes have told this one."""
@@ -103,10 +106,10 @@ class Context:
     def lack_of_quorum(self, voters: Collection[NodeId]) -> str:
         """Return the end of an error message if a group has lost its quorum, and otherwise an empty string.
 
-        That is so if too many voters have been silent for two election timeouts. A request then need not wait for a
-        leader, which could take longer than its client listens.
+        That is so if too many voters have been silent for two election timeouts, and for two rounds of probes. A
+        request then need not wait for a leader, which could take longer than its client listens.
         """
-        limit_ms = 2 * self.settings.election_timeout_max_ms
+        limit_ms = 2 * max(self.settings.election_timeout_max_ms, PROBE_ROUND_MS)
         silent = sorted(node for node, ms in self.silent_ms().items() if ms > limit_ms and node in voters)
         if not silent or len(voters) - len(silent) >= majority_of(len(voters)):
             return ""

@@ -6,7 +6,7 @@ from random import Random
 from typing import TYPE_CHECKING, NamedTuple
 
 from iotdb_cluster.cluster.controllers.leaders import disk_judge
-from iotdb_cluster.cluster.controllers.leaders.reachability import ROUND_MS
+from iotdb_cluster.cluster.replication.context import PROBE_ROUND_MS
 from tests.sim.cluster.minority import is_cut, is_running
 from tests.sim.cluster.node import SimNode
 from tests.sim.cluster.oracle import Fate
@@ -114,7 +114,7 @@ def check_latency(world: "World") -> None:
     assert state.roster is not None, "the meta group has committed"
     staying = {node.ip for node in state.roster.table.nodes if node.identifier in state.roster.staying}
     traffic = Traffic(world, [node for node in world.healthy if node.host in staying and not node.may_be_removed])
-    round_ms = max(ROUND_MS, world.knobs.election_timeout_min_ms)
+    round_ms = max(PROBE_ROUND_MS, world.knobs.election_timeout_min_ms)
     span_ms = 3 * round_ms if slow.stalls is None else slow.stalls.period_ms
     limit_ms = 2 * HAND_OVER_ROUNDS * round_ms + (disk_judge.STALL_COUNT + 1) * span_ms
     world.trace.note("world", "waits for quick calls beside", slow.place)

@@ -18,7 +18,7 @@ from iotdb_cluster.cluster.controllers.leaders.link_watch import LinkWatch
 from iotdb_cluster.cluster.controllers.leaders.pause import LeadingPause
 from iotdb_cluster.cluster.controllers.members.series_fit import SeriesFit
 from iotdb_cluster.cluster.datagroup.series_limit import SeriesRoom
-from iotdb_cluster.cluster.replication.context import Context
+from iotdb_cluster.cluster.replication.context import PROBE_ROUND_MS, Context
 from iotdb_cluster.types.disk_floors import DiskFloors
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.identity import Node, NodeId
@@ -28,8 +28,6 @@ from iotdb_cluster.types.status.report import LinkReport
 
 log = structlog.get_logger()
 
-ROUND_MS = 1_000
-"""The interval and timeout of probes, unless the election timeout is longer."""
 RECENT_ROUNDS = 2
 """The number of rounds for which the links that another node has reported stay valid."""
 CONFIRMING_ROUNDS = 3
@@ -78,7 +76,7 @@ class Reachability:
         self._context = context
         context.silent_ms = self.silent_ms
         self._series_room = series_room
-        self._round_ms = max(ROUND_MS, context.settings.election_timeout_min_ms)
+        self._round_ms = max(PROBE_ROUND_MS, context.settings.election_timeout_min_ms)
         self._next_round_ms = 0
         self.pause = LeadingPause()
         self.disk = DiskWatch(context, self.pause)
