@@ -130,7 +130,7 @@ def mqtt(
         cert_file=broker_cert_file,
         key_file=broker_key_file,
     )
-    _subscribe(settings, mapping, node, user, password, job_name=client_id, is_dry_run=dry_run)
+    _subscribe(settings, mapping, node, user, password, is_named=bool(client_id), is_dry_run=dry_run)
 
 
 def _check_options(broker_protocol: str, topics: list[str], skipped_topics: list[str], time_format: str) -> None:
@@ -154,7 +154,7 @@ def _subscribe(
     user: str,
     password: str,
     *,
-    job_name: str,
+    is_named: bool,
     is_dry_run: bool,
 ) -> None:
     """Write or print the broker's messages until a signal comes."""
@@ -182,9 +182,9 @@ def _subscribe(
         Subscriber(Broker(settings), mapping, printing_sink(new_session, mapping, say), stop.is_set).run()
         return
     with closing(new_session()) as session:
+        job, sink = JobReporter(session, "mqtt", settings.client_id), ClusterSink(session, mapping.prefix)
         # A run without a name is often a trial, which nobody should miss afterwards.
-        job = JobReporter(session, "mqtt", job_name) if job_name else None
-        Subscriber(Broker(settings), mapping, ClusterSink(session, mapping.prefix), stop.is_set, job).run()
+        Subscriber(Broker(settings), mapping, sink, stop.is_set, job, is_missed=is_named).run()
 
 
 def _parse_broker(text: str) -> tuple[str, int, bool]:

@@ -13,9 +13,10 @@ from typer.testing import CliRunner
 from iotdb_cluster.cli.main import app
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import CommandRefused
+from iotdb_cluster.types.status.jobs import JobState
 from tests.apps.mqtt.mosquitto import Mosquitto
 from tests.nodes.asking import rows_so_far
-from tests.nodes.rig import free_ports
+from tests.nodes.rig import free_ports, one_node
 from tests.process.clusters import leader_of_most
 from tests.process.conftest import COMMAND, wait_for
 
@@ -81,6 +82,25 @@ def test_a_dry_run_needs_no_cluster_and_ends_cleanly(tmp_path):
         command.wait_for("hall/kiln-1 -> root.plant.hall.`kiln-1`.t  2024-02-01T10:00:00.000Z  DOUBLE  812.0")
         command.process.terminate()
         assert 0 == command.process.wait()
+
+
+def test_a_subscriber_without_a_client_id_is_a_job_that_nobody_misses_after_its_end(tmp_path):
+    (port,) = free_ports(1)
+    with (
+        one_node(tmp_path / "node") as node,
+        Session([node.client_address]) as root,
+        Mosquitto(tmp_path / "broker", port) as mosquitto,
+    ):
+        options = ["--topic", "hall/#", "--node", "{}:{}".format(*node.client_address)]
+        with Command(tmp_path, mosquitto.url, *options).running() as command:
+            mosquitto.publish(("hall/kiln", "{"))
+            command.wait_for("mqtt_bad_message")
+            command.process.terminate()
+            assert 0 == command.process.wait()
+        with root.query("SHOW JOBS") as result:
+            (job,) = [dict(zip(result.columns, row, strict=True)) for row in result]
+        assert job["Name"].startswith("iotdb") and job["LastDrop"].startswith("topic hall/kiln")
+        assert [JobState.FINISHED] == [job.status.state for job in node._process._node.cluster.state.jobs.jobs]
 
 
 def publish_until(stop, pause, mosquitto):

@@ -54,13 +54,17 @@ class Subscriber:
         sink: Sink,
         is_stopped: Callable[[], bool],
         job: JobReporter | None = None,
+        *,
+        is_missed: bool = True,
     ) -> None:
+        """With `is_missed`, the cluster warns if the job does not run again soon after it has stopped."""
         self.counts = Counts()
         self._broker = broker
         self._mapping = mapping
         self._sink = sink
         self._is_stopped = is_stopped
         self._job = job
+        self._is_missed = is_missed
         self._decoder: Decoder | None = None
         self._cluster_failure = ""
         self._logs_at_s = time.monotonic() + REPORT_S
@@ -89,8 +93,10 @@ class Subscriber:
             raise
         finally:
             self._broker.close()
-            if self._job is not None:
+            if self._job is not None and self._is_missed:
                 self._job.report_stop(reason)
+            elif self._job is not None:
+                self._job.report_finish()
             log.info("mqtt_ends", **asdict(self.counts))
 
     def _store(self, messages: Sequence[Message]) -> Stored | None:
