@@ -15,7 +15,7 @@ import typer
 from iotdb_cluster.apps.import_export.importer.layout import IMPORT_FORMS, ImportOptions, parse_types
 from iotdb_cluster.cli.file_commands import resumable
 from iotdb_cluster.cli.options import NodeOption, PasswordOption, UserOption, ZoneOption, complain, zone_named
-from iotdb_cluster.errors import ClusterError, CommandRefused, RequestError, Unreachable
+from iotdb_cluster.errors import ClusterError, CommandRefused, RequestError, Unreachable, ValueRefused
 from iotdb_cluster.machine_zones import machine_zone
 from iotdb_cluster.system.option_defaults import UNPACKED_MAX_BYTES
 from iotdb_cluster.types.helpers.sizes import GIB
@@ -57,7 +57,7 @@ class _Login:
             return None
 
     def unit_session(self, opened: ExitStack) -> "InternalSession":
-        """Create the session that stores units of measurement. It logs in only if a file states a unit."""
+        """Create the session for units and privileges. It logs in only for a dry run, or if a file states a unit."""
         from iotdb_cluster.cli.target import client_nodes
         from iotdb_cluster.client.internal_session import InternalSession
 
@@ -169,6 +169,7 @@ def _import(
     resume: bool,
     compares: bool,
 ) -> None:
+    from iotdb_cluster.apps.import_export.importer.forecast import check_effects
     from iotdb_cluster.apps.import_export.importer.importer import open_import
     from iotdb_cluster.apps.import_export.importer.loader import StateFile, load, state_path
     from iotdb_cluster.apps.import_export.importer.sources.containers import STANDARD_INPUT
@@ -186,7 +187,7 @@ def _import(
         session = login.session(opened, is_needed=not dry_run)
         unit_session = None if session is None else login.unit_session(opened)
         bar = opened.enter_context(ProgressBar())
-        on_progress = partial(show_progress, bar, "comparing" if compares else "writing")
+        on_progress = partial(show_progress, bar, "comparing" if compares or dry_run else "writing")
         state_file = StateFile(files, options, bar.say, resume=resume) if can_resume else None
         if resume and not can_resume:
             bar.say("--resume does not apply to standard input or a pipe, so all rows are sent")
@@ -203,6 +204,12 @@ def _import(
                 unpacked_max_bytes=unpacked_max_bytes,
             )
         )
+        if dry_run and job.refusal is None and session is not None and unit_session is not None:
+            try:
+                check_effects(job, login.user, session, unit_session, on_progress, may_overwrite=True)
+            except ValueRefused:
+                bar.say("\n".join(describe(job.layouts)))
+                raise
         lines = "\n".join(describe(job.layouts))
         if dry_run and job.refusal is None:
             bar.stop()

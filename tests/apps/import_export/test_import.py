@@ -3,6 +3,7 @@
 import gzip
 import json
 from collections.abc import Callable, Iterator
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
@@ -172,6 +173,25 @@ def test_a_dry_run_and_a_refusal_show_the_layout_and_write_nothing(run: Run) -> 
     assert {} == types(run, "root.dry")
     assert "1 point\n" == run("import", "x.csv", "--prefix", "root.dry.d", "--keep-last").stdout
     assert [2] == [row["root.dry.d.x"] for row in rows(run, "SELECT x FROM root.dry.d")]
+
+
+def test_a_dry_run_notices_missing_privileges_expired_rows_and_replaced_points(run: Run) -> None:
+    today = datetime.now(UTC).date()
+    Path("x.csv").write_text(f"time,x\n2024-03-14,1\n{today},2\n")
+    dry_run = ("import", "x.csv", "--prefix", "root.forecast.d", "--dry-run")
+    for statement in (
+        "CREATE USER visitor 'long secret'",
+        f"INSERT INTO root.forecast.d(time, x) VALUES ({today}, 5)",
+        "SET TTL TO root.forecast 30d",
+    ):
+        assert 0 == run("sql", "-e", statement).exit_code
+    refused = run(*dry_run, "--user", "visitor", "--password", "long secret")
+    assert "lacks the privilege to write root.forecast.d.x" in str(refused.exception)
+    assert "x.csv: 2 rows" in refused.stderr
+    done = run(*dry_run)
+    assert (0, True) == (done.exit_code, "the TTL keeps 1 point of the file from being stored" in done.stdout)
+    assert "would replace 1 stored point" in done.stdout
+    assert [5] == [row["root.forecast.d.x"] for row in rows(run, "SELECT x FROM root.forecast.d")]
 
 
 def test_standard_input_and_several_files_are_one_import(run: Run) -> None:

@@ -17,8 +17,8 @@ from dataclasses import asdict
 from functools import partial
 from pathlib import Path
 
-from iotdb_cluster.apps.gateway.console.import_forecast import check_effects
 from iotdb_cluster.apps.gateway.console.import_task import OUT_OF_MEMORY, Event, ImportTask
+from iotdb_cluster.apps.import_export.importer.forecast import check_effects
 from iotdb_cluster.apps.import_export.importer.importer import open_import
 from iotdb_cluster.apps.import_export.importer.layout import ImportOptions
 from iotdb_cluster.apps.import_export.importer.loader import load
@@ -125,7 +125,8 @@ def _outcome_of(task: ImportTask) -> Event:
             try:
                 if job.refusal is not None:
                     raise job.refusal
-                check_effects(job, task, session, unit_session, partial(report, "comparing"))
+                on_progress = partial(report, "comparing")
+                check_effects(job, task.user, session, unit_session, on_progress, may_overwrite=task.overwrite)
             finally:
                 outcome["layouts"] = list(map(asdict, job.layouts))
             if not task.is_dry_run:

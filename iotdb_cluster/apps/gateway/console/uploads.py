@@ -12,8 +12,8 @@ from typing import IO
 
 from starlette.responses import JSONResponse, Response
 
-from iotdb_cluster.apps.gateway.console.grants import WRITE_PRIVILEGES, granted_paths, user_text
 from iotdb_cluster.apps.gateway.requests import Call, HttpRefused
+from iotdb_cluster.apps.import_export.importer.grants import WRITE_PRIVILEGES, granted_paths, user_text
 from iotdb_cluster.errors import Busy
 from iotdb_cluster.system.temporary_files import temporary_root
 from iotdb_cluster.types.helpers.sizes import MIB

@@ -1,9 +1,8 @@
-"""Compares an upload with the cluster before anything is written, so that its preview shows what an import would do."""
+"""Compares an import with the cluster before it writes, so that a dry run or a preview shows what it would do."""
 
 from collections.abc import Callable, Collection
 
-from iotdb_cluster.apps.gateway.console.grants import READ_PRIVILEGES, WRITE_PRIVILEGES, granted_paths
-from iotdb_cluster.apps.gateway.console.import_task import ImportTask
+from iotdb_cluster.apps.import_export.importer.grants import READ_PRIVILEGES, WRITE_PRIVILEGES, granted_paths
 from iotdb_cluster.apps.import_export.importer.importer import ImportJob
 from iotdb_cluster.apps.import_export.importer.layout import printable
 from iotdb_cluster.apps.import_export.importer.parts import Progress
@@ -18,15 +17,17 @@ from iotdb_cluster.types.ttl_rules import rule_for
 
 def check_effects(
     job: ImportJob,
-    task: ImportTask,
+    user: str,
     session: InternalSession,
     current_session: InternalSession,
     on_progress: Callable[[Progress], None],
+    *,
+    may_overwrite: bool,
 ) -> None:
     """Add what the cluster would refuse or replace to the layouts of a job that has no refusal.
 
     Raises `ValueRefused` if the user may not write one of the series, if all points are older than their TTL, or if
-    stored points would get other values and the task does not allow that.
+    stored points would get other values without `may_overwrite`.
 
     `session` is that of the import, and `current_session` has the current dialect.
     """
@@ -36,18 +37,18 @@ def check_effects(
     real = {path: series_path(split_series(path)[0], name) for path, name in types.real_names.items()}
     series = {real.get(path, path) for path in types.series}
     existing = {real.get(path, path) for path in types.existing}
-    if forbidden := _outside(series, granted_paths(current_session, task.user, WRITE_PRIVILEGES)):
+    if forbidden := _outside(series, granted_paths(current_session, user, WRITE_PRIVILEGES)):
         remedy = _advice(job, "ask an administrator for WRITE_DATA there")
         where = _described(forbidden, schema)
-        raise ValueRefused(f"user {task.user} lacks the privilege to write {where}. {remedy}")
-    if unreadable := _outside(existing, granted_paths(current_session, task.user, READ_PRIVILEGES)):
+        raise ValueRefused(f"user {user} lacks the privilege to write {where}. {remedy}")
+    if unreadable := _outside(existing, granted_paths(current_session, user, READ_PRIVILEGES)):
         where = _described(unreadable, schema)
         notes.append(f"you may not read {where}, so stored points may be replaced without notice")
     ttl_rules = schema.ttl_rules()
     if existing or any(rule_for(split_series(path)[0], ttl_rules) for path in series):
         verdict = verify(job, session, on_progress)
         _check_expired(job, verdict)
-        _check_replaced(job, verdict, may_overwrite=task.overwrite)
+        _check_replaced(job, verdict, may_overwrite=may_overwrite)
 
 
 def _check_expired(job: ImportJob, verdict: Verdict) -> None:

@@ -1,4 +1,4 @@
-"""Looks up where the user of an upload may read and write. The nodes check the same again when an import runs."""
+"""Looks up where the user of an import may read and write. The nodes check the same again when an import runs."""
 
 from collections.abc import Collection
 
