@@ -22,7 +22,7 @@ from iotdb_cluster.client.tables.write_checks import (
     may_be_misplaced,
     stored_or_same,
 )
-from iotdb_cluster.storage.columns.latest_values import RowWrite
+from iotdb_cluster.storage.columns.sent_values import RowWrite
 from iotdb_cluster.types.dialect import SqlDialect
 from iotdb_cluster.types.paths import stored_nodes
 

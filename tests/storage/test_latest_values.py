@@ -9,7 +9,8 @@ import pytest
 
 from iotdb_cluster.apps.line_protocol.parser import parse
 from iotdb_cluster.client.tables.mixed_writes import MixedWrite
-from iotdb_cluster.storage.columns.latest_values import NO_TIME, LatestValues, Point, RowWrite
+from iotdb_cluster.storage.columns.latest_values import LatestValues
+from iotdb_cluster.storage.columns.sent_values import NO_TIME, Point, RowWrite
 from iotdb_cluster.types.precision import Precision
 from tests.counting import calls_in
 

@@ -19,7 +19,8 @@ from iotdb_cluster.client.tables.mixed_rows import MixedRows
 from iotdb_cluster.client.tables.mixed_writes import MixedWrite
 from iotdb_cluster.storage.columns.blocks import Positions
 from iotdb_cluster.storage.columns.frames import ranges
-from iotdb_cluster.storage.columns.latest_values import NO_TIME, LatestValues, Point, RowsWrite, RowWrite
+from iotdb_cluster.storage.columns.latest_values import LatestValues
+from iotdb_cluster.storage.columns.sent_values import NO_TIME, Point, RowsWrite, RowWrite
 from iotdb_cluster.storage.columns.shapes import SKIPPED, Shapes
 from iotdb_cluster.storage.columns.values import Times
 from iotdb_cluster.types.helpers.sizes import MIB

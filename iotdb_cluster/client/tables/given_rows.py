@@ -17,8 +17,8 @@ from iotdb_cluster.client.tables.given_times import GivenTimes
 from iotdb_cluster.client.tables.single_rows import RowValues
 from iotdb_cluster.client.tables.typed_columns import TypedColumns
 from iotdb_cluster.client.tables.write_checks import CheckedRows, Rows
-from iotdb_cluster.storage.columns.latest_values import RowsWrite, RowWrite, Write
 from iotdb_cluster.storage.columns.numbering import hashes_of
+from iotdb_cluster.storage.columns.sent_values import RowsWrite, RowWrite, Write
 from iotdb_cluster.types.paths import stored_nodes, stored_path
 
 _VIEWS = frozenset({pa.string_view(), pa.binary_view()})

@@ -10,7 +10,8 @@ import numpy as np
 
 from iotdb_cluster.client.tables.given_rows import ChosenRows, GivenRows
 from iotdb_cluster.errors import ValueRefused
-from iotdb_cluster.storage.columns.latest_values import LatestValues, Point, RowWrite
+from iotdb_cluster.storage.columns.latest_values import LatestValues
+from iotdb_cluster.storage.columns.sent_values import Point, RowWrite
 from iotdb_cluster.types.dates.datetimes import exact_time_text
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.messages.overwrites import collides_with_earlier_call

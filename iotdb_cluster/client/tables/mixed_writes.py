@@ -6,8 +6,8 @@ import numpy as np
 
 from iotdb_cluster.client.tables.mixed_rows import MixedRows
 from iotdb_cluster.storage.columns.blocks import Positions
-from iotdb_cluster.storage.columns.latest_values import RowsWrite
 from iotdb_cluster.storage.columns.numbering import hashes_of
+from iotdb_cluster.storage.columns.sent_values import RowsWrite
 from iotdb_cluster.storage.columns.shapes import names_of_fields
 from iotdb_cluster.storage.columns.values import DECIMALS, Times
 from iotdb_cluster.types.schema import DataType

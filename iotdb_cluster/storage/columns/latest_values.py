@@ -14,273 +14,25 @@ Almost no request collides, so the memory avoids work for each value:
   raises the horizons once somebody asks for one, which nobody does as long as timestamps ascend or have no rests.
 """
 
-from bisect import bisect_left, insort
-from collections.abc import Hashable, Iterable, Iterator, Mapping, Sequence
-from itertools import chain, count, repeat
-from operator import attrgetter, length_hint
-from typing import NamedTuple
+from collections.abc import Hashable, Iterable, Iterator, Sequence
+from itertools import count, repeat
+from operator import attrgetter
 
 import numpy as np
 
 from iotdb_cluster.storage.columns.frames import Mask
-from iotdb_cluster.storage.columns.latest_index import LatestIndex, latest_among
-from iotdb_cluster.storage.columns.numbering import Coded, hashes_of
+from iotdb_cluster.storage.columns.latest_index import DEVICE_FACTOR, LatestBatches, LatestRows
+from iotdb_cluster.storage.columns.numbering import Coded
 from iotdb_cluster.storage.columns.runs import Positions
+from iotdb_cluster.storage.columns.sent_values import Point, RowsWrite, RowWrite, Write
 from iotdb_cluster.storage.columns.values import Times
 from iotdb_cluster.types.precision import LEAST_TIME, Precision
 
-NO_TIME = -1
-"""The rest of a row that was sent without a time, and has got its timestamp from a clock."""
-
 _BRIDGED_STEP_S = 10
 """If the clock is set back by more than this, rows without a time follow it, instead of the rows before them."""
-_ROW_WRITE_BYTES, _BATCH_BYTES, _DEVICE_BYTES, _TABLE_BYTES, _VALUE_BYTES = 400, 2_500, 150, 300, 80
-"""The estimated memory for each kind of `Write`, for a horizon, for a device's single rows, and for a row or value."""
-_ODD_FACTOR = 0x1E37_79B9_7F4A_7C15
-"""A factor for the hash of a device, so that a device and a measurement cannot swap their parts in a key."""
+_DEVICE_BYTES = 150
+"""The estimated memory for the horizon of a device."""
 _NUMBER_OF, _NEWEST_OF = attrgetter("number"), attrgetter("newest")
-
-
-class Point(NamedTuple):
-    """A value that was sent for a known series and timestamp."""
-
-    rest_ns: int
-    value: object
-
-    def collides_with(self, other: "Point") -> bool:
-        return self.rest_ns != other.rest_ns and are_different(self.value, other.value)
-
-
-def are_different(one: object, other: object) -> bool:
-    """Compare two values of a series. Unlike for `!=`, NaN equals NaN, and a string equals its bytes."""
-    one, other = (each.encode(errors="surrogateescape") if isinstance(each, str) else each for each in (one, other))
-    return one != other and (one == one or other == other)  # noqa: PLR0124 - only NaN differs from itself
-
-
-class Write:
-    """The values that one request writes. They must not change as long as this object lives."""
-
-    __slots__ = ("newest", "now", "number", "sender", "size_bytes")
-
-    sender: str
-    """The user. Values of different users are never compared, because a refusal would reveal something about them."""
-    newest: int
-    now: int
-    """The time of the clock at which the rows without a time arrived, if there are such rows."""
-    size_bytes: int
-    number: int
-    """The position among all writes. `LatestValues.begin` sets it."""
-
-    def row_keys(self) -> Times:
-        """Return a number for each row, which is equal for rows with the same device and timestamp."""
-        raise NotImplementedError
-
-    def cells(self, rows: Positions) -> tuple[Positions, Positions]:
-        """Return the row and the hash of the measurement for each value in some rows, which ascend."""
-        raise NotImplementedError
-
-    def point(self, device: str, name: str, time: int) -> Point | None:
-        """Return the value that a series gets at a timestamp, or None if it gets none."""
-        raise NotImplementedError
-
-    def clock_times(self) -> Iterable[int]:
-        """Return the timestamps of the rows without a time of their own, the newest first."""
-        raise NotImplementedError
-
-
-class RowWrite(Write):
-    """A write of a single row."""
-
-    __slots__ = ("device", "names", "rest_ns", "values")
-
-    def __init__(
-        self, device: str, time: int, rest_ns: int, names: Sequence[str], values: Sequence[object], sender: str = ""
-    ) -> None:
-        self.device, self.rest_ns, self.names, self.values = device, rest_ns, names, values
-        self.sender, self.newest, self.now = sender, time, LEAST_TIME
-        self.size_bytes = _ROW_WRITE_BYTES + _VALUE_BYTES * len(names) + sum(map(length_hint, values))
-
-    def row_keys(self) -> Times:
-        return np.array([hash(self.device)]) + self.newest
-
-    def cells(self, rows: Positions) -> tuple[Positions, Positions]:
-        return rows.repeat(len(self.names)), np.tile(hashes_of(self.names), len(rows))
-
-    def point(self, device: str, name: str, time: int) -> Point | None:
-        if time != self.newest or device != self.device or name not in self.names:
-            return None
-        return Point(self.rest_ns, self.values[self.names.index(name)])
-
-    def clock_times(self) -> Iterable[int]:
-        return (self.newest,) if self.rest_ns == NO_TIME else ()
-
-
-class RowsWrite(Write):
-    """A batch of at least one row. Of several values for one timestamp, the one with the greatest rest counts."""
-
-    __slots__ = ("_at", "_order", "_points", "_row_keys", "devices", "oldest", "rests_ns", "rivals", "times")
-
-    def __init__(
-        self, devices: Sequence[str], times: Times, rests_ns: Times, value_bytes: int, sender: str = ""
-    ) -> None:
-        self.devices, self.times, self.rests_ns = devices, times, rests_ns
-        self.sender, self.oldest, self.newest = sender, times.item(times.argmin()), times.item(times.argmax())
-        self.now, self.size_bytes = LEAST_TIME, _BATCH_BYTES + value_bytes + _VALUE_BYTES * len(times)
-        self.rivals: Mapping[tuple[str, str, int], Point] = {}
-        """The earlier values that stay because values of this write were refused, by device, measurement and timestamp.
-
-        This write may supersede the one that had them.
-        """
-        self._row_keys: Times | None = None
-        self._order: Times | None = None
-        self._at: tuple[int | None, dict[str, list[int]]] = None, {}
-        """The timestamp that was last looked up, and its rows by device, with the greatest rest last."""
-        self._points: tuple[Sequence[int] | None, dict[str, Point]] = None, {}
-        """The rows that were last looked up, and their values by measurement."""
-
-    def values_of(self, row: int) -> Mapping[str, object]:
-        """Return the values of the row at a position by measurement. This is only called for doubtful rows."""
-        raise NotImplementedError
-
-    def name_keys(self) -> Positions:
-        """Return a hash for each row, which is only equal for rows with the same measurements."""
-        raise NotImplementedError
-
-    def row_keys(self) -> Times:
-        if self._row_keys is None:
-            self._row_keys = hashes_of(self.devices) + self.times
-        return self._row_keys
-
-    def point(self, device: str, name: str, time: int) -> Point | None:
-        if (rows := self._rows_at(time).get(device)) is None:
-            return None
-        if rows is not self._points[0]:
-            self._points = rows, {}
-            for row, rest_ns in zip(rows, self.rests_ns[rows].tolist(), strict=True):
-                values = self.values_of(row).items()
-                self._points[1].update({own: Point(rest_ns, value) for own, value in values if value is not None})
-        return self._points[1].get(name) or self.rivals.get((device, name, time))
-
-    def clock_times(self) -> Iterable[int]:
-        return sorted(set(self.times[self.rests_ns == NO_TIME].tolist()), reverse=True)
-
-    def _rows_at(self, time: int) -> Mapping[str, list[int]]:
-        if self._at[0] != time:
-            if self._order is None:
-                self._order = np.lexsort((self.rests_ns, self.times))
-            first, end = (self.times.searchsorted(time, side, self._order) for side in ("left", "right"))
-            self._at = time, {}
-            for row in self._order[first:end].tolist():
-                self._at[1].setdefault(self.devices[row], []).append(row)
-        return self._at[1]
-
-
-class _SingleRows:
-    """The stored writes of single rows that hold a latest value, by sender and device, and then by measurement."""
-
-    def __init__(self) -> None:
-        self._newest: dict[tuple[str, str], dict[str, RowWrite]] = {}
-        self._late: dict[tuple[str, str], dict[str, RowWrite]] = {}
-        """The last write of each series, if it is not the newest."""
-        self.size_bytes = 0
-        """An upper bound, which may still count writes that others have superseded."""
-
-    def add(self, write: RowWrite, horizon: int) -> None:
-        key, names = (write.sender, write.device), write.names
-        if (newest := self._newest.get(key)) is None:
-            newest = self._newest[key] = {}
-            self.size_bytes += 2 * _TABLE_BYTES
-        self.size_bytes += write.size_bytes
-        if write.newest >= horizon and key not in self._late:
-            if names and (before := newest.get(names[0])) and before.names == names:
-                self.size_bytes -= before.size_bytes
-            newest.update(zip(names, repeat(write)))
-            return
-        late = self._late.pop(key, {})
-        for name in names:
-            if name in newest and newest[name].newest > write.newest:
-                late[name] = write
-            else:
-                newest[name] = write
-                late.pop(name, None)
-        if late:
-            self._late[key] = late
-
-    def of_series(self, sender: str, device: str, name: str) -> list[Write]:
-        tables = self._newest.get((sender, device)), self._late.get((sender, device))
-        return [table[name] for table in tables if table and name in table]
-
-    def of_devices(self, sender: str, devices: Iterable[str]) -> set[RowWrite]:
-        keys = list(zip(repeat(sender), devices)) if self._newest else []
-        return _writes_in(filter(None, [*map(self._newest.get, keys), *map(self._late.get, keys)]))
-
-    def measured(self) -> set[RowWrite]:
-        """Return all writes, and make `size_bytes` exact."""
-        writes = _writes_in([*self._newest.values(), *self._late.values()])
-        self.size_bytes = 2 * _TABLE_BYTES * len(self._newest) + sum([write.size_bytes for write in writes])
-        return writes
-
-    def forget_before(self, number: int) -> None:
-        for tables in (self._newest, self._late):
-            for key, table in list(tables.items()):
-                tables[key] = {name: write for name, write in table.items() if write.number >= number}
-                if not tables[key]:
-                    del tables[key]
-
-
-def _writes_in(tables: Iterable[dict[str, RowWrite]]) -> set[RowWrite]:
-    return set(chain.from_iterable(map(dict.values, tables)))
-
-
-class _Batches:
-    """The stored batches that hold a latest value, and those that were not examined for that yet."""
-
-    def __init__(self) -> None:
-        self.all: list[RowsWrite] = []
-        """Sorted by their newest timestamp."""
-        self._new: list[RowsWrite] = []
-        self.index = LatestIndex()
-        self.new_bytes = 0
-        self.size_bytes = 0
-
-    def add(self, write: RowsWrite) -> None:
-        insort(self.all, write, key=_NEWEST_OF)
-        self._new.append(write)
-        self.new_bytes += write.size_bytes
-        self.size_bytes += write.size_bytes
-
-    def since(self, time: int) -> list[RowsWrite]:
-        """Return the batches that have a row at or after a time."""
-        return self.all[bisect_left(self.all, time, key=_NEWEST_OF) :]
-
-    def drop_superseded(self, least_number: int = 0) -> None:
-        """Keep only the batches that hold a latest value, and whose number is at least `least_number`."""
-        if self._new:
-            self._index(self._new)
-        self.index.forget_before(least_number)
-        needed = self.index.numbers
-        self.all, self._new, self.new_bytes = [write for write in self.all if write.number in needed], [], 0
-        self.size_bytes = self.index.size_bytes + sum([write.size_bytes for write in self.all])
-
-    def _index(self, writes: Sequence[RowsWrite]) -> None:
-        # Most rows repeat the measurements of their device, so whole rows are compared before single values.
-        counts = np.array([len(write.times) for write in writes])
-        devices = np.concatenate([hashes_of(write.devices) for write in writes]) * _ODD_FACTOR
-        devices += hashes_of([write.sender for write in writes]).repeat(counts)
-        times = np.concatenate([write.times for write in writes], dtype=np.int64)
-        rows = latest_among(devices + np.concatenate([write.name_keys() for write in writes]), times)
-        firsts = counts.cumsum() - counts
-        all_rows, all_names, numbers = [], [], []
-        bounds = [*rows.searchsorted(firsts).tolist(), len(rows)]
-        for write, first, low, high in zip(writes, firsts.tolist(), bounds, bounds[1:], strict=False):
-            if low < high:
-                row_of, names = write.cells(rows[low:high] - first)
-                all_rows.append(row_of + first)
-                all_names.append(names)
-                numbers.append(np.full(len(names), write.number))
-        row_of = np.concatenate(all_rows)
-        if len(row_of):
-            self.index.add(devices[row_of] + np.concatenate(all_names), times[row_of], np.concatenate(numbers))
 
 
 class LatestValues:
@@ -295,8 +47,8 @@ class LatestValues:
 
     def __init__(self, max_bytes: int) -> None:
         self._max_bytes = max_bytes
-        self._rows = _SingleRows()
-        self._batches = _Batches()
+        self._rows = LatestRows()
+        self._batches = LatestBatches()
         self._pending: dict[Write, Hashable] = {}
         """The writes that have begun and not ended, with their requests."""
         self._horizons: dict[str, int] = {}
@@ -521,7 +273,7 @@ class LatestValues:
 def _point_keys(write: Write, rows: Positions) -> tuple[Positions, Positions]:
     """Return the row of each value in some rows, and a hash of its series and timestamp."""
     row_of, names = write.cells(rows)
-    return row_of, write.row_keys()[row_of] * _ODD_FACTOR + names
+    return row_of, write.row_keys()[row_of] * DEVICE_FACTOR + names
 
 
 def _are_among(keys: Positions, ordered: Positions) -> Mask:

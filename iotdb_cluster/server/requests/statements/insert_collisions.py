@@ -14,7 +14,8 @@ from iotdb_cluster.server.query.node_parts import NodeParts
 from iotdb_cluster.server.requests.sessions import Session
 from iotdb_cluster.sql.expressions import Constant
 from iotdb_cluster.sql.statements import AFTER_NOW, AT_NOW, InsertRows
-from iotdb_cluster.storage.columns.latest_values import NO_TIME, LatestValues, RowWrite, are_different
+from iotdb_cluster.storage.columns.latest_values import LatestValues
+from iotdb_cluster.storage.columns.sent_values import NO_TIME, RowWrite, are_different
 from iotdb_cluster.types.dates.datetimes import exact_time_text
 from iotdb_cluster.types.dates.time_zones import zone_of
 from iotdb_cluster.types.helpers.sizes import MIB
