@@ -90,6 +90,11 @@ def test_a_setting_at_the_end_of_a_file_is_a_bad_row(read):
         read("Start,2024-03-14 10:00\nn,time,a\n1,2024-03-14 10:00,1\nStart,2024-03-15 10:00,\n")
 
 
+def test_a_setting_whose_name_is_not_utf_8_is_skipped(read):
+    text = b"St\xf2rt,2024-03-14 10:00\nn,time,a\n1,2024-03-14 10:00,1\n"
+    assert [1] == read(text, encoding="utf-8").values["a"]
+
+
 def test_a_zone_that_a_later_part_only_mentions_must_agree(read):
     with pytest.raises(ValueRefused, match="says 'Times in UTC', but its times would be read in Europe/Berlin"):
         read(f"{WINTER}Times in UTC\n{SUMMER}", zone=BERLIN)

@@ -23,6 +23,7 @@ from iotdb_cluster.apps.import_export.importer.sources.line_cells import (
     mentions_time,
     trimmed,
 )
+from iotdb_cluster.apps.import_export.importer.sources.text_file import is_utf_8
 from iotdb_cluster.errors import ValueRefused
 
 _ONLY_WORDS = re.compile(r"(?:[^\d=]|=\s)*")
@@ -68,7 +69,8 @@ class OtherLines:
         self._values = data_count(header.first_row[1:])
         """The number of cells with numbers or times that follow the first cell of a row."""
         may_read_as_rows = self._rows_begin_with_data and 0 not in self._time_places
-        self.setting_labels = [cells[0] for cells in settings if may_read_as_rows and _has_label(cells)]
+        labels = [cells[0] for cells in settings if may_read_as_rows and _has_label(cells)]
+        self.setting_labels = list(filter(is_utf_8, labels))  # A row with other bytes is a bad row anyway.
         """The first cells of the settings above the header, if a row with such a cell could be read by mistake."""
         self._zone_labels = {cells[0] for cells in header.above if is_zone_label(cells[0])}
         time = header.first_row[header.anchor] if header.anchor < len(header.first_row) else ""
