@@ -91,8 +91,8 @@ def test_a_setting_at_the_end_of_a_file_is_a_bad_row(read):
 
 
 def test_a_setting_whose_name_is_not_utf_8_is_skipped(read):
-    text = b"St\xf2rt,2024-03-14 10:00\nn,time,a\n1,2024-03-14 10:00,1\n"
-    assert [1] == read(text, encoding="utf-8").values["a"]
+    text = b"St\xf2rt,2024-03-14 10:00\nn,time,a\n1,2024-03-14 10:00,1\n2,2024-03-14 10:01,2\n"
+    assert [1, 2] == read(text, encoding="utf-8", header_line=2).values["a"]
 
 
 def test_a_zone_that_a_later_part_only_mentions_must_agree(read):
