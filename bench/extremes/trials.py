@@ -10,6 +10,7 @@ import psutil
 
 from bench.extremes.observer import SMALL_DATABASE, Machine, Observation, Observer, small_writes
 from bench.systems.cluster import Cluster
+from iotdb_cluster.system.polling import Timeout
 from tests.extremes.cases import FACTOR, Case
 from tests.extremes.clients import Ending, Outcome, Request, Target, outcome_of, thrift_statement
 
@@ -21,6 +22,7 @@ GROWTH_MAX = 2.5 * FACTOR
 """How much more CPU time ten times the size may take. Sorts, caches and a busy machine explain the excess."""
 NOISE_S = 0.15
 """A shorter time is mostly that of the small writers, and says nothing about growth."""
+HANDOVERS_MAX_S = 120
 ATTEMPTS = 5
 """How often a client sends a request while it is told to try again."""
 
@@ -114,6 +116,7 @@ class Bench:
             # Half of the queries read files.
             if seed % 2:
                 self._send(thrift_statement("FLUSH"))
+        self._wait_for_headers()
         terms_before = self._terms()
         self._observer.begin(self._pids, self._other_pids, self._target)
         with ThreadPoolExecutor(at_once) as clients:
@@ -152,6 +155,13 @@ class Bench:
     @property
     def _is_running(self) -> bool:
         return all(node.is_running for node in self._cluster.local.nodes)
+
+    def _wait_for_headers(self) -> None:
+        """Wait until each data group is led by its header. The handovers after a start would count as elections."""
+        for _ in Timeout(HANDOVERS_MAX_S).polls(0.2):
+            if all(group.header in (None, group.leader) for group in self._cluster.report().groups):
+                return
+        raise TimeoutError(f"the data groups were not led by their headers within {HANDOVERS_MAX_S} s")
 
     def _terms(self) -> int:
         return sum(group.term for group in self._cluster.report().groups)
