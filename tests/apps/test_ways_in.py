@@ -166,7 +166,7 @@ CASES = {
         {
             "insert_row": refused("of 1 of 1 row do not exist", SPRING_SHIFTED[:1]),
             NO_LOCAL_TIMES: CANNOT_SAY,
-            "insert_statement": specified("a skipped time keeps the earlier offset", SPRING_SHIFTED),
+            "insert_statement": refused("does not exist"),
             "mqtt": warned(r"does not exist.*--time-zone=\+01:00", SPRING_SHIFTED),
             "import_csv": refused(r"do not exist.*--time-zone=\+01:00"),
         },
@@ -177,7 +177,7 @@ CASES = {
         {
             NO_LOCAL_TIMES: CANNOT_SAY,
             "insert_row": specified(FIRST_HOUR, autumn_with(0.5, 3.5, 4.5, None, None, 5.5)),
-            "insert_statement": refused("would be overwritten"),
+            "insert_statement": refused("occurs twice"),
             "mqtt": warned("replaces the value of an earlier message", autumn_with(0.5, None, None, 3.5, 4.5, 5.5)),
         },
     ),
@@ -187,7 +187,7 @@ CASES = {
         {
             NO_LOCAL_TIMES: CANNOT_SAY,
             "insert_row": specified(FIRST_HOUR, autumn_with(0.5, 1.5, 2.5, None, None, 5.5)),
-            "insert_statement": refused("would be overwritten"),
+            "insert_statement": refused("occurs twice"),
             "mqtt": warned("replaces the value of an earlier message", autumn_with(0.5, None, None, 1.5, 2.5, 5.5)),
         },
     ),
@@ -196,7 +196,8 @@ CASES = {
         refused(r"the clocks repeat an hour on 2025-10-26, but .* no summer time.*time_zone='\+01:00"),
         {
             NO_LOCAL_TIMES: CANNOT_SAY,
-            "insert_row insert_statement": specified(FIRST_HOUR, WITH_FALSE_GAP),
+            "insert_statement": refused("occurs twice"),
+            "insert_row": specified(FIRST_HOUR, WITH_FALSE_GAP),
             "mqtt": specified(NEARER_HOUR, autumn_with(0.5, None, None, 1.5, 2.5, 3.5)),
             "import_csv": refused(r"no summer time, pass --time-zone=\+01:00"),
         },
@@ -206,7 +207,8 @@ CASES = {
         refused("too few to show when the clocks"),
         {
             NO_LOCAL_TIMES: CANNOT_SAY,
-            "insert_row insert_statement": specified(FIRST_HOUR, autumn_with(None, 3.5, 4.5, None, None, 5.5)),
+            "insert_statement": refused("occurs twice"),
+            "insert_row": specified(FIRST_HOUR, autumn_with(None, 3.5, 4.5, None, None, 5.5)),
             "mqtt": specified(NEARER_HOUR, AUTUMN_RIGHT[3:]),
             "import_csv": refused("too few to show when the clocks"),
         },
@@ -216,7 +218,8 @@ CASES = {
         refused("too few to show when the clocks"),
         {
             NO_LOCAL_TIMES: CANNOT_SAY,
-            "insert_row insert_statement": specified(FIRST_HOUR, AUTUMN_RIGHT[1:3]),
+            "insert_statement": refused("occurs twice"),
+            "insert_row": specified(FIRST_HOUR, AUTUMN_RIGHT[1:3]),
             "mqtt": specified(NEARER_HOUR, autumn_with(None, None, None, 1.5, 2.5, None)),
             "import_csv": refused("too few to show when the clocks"),
         },
@@ -224,13 +227,18 @@ CASES = {
     "rows that end in the first of the repeated hours": Case(
         AUTUMN[:3],
         stored(AUTUMN_RIGHT[:3]),
-        {NO_LOCAL_TIMES: CANNOT_SAY, "mqtt": specified(NEARER_HOUR, autumn_with(0.5, None, None, 1.5, 2.5, None))},
+        {
+            NO_LOCAL_TIMES: CANNOT_SAY,
+            "insert_statement": refused("occurs twice"),
+            "mqtt": specified(NEARER_HOUR, autumn_with(0.5, None, None, 1.5, 2.5, None)),
+        },
     ),
     "rows too sparse to show the repeated hour": Case(
         SPARSE,
         stored(SPARSE_RIGHT),
         {
             NO_LOCAL_TIMES: CANNOT_SAY,
+            "insert_statement": refused("occurs twice"),
             "mqtt": specified(NEARER_HOUR, [SPARSE_RIGHT[0], (ms(2025, 10, 26, 1), 1.5), SPARSE_RIGHT[2]]),
         },
     ),
