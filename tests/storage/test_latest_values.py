@@ -2,6 +2,7 @@
 
 import math
 import tracemalloc
+from dataclasses import replace
 from random import Random
 
 import numpy as np
@@ -57,6 +58,13 @@ def test_each_series_keeps_its_newest_and_its_last_value_among_any_writes(seed):
             probes = [(device, time, {name: 2}) for device, name, time in latest | unused]
             assert latest == collisions_of(memory, batch_of(probes, rest_ns=2))
             assert all(memory.rival(*place, Point(2, 2)) and place[2] <= memory.horizon(place[0]) for place in latest)
+
+
+def test_the_horizon_of_a_device_is_its_greatest_timestamp_although_it_is_listed_twice():
+    (batch,) = parse(b"m,a=1,b=2 v=1 9\nm,b=2,a=1 v=1 5", "ms", 0)
+    memory = LatestValues(LIMIT)
+    memory.remember(MixedWrite(replace(batch.rows, devices=["d", "d"]), np.ones(2, np.int64)))
+    assert 9 == memory.horizon("d")
 
 
 def test_many_batches_of_other_series_neither_displace_a_value_nor_fill_the_memory():

@@ -22,7 +22,7 @@ import numpy as np
 
 from iotdb_cluster.storage.columns.frames import Mask
 from iotdb_cluster.storage.columns.latest_index import DEVICE_FACTOR, LatestBatches, LatestRows
-from iotdb_cluster.storage.columns.numbering import Coded
+from iotdb_cluster.storage.columns.numbering import Coded, numbered
 from iotdb_cluster.storage.columns.runs import Positions
 from iotdb_cluster.storage.columns.sent_values import Point, RowsWrite, RowWrite, Write
 from iotdb_cluster.storage.columns.values import Times
@@ -110,12 +110,13 @@ class LatestValues:
     def _mark(self, write: RowsWrite) -> Times:
         """Raise the horizons of a batch's devices, and return the horizon that each row has had before."""
         devices = Coded.of(write.devices)
-        before = np.fromiter(map(self._horizons.get, devices.values, repeat(LEAST_TIME)), np.int64)
+        if len(set(devices.values)) < len(devices.values):
+            distinct, numbers = numbered(devices.values)
+            devices = Coded(distinct, numbers[devices.codes])
+        before = np.fromiter(map(self._horizons.get, devices.values, repeat(LEAST_TIME)), np.int64, len(devices.values))
         after = before.copy()
         np.maximum.at(after, devices.codes, write.times)
-        # A device may be listed twice, and then its greatest timestamp must come last.
-        order = after.argsort()
-        self._horizons.update(zip(map(devices.values.__getitem__, order.tolist()), after[order].tolist(), strict=True))
+        self._horizons.update(zip(devices.values, after.tolist(), strict=True))
         return before[devices.codes]
 
     def _shrink(self) -> None:
