@@ -33,7 +33,10 @@ FETCH_ROWS = 100_000
 _LOGIN = {"Authorization": "Basic " + base64.b64encode(b"root:root").decode()}
 _BUG = re.compile(r"INTERNAL_SERVER_ERROR|unexpected \w+(Error|Exception)|Traceback|MemoryError|Thrift frame")
 """Matches the messages that tell a user nothing about the request."""
-_POSTPONING_CODES = {701, 702, 720}
+_POSTPONING_CODES = {701, 702}
+"""The codes of IoTDB 0.10 for a timeout, and for a node that cannot serve the call now."""
+_TIMEOUT_CODES = {712, 720}
+"""The codes for a timeout in the current interface, and in REST."""
 
 
 class Ending(Enum):
@@ -112,7 +115,7 @@ def _current_outcome(status: Any) -> Outcome:
     failed = next((each for each in [*(status.subStatus or ()), status] if each.code not in (200, 400)), None)
     if failed is None:
         return FINISHED
-    return refusal(failed.message or status.message, may_pass=bool(status.needRetry) or failed.code == 720)
+    return refusal(failed.message or status.message, may_pass=bool(status.needRetry) or failed.code in _TIMEOUT_CODES)
 
 
 def thrift_call(method: str, request: Any) -> Request:
@@ -181,7 +184,7 @@ def _http_outcome(response: Response) -> Outcome:
         return FINISHED
     if response.status == 500:
         return Outcome(Ending.FAILED, response.tail)
-    return refusal(response.tail, may_pass=response.status in (429, 503, 504) or code == 720)
+    return refusal(response.tail, may_pass=response.status in (429, 503, 504) or code in _TIMEOUT_CODES)
 
 
 def http_post(path: str, body: Any, headers: Mapping[str, str] | None = None) -> Request:
