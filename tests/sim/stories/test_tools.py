@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.sim.stories import background, changes, faults, ordering, questions, recipes, rest, twins, writes
+from tests.sim.stories import background, changes, faults, ordering, questions, recipes, renames, rest, twins, writes
 from tests.sim.stories.meetings import Meetings, report
 from tests.sim.stories.questions import About, WrongAnswer, compare
 from tests.sim.stories.run import Failure
@@ -29,7 +29,7 @@ def test_neighbouring_seeds_play_one_history_under_different_schedules():
 
 def test_a_transcript_is_python_for_the_same_story():
     names = {"Setup": Setup, "check": lambda setup, *steps: Story(setup, list(steps))}
-    for module in (background, changes, faults, ordering, questions, recipes, rest, twins, writes):
+    for module in (background, changes, faults, ordering, questions, recipes, renames, rest, twins, writes):
         names |= vars(module)
     for story in map(Story.draw, range(10)):
         assert story == eval(story.transcript(), names)
