@@ -29,7 +29,7 @@ def parsed(command, node, monkeypatch):
     found = []
 
     class Recorder:
-        def __init__(self, settings, mapping, *_):
+        def __init__(self, settings, mapping, *_, **_options):
             found.extend([settings, mapping])
 
         def run(self):
