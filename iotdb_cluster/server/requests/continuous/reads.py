@@ -30,6 +30,9 @@ from iotdb_cluster.storage.columns.values import Times, text_bytes_of
 from iotdb_cluster.types.paths import ROOT, WILDCARD, split_series
 from iotdb_cluster.types.patterns import ANY_NODES, BELOW
 
+_FIRST_SERIES = 64
+"""The number of series with which the search for the earliest point begins."""
+
 
 class WindowReader:
     def __init__(self, node: NodeParts, context: QueryContext, statement: CreateContinuousQuery) -> None:
@@ -107,6 +110,19 @@ class WindowReader:
     ) -> dict[str, int]:
         """The time of the first point from `start` and before `end`, for the series that have one."""
         return await self._times("min_time", series, start, end)
+
+    async def earliest_time(self, series: Sequence[KnownSeries], start: int, end: int, enough: int) -> int:
+        """Return the time of the first point of any series from `start` and before `end`, or `end` if there is none.
+
+        The search stops at any point before `enough`. It asks for growing numbers of series, and each time only for
+        points before the best so far, because finding the first point of every series costs far more.
+        """
+        done = 0
+        while done < len(series) and end >= enough:
+            some = series[done : done + min(PART_SERIES, max(_FIRST_SERIES, 4 * done))]
+            end = min((await self.first_times(some, start, end)).values(), default=end)
+            done += len(some)
+        return end
 
     async def last_times(
         self, series: Sequence[KnownSeries], end: int | None = None, start: int | None = None

@@ -179,7 +179,8 @@ class ContinuousQueryRun:
         start, end = schedule.start_of(pending.start), schedule.end_of(pending.stop - 1)
         series = [*targets.selected, *targets.stored, *[targets.known[path] for path in targets.left_out]]
         series = list({one.path: one for one in series}.values())
-        first = min((await self._reader.first_times(series, start, end)).values(), default=end)
+        # Any point before the second window means that the run begins with the first one.
+        first = await self._reader.earliest_time(series, start, end, min(end, schedule.start_of(pending.start + 1)))
         neighbours = Neighbours(self._reader, self._query.reach, targets.known)
         is_trusted = pending.start < trusted
         if is_trusted and first > start and await neighbours.any_holds_at(targets.selected, start):
