@@ -31,12 +31,14 @@ from iotdb_cluster.storage.columns.values import TIME, WIDER, Times
 from iotdb_cluster.types.block import Block
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.messages.wording import plural
-from iotdb_cluster.types.paths import ROOT, check_series
-from iotdb_cluster.types.schema import DataType, Properties, properties_of
+from iotdb_cluster.types.paths import ROOT, WILDCARD, check_series, node_of, series_path, split_series
+from iotdb_cluster.types.schema import ALIAS, DataType, Properties, properties_of
 from iotdb_cluster.types.write_rules import CURRENT_WRITES, WriteRules
 
 PAGE_ROWS = 10_000
 PAGE_BYTES = 8 * MIB
+_NAMED_TARGETS_MAX = 32
+"""The most targets of one device that are looked up one by one."""
 
 
 class TargetValues(NamedTuple):
@@ -185,18 +187,32 @@ async def checked_targets(
     for copy in copies:
         check_series(copy.path)
     permissions.require(INSERT_TIMESERIES, (copy.path for copy in copies))
-    existing = await catalog.named([copy.path for copy in copies])
-    for copy in copies:
+    existing = await _existing_targets(catalog, copies)
+    for copy, known in existing.items():
         column = bound.distinct[copy.place]
-        for known in existing[copy.path]:
-            if refusal := type_refusal(copy, column, known):
-                if column.data_type in WIDER.get(known.data_type, ()):
-                    refusal.message += (
-                        f" CAST(... AS {known.schema.type_name}) converts the values, and may round them: "
-                        'see "Correct a factor" in docs/corrections.md'
-                    )
-                raise refusal
-    return {copy: next(iter(existing[copy.path]), None) for copy in copies}
+        if known is not None and (refusal := type_refusal(copy, column, known)):
+            if column.data_type in WIDER.get(known.data_type, ()):
+                refusal.message += (
+                    f" CAST(... AS {known.schema.type_name}) converts the values, and may round them: "
+                    'see "Correct a factor" in docs/corrections.md'
+                )
+            raise refusal
+    return existing
+
+
+async def _existing_targets(catalog: CatalogReader, copies: Sequence[Copy]) -> dict[Copy, KnownSeries | None]:
+    """Find the series that has each target's path or alias. A device with many targets is listed as a whole."""
+    counts = Counter(copy.device for copy in copies)
+    patterns = [series_path(device, WILDCARD) for device, count in counts.items() if count > _NAMED_TARGETS_MAX]
+    patterns += [copy.path for copy in copies if counts[copy.device] <= _NAMED_TARGETS_MAX]
+    found = [known for matches in (await catalog.named(patterns)).values() for known in matches]
+    by_alias = {
+        series_path(split_series(known.path)[0], node_of(alias)): known
+        for known in found
+        if (alias := dict(known.schema.props).get(ALIAS))
+    }
+    by_path = by_alias | {known.path: known for known in found}
+    return {copy: by_path.get(copy.path) for copy in copies}
 
 
 def stored_rows(rows: Rows, answer: Answer) -> Rows:
