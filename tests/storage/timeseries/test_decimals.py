@@ -11,7 +11,7 @@ from iotdb_cluster.storage.timeseries.parquet.decimals import (
     DIGITS_MAX,
     Formula,
     Scaling,
-    scaling_for,
+    scalings_for,
     split,
     unscale,
     with_plain,
@@ -83,20 +83,32 @@ def test_any_bits_survive_any_scaling(dtype, digits, formula):
     ids=["whole", "three", "float", "ramp", "a few longer", "noise", "two values", "200 values", "long runs", "NaN"],
 )
 def test_the_digits_are_those_that_most_values_need(values, expected):
-    scaling = scaling_for(Column(values), list(Formula), has_dictionary=True)
+    (scaling,) = scalings_for([Column(values)], list(Formula), [True])
     assert (None if expected is None else Scaling(expected, Formula.QUOTIENT)) == scaling
+
+
+def test_each_of_many_columns_gets_the_scaling_that_it_would_get_alone():
+    kinds = [
+        (Column(walk(300, 1)), Scaling(1)),
+        (Column(walk(300), np.zeros(300, np.bool_)), None),
+        (Column(walk(300).astype(np.float32).astype(np.float64)), Scaling(2, Formula.WIDENED)),
+        (Column(np.full(300, np.nan)), None),
+        (Column(walk(300, 3), np.arange(300) > 100), Scaling(3)),
+    ]
+    columns, expected = zip(*kinds * 6, strict=True)
+    assert list(expected) == scalings_for(columns, list(Formula), [False] * len(columns))
 
 
 def test_few_values_are_scaled_if_their_column_has_no_dictionary():
     column = Column(np.random.default_rng(1).choice(walk(200), ROWS))
-    assert Scaling(2) == scaling_for(column, list(Formula), has_dictionary=False)
+    assert [Scaling(2)] == scalings_for([column], list(Formula), [False])
 
 
 def test_a_dictionary_with_many_entries_loses_to_scaling():
     """Its codes alone would be smaller than the differences."""
     random = np.random.default_rng(1)
     column = Column(random.choice(random.integers(0, 2_000, 300) / 100, 1_500))
-    assert Scaling(2) == scaling_for(column, list(Formula), has_dictionary=True)
+    assert [Scaling(2)] == scalings_for([column], list(Formula), [True])
 
 
 @pytest.mark.parametrize(("data_type", "dtype"), [(F, np.float32), (D, np.float64)])

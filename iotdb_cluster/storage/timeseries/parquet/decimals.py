@@ -34,7 +34,11 @@ _SAMPLE_PLACES = np.sort(np.arange(128) * (5**0.5 - 1) / 2 % 1)
 
 They are uneven, because equal steps might hit only the whole numbers of a steadily rising series.
 """
+_STEPS_BACK = np.array([[0], [1]])
+"""Each sampled value is compared with the one before it."""
 _DICTIONARY_SAMPLE = 16_384
+_ESTIMATED_TOGETHER = 12
+"""The number of columns whose samples share each call of numpy. Their arrays still fit into the processor's cache."""
 
 _WORTHWHILE_SHARE = 0.75
 """The share of the values' bits that the integers may need at most for scaling to be worthwhile.
@@ -167,17 +171,25 @@ def present_values(column: Column) -> Values:
     return column.values if column.valid is None else column.values[column.valid]
 
 
-def scaling_for(column: Column, formulas: Sequence[Formula], *, has_dictionary: bool) -> Scaling | None:
-    """Choose the digits and formula with which a column is smallest when its values are stored as integers.
+def scalings_for(
+    columns: Sequence[Column], formulas: Sequence[Formula], have_dictionary: Sequence[bool]
+) -> list[Scaling | None]:
+    """Choose for each column the digits and formula with which it is smallest when its values are stored as integers.
 
-    Return None if scaling would save too little.
+    The columns must have one data type. A column gets None if scaling would save too little.
 
-    `has_dictionary` says whether the values that are not scaled would be stored in a dictionary.
+    `have_dictionary` says for each column whether the values that are not scaled would be stored in a dictionary.
     """
-    values = present_values(column)
-    if not len(values):
-        return None
-    estimate = estimate_digits(values, formulas)
+    scalings: list[Scaling | None] = [None] * len(columns)
+    for low in range(0, len(columns), _ESTIMATED_TOGETHER):
+        batch = enumerate(map(present_values, columns[low : low + _ESTIMATED_TOGETHER]), low)
+        if filled := {at: values for at, values in batch if len(values)}:
+            for at, estimate in zip(filled, _estimates(list(filled.values()), formulas), strict=True):
+                scalings[at] = _scaling_if_smaller(filled[at], estimate, has_dictionary=have_dictionary[at])
+    return scalings
+
+
+def _scaling_if_smaller(values: Values, estimate: "Estimate", *, has_dictionary: bool) -> Scaling | None:
     if estimate.bits > _WORTHWHILE_SHARE * 8 * values.itemsize:
         return None
     # Counting the different values takes longer than scaling them. The small sample often has enough of them.
@@ -217,20 +229,31 @@ def estimate_digits(values: Values, formulas: Sequence[Formula] = (Formula.QUOTI
 
     There must be at least one value. Among equally good formulas, the first one wins.
     """
-    places = sample_places(values)
-    sample, before = values[places], values[np.maximum(places - 1, 0)]
-    changing = np.count_nonzero(bits_of(sample) != bits_of(before)) / len(sample)
-    integers = scale(sample, _EVERY_DIGITS)
-    delta_bits = np.log2(1 + np.abs(integers - scale(before, _EVERY_DIGITS))) + _DELTA_EXTRA_BITS
-    estimates: list[Estimate] = []
+    return _estimates([values], formulas)[0]
+
+
+def _estimates(columns: Sequence[Values], formulas: Sequence[Formula]) -> list[Estimate]:
+    """Do the work of `estimate_digits` for several non-empty arrays of one data type at once."""
+    pairs = np.array([values[np.maximum(sample_places(values) - _STEPS_BACK, 0)] for values in columns])
+    # Each of the following arrays has an axis for the column, the number of digits, and the place in the sample.
+    sample, before = both = pairs.swapaxes(0, 1)[:, :, np.newaxis]
+    integers, integers_before = scale(both, _EVERY_DIGITS)
+    changing = [np.count_nonzero(own) / own.size for own in bits_of(sample) != bits_of(before)]
+    delta_bits = np.log2(1 + np.abs(integers - integers_before)) + _DELTA_EXTRA_BITS
+    estimates: list[list[Estimate]] = [[] for _ in columns]
+    unsettled = set(range(len(columns)))
     for formula in formulas:
         is_exact = _is_exact(sample, integers, _EVERY_DIGITS, formula)
-        bits = np.where(is_exact, delta_bits, 8 * values.itemsize + _ODD_EXTRA_BITS).mean(axis=1)
-        digits = int(bits.argmin())
-        estimates.append(Estimate(digits, formula, float(bits[digits]), changing))
-        if digits <= _USUAL_DIGITS_MAX and is_exact[digits].all():
+        bits = np.where(is_exact, delta_bits, 8 * sample.itemsize + _ODD_EXTRA_BITS).sum(axis=2) / len(_SAMPLE_PLACES)
+        best_digits = bits.argmin(axis=1).tolist()
+        for at in sorted(unsettled):
+            digits = best_digits[at]
+            estimates[at].append(Estimate(digits, formula, bits.item(at, digits), changing[at]))
+            if digits <= _USUAL_DIGITS_MAX and is_exact[at, digits].all():
+                unsettled.remove(at)
+        if not unsettled:
             break
-    return min(estimates, key=lambda estimate: estimate.bits)
+    return [min(own, key=lambda estimate: estimate.bits) for own in estimates]
 
 
 def distinct_if_few(values: Values) -> int | None:
