@@ -11,6 +11,7 @@ from hypothesis import strategies as st
 
 from iotdb_cluster.storage.columns import sparse
 from iotdb_cluster.storage.columns.blocks import MergedOrder
+from iotdb_cluster.storage.timeseries.jobs import file_rows
 from iotdb_cluster.storage.timeseries.parquet import file_form, writer
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.types.plans import CreateSeriesPlan, DeletePlan, InsertPlan
@@ -145,6 +146,24 @@ def test_files_with_other_columns_of_the_same_rows_are_merged_into_a_dense_one(b
         bench.flush()
     assert bench.compact()
     assert {"dense": 1} == layouts(bench.disk)
+
+
+@pytest.mark.parametrize(("names_per_device", "form", "counts"), [(1, "sparse", 0), (4, "dense", 1)])
+def test_a_merge_counts_no_rows_if_each_device_has_few_columns_in_all_files_together(
+    bench: Any, names_per_device: int, form: str, counts: int
+) -> None:
+    names = [f"s{number}" for number in range(100)]
+    for name in names:
+        bench.device(f"root.sg.d{name}", **dict.fromkeys(names, D))
+    for flush in range(4):
+        for at, name in enumerate(names):
+            own = names[at - flush % names_per_device]
+            bench.write(tablet(f"root.sg.d{name}", {own: (D, [0.5] * 3)}, [1, 2, 3]))
+        bench.flush()
+    assert {"sparse": 4} == layouts(bench.disk)
+    with patch.object(file_rows, "rows_suit_sparse_form", side_effect=file_form.rows_suit_sparse_form) as counted:
+        assert bench.compact()
+    assert ({form: 1}, counts) == (layouts(bench.disk), counted.call_count)
 
 
 def test_compaction_makes_the_files_of_format_3_sparse() -> None:

@@ -15,7 +15,7 @@ from iotdb_cluster.storage.columns.series_table import ROW
 from iotdb_cluster.storage.columns.sparse import COLUMNS_MAX, SparseColumns, is_sparse
 from iotdb_cluster.storage.timeseries.memory.deletions import Deletion, without_deleted
 from iotdb_cluster.storage.timeseries.parquet.file_form import rows_suit_sparse_form
-from iotdb_cluster.storage.timeseries.parquet.file_layout import select_devices
+from iotdb_cluster.storage.timeseries.parquet.file_layout import Kind, select_devices, shares_of_file
 from iotdb_cluster.storage.timeseries.parquet.format import FileIndex
 from iotdb_cluster.storage.timeseries.parquet.merging import (
     Key,
@@ -128,7 +128,8 @@ def merge_suits_sparse_form(
     """Tell whether a new file gets the sparse form, if its `rows` are those of `devices` and `span` in `files`.
 
     The rows are counted unless the inputs settle the matter: dense files stay dense if they neither gain columns nor
-    lose points. Files from before format 4, which have no statistics, are dense however few points they have.
+    lose points. Files from before format 4, which have no statistics, are dense however few points they have. And
+    the result is sparse if each device has so few of the columns that even its full rows would be.
     """
     if all(
         not index.is_sparse
@@ -138,7 +139,21 @@ def merge_suits_sparse_form(
         for file, index in files
     ):
         return False
+    if _has_only_narrow_devices(files, devices, columns):
+        return True
     return rows_suit_sparse_form(rows(), columns, sum([_stored_rows(index, devices, span) for _, index in files]))
+
+
+def _has_only_narrow_devices(files: Sequence[Indexed], devices: frozenset[str] | None, columns: int) -> bool:
+    """Tell by the indexes whether every merged row of `devices` is sure to be sparse among so many columns."""
+    kinds: dict[str, Kind] = {}
+    for _, index in files:
+        for share in shares_of_file(index):
+            for device in share.devices if devices is None else devices.intersection(share.devices):
+                kinds[device] = share.columns.union(kinds.get(device, ()))
+                if not is_sparse(len(kinds[device]), 1, columns):
+                    return False
+    return bool(kinds)
 
 
 def _stored_rows(index: FileIndex, devices: frozenset[str] | None, span: Span) -> int:

@@ -7,7 +7,7 @@ empty one costs nearly as much time as a value. So kinds that would leave a comm
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
-from itertools import accumulate, groupby
+from itertools import accumulate, compress, groupby
 from typing import NamedTuple
 
 import numpy as np
@@ -310,8 +310,8 @@ def shares_of_file(index: FileIndex) -> Iterator[Share]:
     device_of = np.repeat(np.arange(len(index.devices)), np.diff(index.part_starts[:]))
     order = np.argsort(fills, kind="stable")
     for parts in np.split(order, np.flatnonzero(np.diff(fills[order])) + 1):
-        pattern = index.fills[fills[parts[0]]]
-        columns = frozenset([key for key, fill in zip(index.keys, pattern, strict=True) if fill != Fill.NONE])
+        pattern = index.fills[fills[parts[0]]].encode()
+        columns = frozenset(compress(index.keys, pattern.replace(Fill.NONE.encode(), b"\0")))
         devices = {index.devices[at] for at in device_of[parts].tolist()}
         yield Share(columns, devices, int(index.parts.rows[parts].sum()))
 
