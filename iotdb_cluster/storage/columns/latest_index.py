@@ -17,7 +17,6 @@ from iotdb_cluster.storage.columns.numbering import hashes_of
 from iotdb_cluster.storage.columns.runs import Positions
 from iotdb_cluster.storage.columns.sent_values import RowsWrite, RowWrite, Write
 from iotdb_cluster.storage.columns.values import Times
-from iotdb_cluster.types.precision import LEAST_TIME
 
 DEVICE_FACTOR = 0x1E37_79B9_7F4A_7C15
 """An odd factor for the hash of a device, so that a device and a measurement cannot swap their parts in a key."""
@@ -121,17 +120,16 @@ class LatestBatches:
         times = np.concatenate([write.times for write in writes], dtype=np.int64)
         rows = _latest_among(devices + np.concatenate([write.name_keys() for write in writes]), times)
         firsts = counts.cumsum() - counts
-        all_rows, all_names, numbers = [], [], []
+        all_keys, all_times, numbers = [], [], []
         bounds = [*rows.searchsorted(firsts).tolist(), len(rows)]
         for write, first, low, high in zip(writes, firsts.tolist(), bounds, bounds[1:], strict=False):
             if low < high:
                 row_of, names = write.cells(rows[low:high] - first)
-                all_rows.append(row_of + first)
-                all_names.append(names)
+                all_keys.append(devices[first:].take(row_of) + names)
+                all_times.append(times[first:].take(row_of))
                 numbers.append(np.full(len(names), write.number))
-        row_of = np.concatenate(all_rows)
-        if len(row_of):
-            self.index.add(devices[row_of] + np.concatenate(all_names), times[row_of], np.concatenate(numbers))
+        if any(map(len, all_keys)):
+            self.index.add(all_keys, all_times, numbers)
 
 
 def _latest_among(keys: Positions, times: Times) -> Positions:
@@ -143,12 +141,16 @@ def _latest_among(keys: Positions, times: Times) -> Positions:
     # Arrow's hash table is several times faster than sorting the keys.
     encoded = given.dictionary_encode()
     key_of = np.frombuffer(encoded.indices.buffers()[1], np.int32, len(keys)).astype(np.intp)
-    greatest = np.full(len(encoded.dictionary), LEAST_TIME)
-    np.maximum.at(greatest, key_of, times)
-    is_latest, last = np.zeros(len(keys), np.bool_), np.empty(len(greatest), np.intp)
-    for positions in (np.arange(len(keys)), (times == greatest[key_of]).nonzero()[0]):
-        last[key_of[positions]] = positions
-        is_latest[last] = True
+    is_latest, last = np.zeros(len(keys), np.bool_), np.empty(len(encoded.dictionary), np.intp)
+    last[key_of] = np.arange(len(keys))
+    is_latest[last] = True
+    # The last item is usually the newest, too, so few items remain to be compared.
+    greatest = times[last]
+    newer = (times > greatest.take(key_of)).nonzero()[0]
+    np.maximum.at(greatest, key_of[newer], times[newer])
+    newest = newer[times[newer] == greatest[key_of[newer]]]
+    last[key_of[newest]] = newest
+    is_latest[last] = True
     return is_latest.nonzero()[0]
 
 
@@ -169,10 +171,14 @@ class _SeriesIndex:
         # The values of a write are adjacent.
         return set(numbers[np.diff(numbers, prepend=-1) != 0].tolist())
 
-    def add(self, keys: Positions, times: Times, numbers: Positions) -> None:
-        """Enter values that were written after all others, in their order, and drop those that are superseded."""
-        table = np.concatenate([self._table, [keys, times, numbers]], axis=1)
-        self._table = table.take(_latest_among(table[0], table[1]), axis=1)
+    def add(self, keys: Sequence[Positions], times: Sequence[Times], numbers: Sequence[Positions]) -> None:
+        """Enter values that were written after all others, in their order, and drop those that are superseded.
+
+        Each argument has an array for each write.
+        """
+        rows = [np.concatenate([old, *new]) for old, new in zip(self._table, (keys, times, numbers), strict=True)]
+        latest = _latest_among(rows[0], rows[1])
+        self._table = np.array([row.take(latest) for row in rows])
 
     def forget_before(self, number: int) -> None:
         self._table = self._table.compress(self._table[2] >= number, axis=1)
