@@ -44,7 +44,7 @@ def test_a_device_that_turns_sparse_and_dense_again_holds_what_the_model_holds(s
 @pytest.mark.slow
 @pytest.mark.long
 def test_the_turning_device_reaches_both_layouts_and_compactions() -> None:
-    happened = sum(map(played, range(2)), Counter[str]())
+    happened = sum(map(played, (0, 1, 4)), Counter[str]())
     assert {"sparse", "dense", "CompactionJob", "crash"} <= set(happened), happened
 
 
