@@ -103,14 +103,18 @@ class Context:
         """True while the event loop has waited so long for the disk that this node's groups elect other leaders."""
         return self.runtime.sync_times.running_ms >= self.settings.election_timeout_max_ms
 
-    def lack_of_quorum(self, voters: Collection[NodeId]) -> str:
-        """Return the end of an error message if a group has lost its quorum, and otherwise an empty string.
+    @property
+    def quorum_wait_ms(self) -> int:
+        """How long nodes must be silent to count as missing: two election timeouts, and two rounds of probes.
 
-        That is so if too many voters have been silent for two election timeouts, and for two rounds of probes. A
-        request then need not wait for a leader, which could take longer than its client listens.
+        A request waits as long for a missing quorum, which may just be returning. If it waited until its deadline, its
+        client might no longer listen, and would not learn the cause.
         """
-        limit_ms = 2 * max(self.settings.election_timeout_max_ms, PROBE_ROUND_MS)
-        silent = sorted(node for node, ms in self.silent_ms().items() if ms > limit_ms and node in voters)
+        return 2 * max(self.settings.election_timeout_max_ms, PROBE_ROUND_MS)
+
+    def lack_of_quorum(self, voters: Collection[NodeId]) -> str:
+        """Return the end of an error message if too many of a group's voters are missing, or else an empty string."""
+        silent = sorted(node for node, ms in self.silent_ms().items() if ms > self.quorum_wait_ms and node in voters)
         if not silent or len(voters) - len(silent) >= majority_of(len(voters)):
             return ""
         hosts = ", ".join(address_text(node.meta_address) for node in map(self.address_book.find, silent) if node)

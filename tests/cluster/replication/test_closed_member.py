@@ -1,5 +1,6 @@
 """A member whose replica was dropped refuses its callers, so that they ask another one."""
 
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -18,6 +19,7 @@ class Suspended(RaftMember):
 
     def __init__(self) -> None:
         self.group = GroupId(7)
+        self.context = SimpleNamespace(clock=MonotonicClock())
         self.is_closed = False
         self._waiting, self._reads = WaitingProposals(), WaitingReads()
         self._held_entries = []

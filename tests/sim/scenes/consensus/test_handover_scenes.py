@@ -70,7 +70,8 @@ def test_a_stopping_node_refuses_a_write_that_waits_for_the_meta_group(is_new_lo
         client.hang_up()
     scene.stop(scene.header, *scene.others)
     scene.run_ms(2 * scene.knobs.election_timeout_max_ms)
-    scene.first.in_ms(LOGIN_TIMEOUT_MS + 100, scene.first.stop_politely)
+    # The node stops before it would give up waiting for a quorum.
+    scene.first.in_ms(100 + (LOGIN_TIMEOUT_MS if is_new_login else 0), scene.first.stop_politely)
     new_database = next(path for path in scene.space.databases if path != scene.database)
     attempt = scene.do(lambda client: client.insert_row(new_database))
     assert attempt is not None
