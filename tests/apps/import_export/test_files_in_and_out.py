@@ -342,8 +342,10 @@ def test_an_export_that_ended_early_goes_on_where_it_was(
         InternalSession, "query", lambda self, sql, **more: asked.append(sql) or query(self, sql, **more)
     )
     assert f"{ROWS} rows\n" == run("export", source, file, "--resume").stdout
-    behind = " WHERE time >= 40" if source == "root.out.d" else ""
-    assert [f"SELECT d FROM root.out{behind}" if behind else source] == asked
+    only_columns, rest = (
+        f"SELECT d FROM root.out WHERE {times}" for times in ("time >= 1 AND time <= 0", "time >= 40")
+    )
+    assert ([only_columns, rest] if source == "root.out.d" else [source]) == asked
     assert (
         whole.read_bytes() == file.read_bytes() if ending != "parquet" else pq.read_table(whole) == pq.read_table(file)
     )
