@@ -46,10 +46,12 @@ def steps_of(blocks: Sequence[PlacedBlock]) -> Iterator[list[PlacedBlock]]:
 
 
 def _cost_of(block: Block) -> int:
-    cost = _BLOCK_COST + _DEVICE_COST * len(block.devices)
-    if isinstance(block.columns, CellList):
-        return cost + len(block.columns.kind_of)
-    return cost + _COLUMN_COST * len(block.columns) + block.rows * _count_text_columns(block)
+    columns, cost = block.columns, _BLOCK_COST + _DEVICE_COST * len(block.devices)
+    if type(columns) is NumberColumns:
+        return cost + _COLUMN_COST * len(columns.heads)
+    if isinstance(columns, CellList):
+        return cost + len(columns.kind_of)
+    return cost + _COLUMN_COST * len(columns) + block.rows * _count_text_columns(block)
 
 
 def _count_text_columns(block: Block) -> int:
