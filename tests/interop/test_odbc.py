@@ -18,7 +18,9 @@ DRIVER = "{PostgreSQL Unicode}"
 
 TABLE = """
     CREATE SCHEMA works;
-    CREATE TABLE works.press (time timestamptz NOT NULL, site text, running bool, strokes bigint, temperature float8)
+    CREATE TABLE works.press (
+        time timestamptz NOT NULL, site text, running bool, strokes bigint, temperature float8, device text
+    )
 """
 
 ESCAPES = [
@@ -66,7 +68,7 @@ def postgres(port):
     with real_postgres() as real, port.connect() as source:
         real.execute(TABLE)
         rows = source.execute("SELECT * FROM press")
-        real.cursor().executemany("INSERT INTO works.press VALUES (%s, %s, %s, %s, %s)", rows)
+        real.cursor().executemany("INSERT INTO works.press VALUES (%s, %s, %s, %s, %s, %s)", rows)
         with connected(server=real.info.host, database="postgres", uid="test") as connection:
             yield connection
 

@@ -43,10 +43,13 @@ def url(pg_port):
 @pytest.mark.parametrize(
     ("command", "lines"),
     [
-        (r"\dt", ["works|all_devices|table|root", "works|press|table|root"]),
-        (r"\dt+ lab.*", ["lab|Probe|table|root|permanent|heap||", "lab|all_devices|table|root|permanent|heap||"]),
-        (r'\d lab."Probe"', ["time|timestamp with time zone||not null|", "pH|real|||"]),
-        (r'\d+ lab."Probe"', ["time|timestamp with time zone||not null||plain|||", "pH|real||||plain|||"]),
+        (r"\dt", ["works|all_devices|table|root", "works|all_series|table|root", "works|press|table|root"]),
+        (r"\dt+ lab.*", [f"lab|{name}|table|root|permanent|heap||" for name in ("Probe", "all_devices", "all_series")]),
+        (r'\d lab."Probe"', ["time|timestamp with time zone||not null|", "pH|real|||", "device|text|||"]),
+        (
+            r'\d+ lab."Probe"',
+            ["time|timestamp with time zone||not null||plain|||", "pH|real||||plain|||", "device|text||||plain|||"],
+        ),
         (r"\dn", ["lab|root", "works|root"]),
         (r"\l", ["lab|root|UTF8|C|C||libc|", "works|root|UTF8|C|C||libc|"]),
         (r"\du", ["root||{}"]),
@@ -103,7 +106,7 @@ def test_sqlalchemy_with_pandas(url):
     try:
         inspector = sqlalchemy.inspect(engine)
         assert ["information_schema", "lab", "works"] == inspector.get_schema_names()
-        assert ["all_devices", "press"] == sorted(inspector.get_table_names())
+        assert ["all_devices", "all_series", "press"] == sorted(inspector.get_table_names())
         assert [] == inspector.get_view_names()
         frame = pd.read_sql_table("press", engine)
         assert (PRESS_COLUMNS, PRESS_ROWS, START) == (list(frame.columns), len(frame), frame["time"].min())

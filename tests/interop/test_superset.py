@@ -102,7 +102,7 @@ def hourly_means(superset):
 def test_a_user_who_may_only_read_draws_a_chart_and_stops_a_query(superset, port):
     """This is one test, because each process that runs a test must first set up its own Superset."""
     tables = superset.ask(f"database/{superset.database}/tables/?q=(schema_name:works)")
-    assert ["all_devices", "press"] == [table["value"] for table in tables["result"]]
+    assert ["all_devices", "all_series", "press"] == [table["value"] for table in tables["result"]]
     assert {START_MS: 50.0, START_MS + 3_600_000: 110.0} == hourly_means(superset)
 
     running = "SELECT 1 FROM pg_stat_activity WHERE usename = 'charts' AND query ILIKE '%generate_series%'"

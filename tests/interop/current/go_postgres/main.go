@@ -46,7 +46,7 @@ var expected = map[string]string{
 	`SELECT CASE WHEN ` + inSearchPath + ` THEN quote_ident(table_name)
 		ELSE quote_ident(table_schema) || '.' || quote_ident(table_name) END AS "table"
 	FROM information_schema.tables WHERE quote_ident(table_schema) NOT IN ('information_schema', 'pg_catalog')
-	ORDER BY CASE WHEN ` + inSearchPath + ` THEN 0 ELSE 1 END, 1`: `[all_devices][press][lab."Probe"][lab.all_devices]`,
+	ORDER BY CASE WHEN ` + inSearchPath + ` THEN 0 ELSE 1 END, 1`: `[all_devices][all_series][press][lab."Probe"][lab.all_devices][lab.all_series]`,
 
 	columnsOf("press"):       `["time" timestamp with time zone][site text]`,
 	columnsOf("works.press"): `["time" timestamp with time zone][site text]`,

@@ -33,10 +33,10 @@ public class Postgres {
         check(List.of("lab", "works"), column(meta.getCatalogs(), "TABLE_CAT"));
         check(List.of("information_schema", "lab", "pg_catalog", "works"), column(meta.getSchemas(), "TABLE_SCHEM"));
         check(
-            List.of("all_devices", "press"),
+            List.of("all_devices", "all_series", "press"),
             column(meta.getTables(null, "works", "%", new String[] {"TABLE", "VIEW"}), "TABLE_NAME"));
         check(
-            List.of("timestamptz", "text", "bool", "int8", "float8"),
+            List.of("timestamptz", "text", "bool", "int8", "float8", "text"),
             column(meta.getColumns(null, "works", "press", "%"), "TYPE_NAME"));
         check(List.of(), column(meta.getPrimaryKeys(null, "works", "press"), "COLUMN_NAME"));
         check(List.of(), column(meta.getImportedKeys(null, "works", "press"), "FKCOLUMN_NAME"));
