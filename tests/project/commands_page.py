@@ -1,17 +1,20 @@
 """Generates the reference of commands from the texts that their `--help` shows."""
 
 import re
-import textwrap
 from collections import Counter
 from collections.abc import Iterator, Mapping
 from enum import Enum
 
 from iotdb_cluster.cli.plain_help import argument_name
+from iotdb_cluster.cli.subcommands import _GROUPS
 
-SHARED_BY = 5
+SHARED_BY = 3
 """An option that so many commands have with the same meaning is explained only once."""
 
-TABLE_HEAD = "\n| argument or option | meaning | default |\n|---|---|---|"
+OPTION_SETS = {"login": ("--node", "--user", "--password"), "TLS": ("--tls", "--ca-file", "--cert-file", "--key-file")}
+"""Common options that go together. A command that takes a whole set lists only its name."""
+
+TABLE_HEAD = "\n| parameter | meaning |\n|---|---|"
 
 
 def commands_page(commands: Mapping) -> Iterator[str]:
@@ -19,10 +22,12 @@ def commands_page(commands: Mapping) -> Iterator[str]:
     counts = Counter(_row(parameter) for command in commands.values() for parameter in _shown(command))
     shared_rows = [row for row, count in counts.items() if count >= SHARED_BY and row.startswith("| `-")]
 
-    yield "This page has the same explanations as `iotdb-cluster COMMAND --help`.\n\n| command | purpose |\n|---|---|"
-    for name, command in commands.items():
-        yield f"| [`{name}`](#{name}) | {_as_markdown(command.help.splitlines()[0])} |"
-    yield "\n## Common options\n\nMany commands have these options. Each command below lists those that it takes."
+    yield "`iotdb-cluster COMMAND --help` has the same explanations, and examples.\n"
+    for heading, names in _GROUPS.items():
+        yield f"- **{heading}:** " + ", ".join(f"[`{name}`](#{name})" for name in names)
+    yield "\n## Common options\n\nEach command below lists those that it takes."
+    for name, (*flags, last) in OPTION_SETS.items():
+        yield f"The word *{name}* stands for {', '.join(f'`{flag}`' for flag in flags)} and `{last}`."
     yield TABLE_HEAD
     yield from shared_rows
     for name, command in commands.items():
@@ -34,24 +39,25 @@ def _section(name: str, command, shared_rows: list[str]) -> Iterator[str]:
     arguments = [argument_name(parameter) for parameter in parameters if parameter.param_type_name == "argument"]
     yield f"\n## {name}\n\n`{' '.join(['iotdb-cluster', name, *arguments])}`"
     for paragraph in command.help.split("\n\n"):
-        yield f"\n{_paragraph(paragraph)}"
+        # A backspace begins the examples. The other pages show the commands in use.
+        if not paragraph.startswith("\b"):
+            yield f"\n{_as_markdown(' '.join(paragraph.split()))}"
     if own_rows := [row for row in map(_row, parameters) if row not in shared_rows]:
         yield TABLE_HEAD
         yield from own_rows
-    if common := [f"`{parameter.opts[-1]}`" for parameter in parameters if _row(parameter) in shared_rows]:
-        yield f"\n[Common options](#common-options): {', '.join(common)}."
+    if common := [parameter.opts[-1] for parameter in parameters if _row(parameter) in shared_rows]:
+        yield f"\n[Common options](#common-options): {', '.join(_names_of(common))}."
+
+
+def _names_of(flags: list[str]) -> list[str]:
+    """List the sets of options that these flags complete, and then the remaining flags."""
+    sets = [name for name, members in OPTION_SETS.items() if {*members} <= {*flags}]
+    covered = {flag for name in sets for flag in OPTION_SETS[name]}
+    return [*sets, *(f"`{flag}`" for flag in flags if flag not in covered)]
 
 
 def _shown(command) -> list:
     return [parameter for parameter in command.params if not parameter.hidden]
-
-
-def _paragraph(text: str) -> str:
-    """Convert a paragraph of a help text. One that begins with a backspace has examples, which keep their lines."""
-    if not text.startswith("\b"):
-        return _as_markdown(" ".join(text.split()))
-    caption, examples = re.fullmatch(r"\x08\n(Example[^\n]*:\n)?(.*)", text, re.DOTALL).groups("")
-    return f"{caption}```sh skip\n{textwrap.dedent(examples)}\n```"
 
 
 def _as_markdown(text: str) -> str:
@@ -66,7 +72,12 @@ def _row(parameter) -> str:
     meaning = _as_markdown(parameter.help)
     if parameter.envvar:
         meaning += f" Environment variable: `{parameter.envvar}`."
-    cells = (f"`{_usage(parameter)}`", meaning, _default(parameter))
+    if parameter.required:
+        # The brackets of an argument's name already show whether it is optional.
+        meaning += " Required." if parameter.param_type_name == "option" else ""
+    elif default := _default(parameter):
+        meaning += f" Default: {default}."
+    cells = (f"`{_usage(parameter)}`", meaning)
     return "| " + " | ".join(cell.replace("|", "\\|") for cell in cells) + " |"
 
 
@@ -79,8 +90,6 @@ def _usage(parameter) -> str:
 
 def _default(parameter) -> str:
     default = parameter.default
-    if parameter.required:
-        return "required"
     if isinstance(parameter.show_default, str):
         return _as_markdown(parameter.show_default)
     if default is True:
