@@ -1,4 +1,7 @@
-"""Clients that send one row in each request, for the devices of a fleet in turn."""
+"""Clients that send one row in each request, for the devices of a fleet in turn.
+
+Each uses a library as a user's program would, and stays with one node. So their rates compare with those of etcd.
+"""
 
 import http.client
 import itertools
@@ -7,19 +10,27 @@ import struct
 import time
 from collections.abc import Iterator
 from contextlib import closing
+from functools import cache
 from random import Random
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
-from bench.writers import BEGIN_MS, LOOPBACK, STEP_MS, Thrift
-from iotdb_cluster.protocol.wire import structs_v3
-from iotdb_cluster.protocol.wire.idl import STRUCTS
+import thriftpy2
+from thriftpy2.rpc import make_client
+from thriftpy2.transport import TFramedTransportFactory
+
+from bench.writers import BEGIN_MS, LOOPBACK, STEP_MS
+from iotdb_cluster.protocol.wire.idl import thrift_directory
 from iotdb_cluster.types.schema import DataType
 
 DATABASE = "sensors"
 TABLE = f"root.{DATABASE}.room"
 FIELDS = ("a", "b", "c")
 
-_DEVICE_MARK, _TIME_MARK = "s######", 0x0102030405060708
+_VALUES = (3.14, 20.5, 977.25)
+_ACCOUNT = {"username": "root", "password": "root"}
+_SUCCESS = 200
+_REDIRECT = 400
+"""To a current client, this is a success that recommends another node."""
 
 
 class Share(NamedTuple):
@@ -54,33 +65,39 @@ def name_of(device: int) -> str:
 
 def inserts(share: Share) -> Iterator[None]:
     """`insert` of the 2020 interface, whose values are strings."""
-    thrift = Thrift(share.port, is_current=False, tls=share.context)
-    request = STRUCTS["TSInsertReq"].make(
-        thrift.session, f"{TABLE}.{_DEVICE_MARK}", list(FIELDS), ["3.14", "20.5", "977.25"], _TIME_MARK
-    )
-    return _calls(thrift, "insert", request, share)
+    idl = _load_interface("rpc")
+    with closing(_connect(idl.TSIService, share)) as client:
+        session = client.openSession(idl.TSOpenSessionReq(**_ACCOUNT)).sessionId
+        for name, time_ms in share.rows():
+            request = idl.TSInsertReq(session, f"{TABLE}.{name}", list(FIELDS), list(map(str, _VALUES)), time_ms)
+            yield _check(client.insert(request).statusType, _SUCCESS)
 
 
 def records(share: Share) -> Iterator[None]:
     """`insertRecord` of the current interface."""
-    thrift = Thrift(share.port, is_current=True, tls=share.context)
-    values = b"".join([struct.pack(">bd", DataType.DOUBLE, value) for value in (3.14, 20.5, 977.25)])
-    request = structs_v3.TSInsertRecordReq(
-        sessionId=thrift.session,
-        prefixPath=f"{TABLE}.{_DEVICE_MARK}",
-        measurements=list(FIELDS),
-        values=values,
-        timestamp=_TIME_MARK,
-        isAligned=False,
-    )
-    return _calls(thrift, "insertRecord", request, share)
+    idl = _load_interface("client")
+    login = idl.TSOpenSessionReq(client_protocol=2, zoneId="UTC", configuration={"version": "V_1_0"}, **_ACCOUNT)
+    with closing(_connect(idl.IClientRPCService, share)) as client:
+        session = client.openSession(login).sessionId
+        for name, time_ms in share.rows():
+            values = b"".join([struct.pack(">bd", DataType.DOUBLE, value) for value in _VALUES])
+            request = idl.TSInsertRecordReq(session, f"{TABLE}.{name}", list(FIELDS), values, time_ms, isAligned=False)
+            yield _check(client.insertRecord(request), _SUCCESS, _REDIRECT)
 
 
-def _calls(thrift: Thrift, method: str, request: object, share: Share) -> Iterator[None]:
-    before, _, rest = thrift.encode(method, request).partition(_DEVICE_MARK.encode())
-    between, _, after = rest.partition(_TIME_MARK.to_bytes(8))
-    for name, time_ms in share.rows():
-        yield thrift.write(method, b"".join((before, name.encode(), between, time_ms.to_bytes(8), after)))
+@cache
+def _load_interface(name: str) -> Any:
+    return thriftpy2.load(str(thrift_directory() / f"{name}.thrift"), module_name=f"bench_{name}_thrift")
+
+
+def _connect(service: Any, share: Share) -> Any:
+    framed = TFramedTransportFactory()
+    return make_client(service, LOOPBACK, share.port, trans_factory=framed, ssl_context=share.context, timeout=60_000)
+
+
+def _check(status: Any, *successes: int) -> None:
+    if status.code not in successes:
+        raise RuntimeError(f"the row was refused with {status.code}: {status.message}")
 
 
 def lines(share: Share) -> Iterator[None]:
@@ -98,4 +115,16 @@ def lines(share: Share) -> Iterator[None]:
             response = connection.getresponse()
             if (text := response.read()) or response.status != 204:
                 raise RuntimeError(f"the line was refused with {response.status}: {text[:300]!r}")
+            yield
+
+
+def puts(share: Share) -> Iterator[None]:
+    """etcd's puts of 200 bytes, through gRPC. A PutRequest has the fields 1 (key) and 2 (value)."""
+    import grpc
+
+    with grpc.insecure_channel(f"{LOOPBACK}:{share.port}", [("grpc.use_local_subchannel_pool", 1)]) as channel:
+        put = channel.unary_unary("/etcdserverpb.KV/Put")
+        for name, time_ms in share.rows():
+            key = f"{name}/{time_ms}".encode()
+            put(b"\x0a" + bytes([len(key)]) + key + b"\x12\xc8\x01" + b"v" * 200)
             yield

@@ -7,7 +7,6 @@ than the server, and on a small machine the load would measure itself.
 import http.client
 import itertools
 import socket
-import ssl
 import struct
 import time
 from collections.abc import Iterator, Sequence
@@ -36,10 +35,8 @@ _CELL = np.dtype([("type", "u1"), ("value", ">f8")])
 class Thrift:
     """A session of the default account, through the current interface or that of 2020."""
 
-    def __init__(self, port: int, *, is_current: bool, tls: ssl.SSLContext | None = None) -> None:
+    def __init__(self, port: int, *, is_current: bool) -> None:
         self._socket = socket.create_connection((LOOPBACK, port))
-        if tls is not None:
-            self._socket = tls.wrap_socket(self._socket, server_hostname=LOOPBACK)
         self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self._responses = self._socket.makefile("rb")
         self._success = b""
@@ -235,15 +232,3 @@ def lines(port: int, database: str, *, measurements: int, changing: bool = True)
             yield
             if time.monotonic() - paused_at_s > 1:  # The server may have closed the idle connection.
                 connection.close()
-
-
-def puts(port: int, database: str) -> Iterator[None]:
-    """etcd's puts of 200 bytes, without its generated classes: the fields 1 (key) and 2 (value) of a PutRequest."""
-    import grpc
-
-    with grpc.insecure_channel(f"{LOOPBACK}:{port}", [("grpc.use_local_subchannel_pool", 1)]) as channel:
-        put = channel.unary_unary("/etcdserverpb.KV/Put")
-        for number in itertools.count():
-            key = f"{database}/{number}".encode()
-            put(b"\x0a" + bytes([len(key)]) + key + b"\x12\xc8\x01" + b"v" * 200)
-            yield

@@ -16,7 +16,7 @@ BESIDE = {
     "iotdb:PORT": "an empty Apache IoTDB that you have started on this port of 127.0.0.1",
     "influxdb": "InfluxDB 1.x (Debian package influxdb)",
     "questdb": "QuestDB from Maven Central (needs java and mvn)",
-    "etcd": "three members of etcd (Debian package etcd-server, and the extra `bench` or `peers`)",
+    "etcd": "three members of etcd (Debian package etcd-server, and the extra `bench`)",
     "duckdb": "DuckDB on one thread, reading Parquet files",
     "clickhouse": "ClickHouse on one thread, in this process (the extra `peers`)",
 }

@@ -72,7 +72,7 @@ WORKLOADS = {
     "senders": Workload(senders.senders, (1, 3), ("release", "python", "influxdb")),
     "senders_3": Workload(senders.senders, (3,), release_nodes=3),
     "repeated": Workload(writes.repeated, beside=("release", "iotdb")),
-    "rows": Workload(writes.rows, (1, 3), ("release", "etcd")),
+    "rows": Workload(writes.rows, (1, 3)),
     "requests": Workload(requests.requests, beside=("release", "influxdb")),
     "requests_3": Workload(requests.forwarded_requests, (3,), ("release", "etcd"), release_nodes=3),
     "sensors": Workload(requests.sensor_fleets),

@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 import numpy as np
 
-from bench import sensors, writers
+from bench import sensors
 from bench.load import Burst, Load, Writer
 from bench.run import Run
 from bench.sensors import DATABASE, FIELDS, TABLE, Share
@@ -125,7 +125,9 @@ def _clients(system: System, case: Case, devices: int) -> list[Writer]:
     """Return the clients of a case for one system. There are none if the system does not take such requests."""
     if isinstance(system, Etcd):
         port = system.follower_port if case.is_forwarded else system.port(Protocol.ETCD, DATABASE)
-        return [partial(writers.puts, port, f"client{number}") for number in range(case.clients)]
+        return [
+            partial(sensors.puts, Share(port, range(number, devices, case.clients))) for number in range(case.clients)
+        ]
     if case.protocol not in system.protocols:
         return []
     port, ca_file = system.port(case.protocol, DATABASE), None

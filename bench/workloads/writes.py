@@ -15,7 +15,7 @@ from bench import writers
 from bench.load import Burst, Load
 from bench.run import Run
 from bench.systems.cluster import Cluster
-from bench.systems.servers import Etcd, IoTDb
+from bench.systems.servers import IoTDb
 from bench.systems.system import Protocol, System
 
 ROUNDS = 3
@@ -71,7 +71,7 @@ def repeated(run: Run) -> None:
 
 def rows(run: Run) -> None:
     """One row in each request."""
-    single = {Protocol.V2020: writers.single_rows, Protocol.ETCD: writers.puts}
+    single = {Protocol.V2020: writers.single_rows}
     for clients in (1, 32):
         _rates(run, "single rows", single, clients, size=ONE_POINT)
     _rates(run, "single rows through one node", single, 32, size=ONE_POINT, through_one_node=True)
@@ -104,7 +104,7 @@ def _rates(
             if protocol in system.protocols:
                 ports = [system.port(protocol, database) for database in databases]
                 if through_one_node:
-                    ports = [system.follower_port if isinstance(system, Etcd) else ports[0]] * clients
+                    ports = [ports[0]] * clients
                 load = Load([partial(write, port, database) for port, database in zip(ports, databases, strict=True)])
                 loads[system] = running.enter_context(load)
         # The first round creates the series, and lets a Java server compile its code.
