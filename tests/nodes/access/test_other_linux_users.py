@@ -3,8 +3,11 @@
 A caller stands for another user if it does not read the file with the owner's secret.
 """
 
+import re
 import stat
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
+from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -129,6 +132,35 @@ def test_nodes_of_one_user_stay_together_and_refuse_a_node_of_another(tmp_path, 
         connector = first._process._transport._connector
         with pytest.raises(NotAuthenticated, match="different values of cluster_secret"):
             connector.introduce(second.meta_address, connector.now_ms() + 10_000)
+
+
+def test_a_node_of_another_user_cannot_join_until_both_have_a_cluster_secret(tmp_path, monkeypatch):
+    """If it could, the first password of root would split the cluster."""
+    (new,) = new_nodes(tmp_path / "new", 1)
+    with one_node(tmp_path / "first") as first, ExitStack() as stack:
+        stack.callback(new.stop)
+        wait_for(lambda: supports(first.report().cluster_format, Feature.OWNER_SECRET), "the format is raised")
+        new.settings = replace(new.settings, seed_nodes=first.settings.seed_nodes)
+        with monkeypatch.context() as other_user, capture_logs() as logs:
+            other_user.setenv("XDG_STATE_HOME", str(tmp_path / "other user"))
+            new.start(joins=True)
+            wait_for(lambda: new.exit_status or len(first.report().members) > 1, "the join has ended")
+        assert (2, 1) == (new.exit_status, len(first.report().members))
+        assert re.search("can't join: .*different Linux users.* the same cluster_secret", str(logs))
+
+        # The cluster refuses it, too, because the format may rise after the new node has looked.
+        introductions = first._process._node.introductions
+        newcomer = replace(introductions.own(), node=replace(first.node, identifier=7), cluster_id=None, blind=True)
+        introductions.note_secret(newcomer.node, is_common=False)
+        assert "the same cluster_secret" in introductions.fault_of_answer(None, newcomer)
+
+        for node in (first, new):
+            node.stop()
+            node.settings = replace(node.settings, cluster_secret="known to the nodes of this test")
+            cluster_secrets.remember_secret([node.meta_address], node.settings.cluster_secret)
+        first.start()
+        new.start(joins=True)
+        wait_for(lambda: len(first.report().slots) == 2, "it has joined")
 
 
 def problems_at(node):
