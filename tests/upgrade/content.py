@@ -2,6 +2,10 @@
 
 import json
 
+from iotdb_cluster.protocol.payloads.periods import decode_message
+from iotdb_cluster.protocol.payloads.records import encode_record
+from iotdb_cluster.protocol.payloads.renames import RenameAction, RenameRequest, RenameResponse
+from iotdb_cluster.protocol.payloads.schemas import decode_schemas
 from iotdb_cluster.protocol.rpc.caller import ThriftClient
 from iotdb_cluster.protocol.wire import structs
 from tests.nodes.sql_player import Decoded
@@ -51,6 +55,8 @@ def content(call, number):
             "details": [row[:_LAG] + row[_LAG + 1 :] for row in _listed(call, current, "SHOW PIPES DETAILS")],
             "losses": _listed(call, current, "SHOW PIPE LOSSES"),
         }
+    if number >= 13:
+        found["properties"] = _properties(call, current, "root.renamed.**")
     return json.loads(json.dumps(found))
 
 
@@ -100,6 +106,13 @@ def _table(call, session, statement):
 
 def _listed(call, session, statement):
     return sorted([str(value) for value in row[1:]] for row in _table(call, session, statement)[1])
+
+
+def _properties(call, session, pattern):
+    """The properties of each series that has any. No statement shows a pending alias."""
+    request = encode_record(RenameRequest(RenameAction.LIST, paths=(pattern,)))
+    schemas = decode_schemas(decode_message(RenameResponse, call("renameStep", session, request)).schemas)
+    return {schema.path: dict(schema.props) for schema in schemas if schema.props}
 
 
 def _points(call, session, statement):

@@ -17,7 +17,7 @@ from pathlib import Path
 
 from tests.process.conftest import wait_for
 from tests.upgrade.content import content_at
-from tests.upgrade.releases import Machine, Release, ShortPartitions, kill_all, wait_until_settled
+from tests.upgrade.releases import LastingDeletions, Machine, Release, ShortPartitions, kill_all, wait_until_settled
 
 FIXTURES = Path(__file__).parent / "fixtures"
 NETWORK = "127.77.0"
@@ -70,6 +70,8 @@ def running_cluster(release, nodes, kept, directory, *, ports=None):
     settings = {} if kept == "log" else {"log_keep_entries": 20}
     if kept == "ordered":
         release = ShortPartitions(release.tree, release.format, ORDERED_CELLS)
+    elif release.format >= 13:
+        release = LastingDeletions(release.tree, release.format)
     try:
         for machine in members:
             machine.start(release, members, **settings)

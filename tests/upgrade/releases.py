@@ -96,6 +96,16 @@ class ShortPartitions(Release):
         return super().python(*arguments, **more)
 
 
+@dataclass(frozen=True)
+class LastingDeletions(Release):
+    """Its nodes keep the deletions with listed time ranges in their manifests."""
+
+    def python(self, *arguments, **more):
+        if arguments[:2] == ("-m", "iotdb_cluster"):
+            arguments = (Path(__file__).with_name("lasting_deletions.py"), *arguments[2:])
+        return super().python(*arguments, **more)
+
+
 def free_ports(host, count):
     with ExitStack() as stack:
         return [stack.enter_context(socket.create_server((host, 0))).getsockname()[1] for _ in range(count)]

@@ -5,6 +5,7 @@ Each round writes new points, overwrites some of the round before it, and delete
 
 import subprocess
 import sys
+from contextlib import closing
 from time import sleep
 
 import numpy as np
@@ -344,12 +345,93 @@ def files_of_format_12(session, turn):
     session.insert_tablet("root.minima.d", ["v"], ["DOUBLE"], 600 * turn + np.arange(600), [values])
 
 
+def rows_of_format_13(session, turn):
+    """Whole numbers that create DOUBLE series, and a row that is refused because its device lies below a series."""
+    session.insert_row("root.doubles.row", turn, [f"v{turn}"], [turn])
+    session.insert_rows([(f"root.doubles.rows{at}", turn, [f"v{turn}"], [at]) for at in range(3)])
+    try:
+        session.insert_rows([(device, 10 + turn, ["w"], [1]) for device in ("root.doubles.row.v1", "root.doubles.row")])
+    except RequestError as error:
+        assert "root.doubles.row.v1" in str(error), error
+    else:
+        raise AssertionError("a device lies below a series")
+
+
+def deletes_of_format_13(session, turn):
+    """Each round deletes scattered points of the rounds before it and of its own, also in a piped database."""
+    for device in ("root.listed.one", "root.listed.all", "root.piped.listed"):
+        session.insert_rows([(device, 100 * turn + at, ["v", "w"], [at % 20 + 0.5, at / 4]) for at in range(60)])
+    for series in ("root.listed.one.v", "root.listed.all.*", "root.piped.listed.w"):
+        session.execute(f"DELETE FROM {series} WHERE v = {turn + 0.5}")
+
+
+def renames_of_format_13(session, turn, address):
+    """A database with a sparse device is copied by a scan, and then renamed, which seals and drops it."""
+    old, new = f"root.misspelt{turn}", f"root.renamed.r{turn}"
+    session.execute(f"CREATE TIMESERIES {old}.d.v(speed) DOUBLE TAGS(unit=rpm)")
+    session.insert_rows([(f"{old}.d", at, ["v"], [turn + at / 4]) for at in range(5)])
+    session.insert_rows([(f"{old}.plc", at, [f"t{at % 40}"], [turn + at / 4]) for at in range(80)])
+    session.execute(f"SELECT * INTO root.renamed.copy{turn}(::) FROM {old}.plc")
+    subprocess.run(
+        [sys.executable, "-m", "iotdb_cluster.cli.main", "rename", old, new, "-y", "--node", address], check=True
+    )
+
+
+def interrupted_renames_of_format_13(session, turn, address):
+    """What renames leave if their commands are killed: a pending alias, a watch that has seen a write, and a seal."""
+    # Earlier releases lack these modules, and import this file, too.
+    from iotdb_cluster.apps.backup.sources import ClusterCalls
+    from iotdb_cluster.apps.rename.calls import RenameCalls
+    from iotdb_cluster.apps.rename.stages import PENDING_ALIAS
+    from iotdb_cluster.client.connections.failover import parse_address
+    from iotdb_cluster.client.connections.logins import Account
+    from iotdb_cluster.protocol.payloads.renames import RenameAction, RenameRequest
+    from iotdb_cluster.types.plans import ChangePropertiesPlan
+
+    device = f"root.renamed.half{turn}"
+    session.execute(f"CREATE TIMESERIES {device}.old(speed) DOUBLE")
+    session.execute(f"CREATE TIMESERIES {device}.new DOUBLE")
+    session.execute(f"CREATE DATABASE root.sealed{turn}")
+    with closing(ClusterCalls([parse_address(address)], Account("root", "root", "UTC"))) as cluster:
+        calls = RenameCalls(cluster)
+        calls.change_properties([ChangePropertiesPlan(f"{device}.new", (), ((PENDING_ALIAS, "speed"),))])
+        calls.step(RenameRequest(RenameAction.WATCH, "root.renamed", (f"{device}.old",), first=turn, last=100))
+        session.insert_row(device, 50, ["old"], [0.5])
+        _seal(calls.state(), f"root.sealed{turn}")
+
+
+def _seal(state, database):
+    """No call of a client seals a database without dropping it, so this sends the plans as a node does."""
+    from iotdb_cluster.client.admin.calls import DATA_SERVICE, NodeClient
+    from iotdb_cluster.protocol.payloads.plans import encode_plan
+    from iotdb_cluster.protocol.rpc.nodes import node_struct
+    from iotdb_cluster.protocol.wire.structs import ProposeRequest
+    from iotdb_cluster.server.requests.regions import RegionPlan
+    from iotdb_cluster.types.plans import WatchPlan, WatchStep, open_database_plan
+
+    for plan in (open_database_plan(database), WatchPlan(database, WatchStep.SEAL, "killed")):
+        ((group, part),) = RegionPlan(database, state.incarnation_of(database), encode_plan(plan)).by_group(state.table)
+        request = ProposeRequest(header=node_struct(state.node(group)), plans=[part.encode()], deadline_ms=60_000)
+        statuses = []
+        for node in state.nodes:  # Only the leader of the group responds with a status.
+            with NodeClient(node.data_address, DATA_SERVICE, 60_000) as client:
+                statuses += client.ask("propose", request).statuses
+        assert {200} == {status.statusType.code for status in statuses}, statuses
+
+
+def passwords_of_format_13(connect, address):
+    """For a moment, the nodes demand their owner's secret. Then the meta group has a hash of the default password."""
+    for old, new in (("root", "only ours"), ("only ours", "root")):
+        with connect(address, password=old) as session:
+            session.execute(f"ALTER USER root SET PASSWORD '{new}'")
+
+
 if __name__ == "__main__":
     number, turn, address, kept = int(sys.argv[1]), int(sys.argv[2]), *sys.argv[3:]
     connect = SessionBeforeFormat4 if number < 4 else Session
     if number >= 13:  # From this format on, only the internal session has calls such as `tag_keys`.
         from iotdb_cluster.client.internal_session import InternalSession as connect
-    with connect(address) as session:
+    with connect(address, **({"dialect": "2020"} if number >= 13 else {})) as session:
         every_format(session, turn, number)
         if number == 1 and kept != "log":
             twins_of_format_1(session, turn)
@@ -384,3 +466,10 @@ if __name__ == "__main__":
                 files_of_format_11(session, turn)
             if number >= 12:
                 files_of_format_12(session, turn)
+            if number >= 13:
+                rows_of_format_13(session, turn)
+                deletes_of_format_13(session, turn)
+                renames_of_format_13(session, turn, address)
+                interrupted_renames_of_format_13(session, turn, address)
+    if number >= 13:
+        passwords_of_format_13(connect, address)
