@@ -117,7 +117,7 @@ def test_the_recipes_keep_every_point_and_label(tmp_path, node_count):
             assert history | points == points_below(session, CENTRE)
 
     (tmp_path / "journal").write_text("\n".join(json.dumps(line, default=str) for line in logs))
-    (search,) = tagged_examples(PAGE.with_name("housekeeping.md"), "audit")
+    (search,) = tagged_examples(PAGE.with_name("security-reference.md"), "audit")
     found = Reader(tmp_path, {"journalctl -u iotdb-cluster -o cat": "cat journal"}, {}).run(search)
     deletions = {
         statement for _, statements in steps() for statement in statements if re.match("DELETE .*root.plant", statement)
