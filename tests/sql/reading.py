@@ -31,7 +31,7 @@ WORKS_HERE = frozenset(
         "INSERT INTO root.tz.d(timestamp,s1) VALUES(2020-02-03T04:05:06Z,6)",
     }
 )
-"""Recorded statements that the original refuses and this project carries out (docs/compatibility.md lists them)."""
+"""Recorded statements that the original refuses and this project carries out (docs/internals/wire/client-2020.md)."""
 
 _TRANSCRIPTS = Path(__file__).parents[1] / "golden" / "client_transcripts.json"
 _NO_STATEMENT = "fetchResults"

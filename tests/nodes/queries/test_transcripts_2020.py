@@ -1,6 +1,6 @@
 """Every step of the original's transcripts, on one node and on three of which each keeps two thirds of the data.
 
-`SANE` has what a server in good order answers where the original misbehaves (docs/compatibility.md lists them).
+`SANE` has what a server in good order answers where the original misbehaves (docs/internals/wire/client-2020.md).
 """
 
 import pytest
