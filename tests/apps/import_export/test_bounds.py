@@ -146,6 +146,18 @@ def test_a_parquet_file_beyond_a_limit_is_refused_with_that_limit(tmp_path, monk
         imported(path)
 
 
+@ONLY_LINUX
+def test_a_page_of_parquet_may_not_ask_for_more_memory_than_its_file_declares(read, tmp_path):
+    options = {"use_dictionary": False, "write_statistics": False, "compression": "zstd"}
+    data = parquet_file(tmp_path, pa.array(["x" * 1_000_000]), **options).read_bytes()
+    # The header of the page has its unpacked and its packed size. The former grows from 1,000,010 to 2,147,483,647,
+    # which takes two more bytes in Thrift's compact protocol. So the latter shrinks by two.
+    before, after = data.split(b"\x15\x94\x89\x7a\x15")
+    forged = before + b"\x15\xfe\xff\xff\xff\x0f\x15" + bytes([after[0] - 4]) + after[1:]
+    with pytest.raises(ValueRefused, match="needs more than 512 MB of memory to unpack; write it again"):
+        read(forged)
+
+
 def test_a_string_of_parquet_that_is_not_utf_8_is_refused(tmp_path):
     with pytest.raises(MalformedInput, match="is not a Parquet file that can be read: Invalid UTF8"):
         imported(parquet_file(tmp_path, pa.array([b"a", b"\xff"]).view(pa.string())))

@@ -1,4 +1,4 @@
-"""Limits the memory of the libraries that unpack archives and workbooks, which trust what a file declares."""
+"""Limits the memory of the libraries that unpack archives, workbooks and Parquet, which trust what a file declares."""
 
 import mmap
 import sys
@@ -12,10 +12,11 @@ UNPACKING_MAX_BYTES = 512 * 1024 * 1024
 
 
 @contextmanager
-def limited_memory(name: str, remedy: str) -> Iterator[None]:
+def limited_memory(name: str, remedy: str, extra_bytes: int = 0) -> Iterator[None]:
     """Raise `ValueRefused` for the file `name` if the process grows by more than `UNPACKING_MAX_BYTES` in the block.
 
-    A lower limit that the process already has stays in force. Only Linux can enforce such a limit.
+    It may grow by `extra_bytes` more. A lower limit that the process already has stays in force. Only Linux can enforce
+    such a limit, and it does not count the address space that an allocator has reserved before: up to 1 GB for Arrow.
     """
     if sys.platform != "linux":
         yield
@@ -24,9 +25,9 @@ def limited_memory(name: str, remedy: str) -> Iterator[None]:
 
     soft, hard = resource.getrlimit(resource.RLIMIT_DATA)
     used_bytes = int(Path("/proc/self/statm").read_bytes().split()[5]) * mmap.PAGESIZE
-    allowed_bytes = (
-        UNPACKING_MAX_BYTES if soft == resource.RLIM_INFINITY else min(UNPACKING_MAX_BYTES, soft - used_bytes)
-    )
+    allowed_bytes = UNPACKING_MAX_BYTES + extra_bytes
+    if soft != resource.RLIM_INFINITY:
+        allowed_bytes = min(allowed_bytes, soft - used_bytes)
     try:
         resource.setrlimit(resource.RLIMIT_DATA, (used_bytes + allowed_bytes, hard))
         try:

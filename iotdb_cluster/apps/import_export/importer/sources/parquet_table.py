@@ -2,11 +2,11 @@
 
 import shlex
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
-from typing import Any
+from typing import Any, TypeVar
 from urllib.parse import unquote
 
 import pyarrow as pa
@@ -15,6 +15,7 @@ import pyarrow.parquet
 from iotdb_cluster.apps.import_export.importer.cells.values import cell_text
 from iotdb_cluster.apps.import_export.importer.layout import STORED_AS, printable, shown
 from iotdb_cluster.apps.import_export.importer.sources.containers import Input, is_hidden
+from iotdb_cluster.apps.import_export.importer.sources.memory_limit import limited_memory
 from iotdb_cluster.apps.import_export.importer.sources.parquet_batches import (
     READ_BYTES,
     ParquetLimitExceeded,
@@ -24,6 +25,12 @@ from iotdb_cluster.apps.import_export.importer.sources.table import BadRow, Batc
 from iotdb_cluster.client.tables.arrow import data_type_of, is_bytes, is_text, type_name_of
 from iotdb_cluster.errors import MalformedInput, ValueRefused
 from iotdb_cluster.types.series_footer import DamagedFooter, SeriesFooter
+
+T = TypeVar("T")
+
+_MEMORY_PER_FILE_BYTE = 10
+"""A large file may take more memory, because Arrow holds a buffer, a page and a dictionary for each of its columns."""
+_REMEDY = "write it again with smaller rows or row groups"
 
 
 class ParquetTable:
@@ -62,7 +69,8 @@ class ParquetTable:
         for path in self._paths:
             with self._opened(path) as file:
                 partition = self._partition(path)
-                for batch in batches_of(path, file):
+                batches = batches_of(path, file)
+                while (batch := self._within_limit(path, partial(next, batches, None))) is not None:
                     found = {
                         name: pa.repeat(pa.scalar(text, pa.string()), len(batch)) for name, text in partition.items()
                     }
@@ -77,16 +85,25 @@ class ParquetTable:
 
     @contextmanager
     def _opened(self, path: Path) -> Iterator[Any]:
-        with self._refusing(path), pa.parquet.ParquetFile(path, buffer_size=READ_BYTES, pre_buffer=False) as file:
+        opening = partial(pa.parquet.ParquetFile, path, buffer_size=READ_BYTES, pre_buffer=False)
+        with self._refusing(path), self._within_limit(path, opening) as file:
             yield file
+
+    def _within_limit(self, path: Path, read: Callable[[], T]) -> T:
+        """Run one step of reading under a limit on memory, because Arrow trusts the sizes that a file declares."""
+        with limited_memory(self._name_of(path), _REMEDY, _MEMORY_PER_FILE_BYTE * path.stat().st_size):
+            return read()
+
+    def _name_of(self, path: Path) -> str:
+        return self._source.name if path == self._source.path else str(path)
 
     @contextmanager
     def _refusing(self, path: Path) -> Iterator[None]:
-        name = self._source.name if path == self._source.path else path
+        name = self._name_of(path)
         try:
             yield
         except ParquetLimitExceeded as error:
-            raise ValueRefused(f"{name}: {error}; write it again with smaller rows or row groups") from error
+            raise ValueRefused(f"{name}: {error}; {_REMEDY}") from error
         except (pa.ArrowException, OSError, UnicodeError, DamagedFooter) as error:
             raise MalformedInput(
                 f"{name}: is not a Parquet file that can be read: {printable(str(error)[:200])}"
