@@ -4,6 +4,7 @@ import base64
 import io
 import json
 import socket
+import weakref
 from contextlib import closing
 from typing import Any
 from urllib.parse import unquote
@@ -12,11 +13,12 @@ import pyarrow as pa
 import pyarrow.csv
 import pytest
 
-from iotdb_cluster.apps.gateway.rest import bodies, grafana
+from iotdb_cluster.apps.gateway.rest import bodies, calls, grafana
+from iotdb_cluster.apps.gateway.result_formats import TooManyRows
 from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.client.session import Session
 from tests.apps.gateway.rig import ROOT, Http, gateway
-from tests.counting import calls_in
+from tests.counting import calls_in, without_garbage_collection
 from tests.nodes.rig import RunningNode, free_ports, wait_for
 
 SUCCESS = {"code": 200, "message": "SUCCESS_STATUS"}
@@ -403,3 +405,17 @@ def test_the_parser_of_a_long_body_lets_other_threads_run_and_gives_the_same_val
     monkeypatch.setattr(bodies, "_UNINTERRUPTED_MAX_CHARACTERS", 100)
     assert calls_in(lambda: bodies._parsed(text)) >= calls_when_short + 400
     assert repr(json.loads(text)) == repr(bodies._parsed(text))
+
+
+def test_a_refused_result_is_freed_without_a_garbage_collection(http: Http, many: str, monkeypatch) -> None:
+    pages = []
+
+    def refuse(result, row_limit):
+        page = next(result.pages()).times.copy()
+        pages.append(weakref.ref(page))
+        raise TooManyRows("too many")
+
+    monkeypatch.setattr(calls, "json_columns", refuse)
+    with without_garbage_collection():
+        assert "too many" in http.post("/rest/v2/query", {"sql": f"select v from {many}"}).json["message"]
+        assert [None] == [page() for page in pages]

@@ -4,7 +4,9 @@ import base64
 import json
 from datetime import UTC, datetime
 from http.client import HTTPConnection, IncompleteRead
+from io import BytesIO
 
+import pandas as pd
 import pyarrow as pa
 import pytest
 from structlog.testing import capture_logs
@@ -98,10 +100,18 @@ def test_csv_and_arrow(http):
     )
 
 
-def test_an_error_in_the_middle_of_a_stream_cuts_it_off(http):
+@pytest.mark.parametrize(
+    ("kind", "read"),
+    [(ARROW, lambda file: pa.ipc.open_stream(file).read_all()), (CSV, pd.read_csv)],
+    ids=["Arrow", "CSV"],
+)
+def test_an_error_in_the_middle_of_a_stream_cuts_it_off_and_leaves_a_file_that_says_why(http, kind, read):
     sql = "SELECT 1 / (1000000 - n) FROM generate_series(1, 1000000) AS n"
-    with pytest.raises(IncompleteRead):
-        http.post(ROUTE, {"sql": sql}, headers=ROOT | {"Accept": ARROW})
+    with pytest.raises(IncompleteRead) as cut:
+        http.post(ROUTE, {"sql": sql}, headers=ROOT | {"Accept": kind})
+    assert cut.value.partial.endswith(b'\n"ERROR: this result is incomplete: division by zero\n')
+    with pytest.raises((OSError, ValueError)):
+        read(BytesIO(cut.value.partial))
 
 
 @pytest.mark.parametrize(
