@@ -44,7 +44,9 @@ class Budget:
             raise MalformedInput(f"a negative size: {count}")
         self.elements -= count
         if self.elements < 0:
-            raise MalformedInput(f"a message may have at most {self._most} elements: send it in parts")
+            raise MalformedInput(
+                f"a message may have at most {self._most} elements: send it in parts, or raise element_max_count"
+            )
 
 
 class Walk(ABC):

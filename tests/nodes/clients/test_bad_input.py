@@ -252,7 +252,7 @@ def more_elements_than_the_limit(node):
         field(LIST, 5, values),
     ]
     text = told(node, message("insertRowInBatch", field(STRUCT, 1, b"".join(rows) + b"\0")))
-    assert "a message may have at most 50000 elements: send it in parts" in text
+    assert "a message may have at most 50000 elements: send it in parts, or raise element_max_count" in text
 
 
 def structs_deeper_than_any(node):

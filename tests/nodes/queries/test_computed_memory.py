@@ -146,3 +146,8 @@ def test_results_do_not_depend_on_the_size_of_the_parts(small, monkeypatch, stat
     monkeypatch.setattr(PartSize, "count", property(lambda size: 3, lambda size, count: None), raising=False)
     assert expected
     assert expected == list(small.query(statement))
+
+
+def test_the_names_of_columns_count_with_their_copies_in_the_response(small):
+    with pytest.raises(RequestError, match=r"stands for 20 expressions.*query_memory_limit_mb"):
+        small.query(f"SELECT CASE WHEN * < 0 THEN '{LONG * 4}' END FROM root.c.wide LIMIT 1")

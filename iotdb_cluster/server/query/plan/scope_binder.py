@@ -53,9 +53,9 @@ GROUP BY LEVEL reads the rows once for each pair.
 """
 
 _CALL_BYTES = 1_000
-_CHARACTER_BYTES = 3
+_CHARACTER_BYTES = 8
 """The memory of an expression that a wildcard repeats: for each operator or scalar function, and for each character of
-its text, which becomes the name of a column."""
+its text, which becomes the name of a column. The first response has each name several times, and is copied."""
 
 Choices = Callable[[Path], Sequence[Expression]]
 """A function that returns the series that a path stands for."""
