@@ -25,6 +25,7 @@ from tests.extremes.clients import (
     thrift_call,
     thrift_statement,
 )
+from tests.extremes.messages import mqtt_messages
 from tests.extremes.statements import Statement, each, nested
 from tests.nodes.current_client import IDL
 
@@ -123,11 +124,22 @@ _ENTRANCES = {
     "REST records": _Entrance(writes.rest_records, set(), {}),
     "console import": _Entrance(writes.csv_upload, set(SHAPES) - {"rows", "columns", "devices"}, {"columns": 1_000}),
 }
-_FILES = {
+_COMMANDS = {
     "import of CSV": _Entrance(writes.csv_file, _SPARSE | {"databases"}, {"rows": 100_000, "columns": 3_000}),
     "import of JSON": _Entrance(writes.json_file, {"databases"}, {"columns": 900}),
     "import of Parquet": _Entrance(writes.parquet_file, _SPARSE | {"databases"}, {"rows": 100_000, "columns": 2_000}),
     "import of lines": _Entrance(writes.line_file, {"databases"}, {}),
+    "MQTT": _Entrance(
+        mqtt_messages,
+        {"databases"},
+        {
+            "rows": 5_000,
+            "columns": 900,
+            "devices": 5_000,
+            "length of columns' names": 9,
+            "length of one string": 90_000,
+        },
+    ),
 }
 
 
@@ -136,11 +148,11 @@ def write_case(name: str, usual: int, encode: writes.Encoder, shape: Callable[[i
 
 
 def _write_cases() -> Iterator[Case]:
-    for name, entrance in (_ENTRANCES | _FILES).items():
+    for name, entrance in (_ENTRANCES | _COMMANDS).items():
         for dimension, (usual, shape) in SHAPES.items():
             if dimension not in entrance.lacks:
                 case = write_case(f"{name}: {dimension}", entrance.usual.get(dimension, usual), entrance.encode, shape)
-                yield replace(case, is_command=name in _FILES)
+                yield replace(case, is_command=name in _COMMANDS)
 
 
 # ---- statements

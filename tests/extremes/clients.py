@@ -19,8 +19,9 @@ from typing import Any, NamedTuple
 
 import psycopg
 from thriftpy2.rpc import make_client
-from thriftpy2.thrift import TException
+from thriftpy2.thrift import TApplicationException, TException
 
+from iotdb_cluster.apps.gateway.requests import INCOMPLETE
 from iotdb_cluster.errors import OVERLOADED
 from tests.nodes.current_client import IDL, CurrentSession, open_session
 from tests.nodes.rig import PROTOCOLS, RPC, LoggedIn
@@ -30,8 +31,11 @@ TIMEOUT_S = 240
 RESULT_MAX_BYTES = 200 << 20
 """A client closes a result once it has read this much. By then, the node has computed several batches."""
 FETCH_ROWS = 100_000
+_TAIL_BYTES = 1 << 16
 _LOGIN = {"Authorization": "Basic " + base64.b64encode(b"root:root").decode()}
-_BUG = re.compile(r"INTERNAL_SERVER_ERROR|unexpected \w+(Error|Exception)|Traceback|MemoryError|Thrift frame")
+_BUG = re.compile(
+    r"INTERNAL_SERVER_ERROR|unexpected \w+(Error|Exception)|Traceback|MemoryError|Thrift frame|node stops"
+)
 """Matches the messages that tell a user nothing about the request."""
 _POSTPONING_CODES = {701, 702}
 """The codes of IoTDB 0.10 for a timeout, and for a node that cannot serve the call now."""
@@ -85,6 +89,9 @@ def outcome_of(request: Request, target: Target) -> Outcome:
     """Send a request. A connection that breaks or stays silent is a failure."""
     try:
         return request(target)
+    except TApplicationException as error:
+        # This is how Thrift refuses a message that is too large to be read or sent.
+        return refusal(error.message)
     except (OSError, TException, http.client.HTTPException, subprocess.TimeoutExpired) as error:
         return Outcome(Ending.FAILED, repr(error))
 
@@ -164,6 +171,8 @@ class Response(NamedTuple):
     status: int
     tail: str
     """The last part of the body, or all of a short one."""
+    is_cut_off: bool = False
+    """If True, the body has ended with an error, which is the `tail`."""
 
 
 def ask_gateway(
@@ -172,12 +181,19 @@ def ask_gateway(
     with closing(http.client.HTTPConnection(LOOPBACK, target.http_port, timeout=TIMEOUT_S)) as connection:
         connection.request(method, path, body, {**_LOGIN, **(headers or {})})
         response, size, tail = connection.getresponse(), 0, b""
-        while size < RESULT_MAX_BYTES and (piece := response.read(1 << 20)):
-            size, tail = size + len(piece), piece
+        try:
+            while size < RESULT_MAX_BYTES and (piece := response.read1(_TAIL_BYTES)):
+                size, tail = size + len(piece), tail[-_TAIL_BYTES:] + piece
+        except http.client.IncompleteRead:
+            if INCOMPLETE not in tail:
+                raise
+            return Response(response.status, tail.rpartition(INCOMPLETE)[2].decode(), is_cut_off=True)
         return Response(response.status, tail.decode(errors="replace"))
 
 
 def _http_outcome(response: Response) -> Outcome:
+    if response.is_cut_off:
+        return refusal(response.tail)
     # REST reports most errors with the status 200.
     code = int(found[1]) if (found := re.match(r'\{"code": ?(\d+)', response.tail)) else 200
     if response.status in (200, 204) and code == 200:
