@@ -1,6 +1,14 @@
 """Tells the memory allocators what to keep, and what to return to the system."""
 
 import ctypes
+import gc
+import mmap
+import sys
+import threading
+import time
+from collections.abc import Callable
+from pathlib import Path
+from typing import NoReturn
 
 import pyarrow as pa
 
@@ -10,6 +18,14 @@ KEPT_BYTES = 16 * 1024 * 1024
 GROWTH_BYTES = 1024 * 1024
 MAPPED_BYTES = 16 * 1024 * 1024
 ARENAS = 2
+
+LEFTOVER_BYTES = 64 * 1024 * 1024
+"""The growth after which an idle process returns its freed memory. Ordinary requests take less."""
+IDLE_CHECK_S = 0.2
+IDLE_CPU_SHARE = 0.25
+"""A process is idle if it has used less than this share of one core between two checks."""
+RETURN_COUNT = 10
+RETURN_PAUSE_S = 0.5
 
 
 def keep_freed_memory() -> bool:
@@ -41,3 +57,62 @@ def return_freed_memory() -> None:
     pa.default_memory_pool().release_unused()
     if (trim := getattr(ctypes.CDLL(None), "malloc_trim", None)) is not None:
         trim(0)
+
+
+def resident_bytes() -> int:
+    """Return the resident memory of this process. Only Linux tells it."""
+    return int(Path("/proc/self/statm").read_bytes().split()[1]) * mmap.PAGESIZE
+
+
+class Leftovers:
+    """Returns the memory that large requests have left behind, as soon as the process is idle.
+
+    A node, its gateway and its process for standard SQL share one machine. If each kept what its largest request has
+    needed, the next large request would not fit. A busy process is left alone, because it would take the memory again.
+
+    A process may be idle while its request still holds the memory, and waits for another process. So it tries
+    `RETURN_COUNT` times before it accepts its new size.
+    """
+
+    def __init__(self, release: Callable[[], None], measure: Callable[[], int] = resident_bytes) -> None:
+        self._release = release
+        self._measure = measure
+        self._usual_bytes = measure()
+        self._attempts = 0
+
+    def check(self, *, is_idle: bool) -> bool:
+        """Call `release` if that is due, and tell whether it was."""
+        size_bytes = self._measure()
+        if size_bytes <= self._usual_bytes + LEFTOVER_BYTES:
+            self._usual_bytes, self._attempts = min(self._usual_bytes, size_bytes), 0
+            return False
+        if not is_idle:
+            return False
+        self._release()
+        self._attempts += 1
+        if self._attempts == RETURN_COUNT:
+            self._usual_bytes, self._attempts = self._measure(), 0
+        return True
+
+    def watch(self) -> NoReturn:
+        while True:
+            used_s = time.process_time()
+            time.sleep(IDLE_CHECK_S)
+            if self.check(is_idle=time.process_time() - used_s < IDLE_CPU_SHARE * IDLE_CHECK_S):
+                time.sleep(RETURN_PAUSE_S)
+
+
+def watch_leftovers(*, collects_garbage: bool) -> None:
+    """Run `Leftovers` in a thread, for the rest of the process's life. Does nothing on other systems than Linux.
+
+    With `collects_garbage`, it first frees the objects that only reference cycles hold. Python does that after a number
+    of new objects, however large they are. A collection stops all threads, so it is not for a process with a schema.
+    """
+
+    def release() -> None:
+        if collects_garbage:
+            gc.collect()
+        return_freed_memory()
+
+    if sys.platform == "linux":
+        threading.Thread(target=Leftovers(release).watch, name="leftovers", daemon=True).start()

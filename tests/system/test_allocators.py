@@ -1,4 +1,4 @@
-"""The C library accepts the settings by which it keeps freed memory."""
+"""A process keeps some freed memory for ordinary requests, and returns what large ones leave behind."""
 
 import ctypes
 import platform
@@ -6,7 +6,13 @@ from unittest.mock import Mock
 
 import pyarrow as pa
 
-from iotdb_cluster.system.allocators import keep_freed_memory, return_freed_memory
+from iotdb_cluster.system.allocators import (
+    LEFTOVER_BYTES,
+    RETURN_COUNT,
+    Leftovers,
+    keep_freed_memory,
+    return_freed_memory,
+)
 
 
 def test_the_c_library_takes_the_settings():
@@ -21,3 +27,50 @@ def test_both_allocators_are_told_to_return_freed_memory(monkeypatch):
     return_freed_memory()
     pool.release_unused.assert_called_once_with()
     library.malloc_trim.assert_called_once_with(0)
+
+
+class Process:
+    used_bytes = freed_bytes = release_count = 0
+
+    def __init__(self):
+        self.leftovers = Leftovers(self.release, lambda: self.used_bytes + self.freed_bytes)
+
+    def release(self):
+        self.freed_bytes = 0
+        self.release_count += 1
+
+    def run(self, *, is_idle, checks=3 * RETURN_COUNT):
+        for _ in range(checks):
+            self.leftovers.check(is_idle=is_idle)
+
+
+def test_only_an_idle_process_returns_memory_and_only_after_it_has_grown_much():
+    process = Process()
+    process.freed_bytes = LEFTOVER_BYTES
+    process.run(is_idle=True)
+    process.freed_bytes += 1
+    process.run(is_idle=False)
+    assert 0 == process.release_count
+    process.run(is_idle=True)
+    assert (1, 0) == (process.release_count, process.freed_bytes)
+
+
+def test_memory_is_returned_although_a_waiting_request_held_it_at_first():
+    process = Process()
+    process.used_bytes = 2 * LEFTOVER_BYTES
+    process.run(is_idle=True, checks=3)
+    process.used_bytes, process.freed_bytes = 0, process.used_bytes
+    process.run(is_idle=True)
+    assert 0 == process.freed_bytes
+
+
+def test_a_process_accepts_a_size_that_it_needs_until_it_has_shrunk():
+    process = Process()
+    process.used_bytes = 2 * LEFTOVER_BYTES
+    process.run(is_idle=True)
+    assert RETURN_COUNT == process.release_count
+    process.used_bytes = 0
+    process.run(is_idle=False, checks=1)
+    process.freed_bytes = 2 * LEFTOVER_BYTES
+    process.run(is_idle=True)
+    assert 0 == process.freed_bytes

@@ -1,5 +1,6 @@
 """Runs a gateway: `python -m iotdb_cluster.apps.gateway --node HOST:PORT`; `iotdb-cluster gateway` does the same."""
 
+import gc
 import logging
 import os
 import signal
@@ -73,6 +74,7 @@ def gateway(
     from iotdb_cluster.apps.gateway.settings import BODIES_MAX_BYTES, GatewaySettings
     from iotdb_cluster.client.connections.cluster_secrets import tls_for
     from iotdb_cluster.client.connections.failover import parse_address, parse_addresses
+    from iotdb_cluster.system.allocators import keep_freed_memory, watch_leftovers
     from iotdb_cluster.tls import Certificates, CheckedCertificates, Tls
 
     outlive_hangups()
@@ -104,7 +106,10 @@ def gateway(
             bodies_max_bytes=read_memory().share_mb(16, least_mb=2 * body_max_mb, most_mb=BODIES_MAX_BYTES // MIB)
             * MIB,
         )
+        keep_freed_memory()
         process = GatewayProcess(settings)
+        gc.freeze()  # The libraries live as long as the process, so a collection need not look at them.
+        watch_leftovers(collects_garbage=True)
         if until_input_ends:
             threading.Thread(target=_stop_at_end_of_input, args=(process,), daemon=True).start()
         # This line tells the parent process the address, and that the gateway accepts connections.

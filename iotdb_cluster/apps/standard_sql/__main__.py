@@ -4,6 +4,7 @@ Its two arguments are file descriptors: the listening socket, and a socket that 
 """
 
 import faulthandler
+import gc
 import json
 import os
 import socket
@@ -57,9 +58,12 @@ def main() -> None:
     # These libraries start threads when they load. Only threads that start after `confine` are confined.
     from iotdb_cluster.apps.standard_sql.engine.self_test import prove_check_of_statements
     from iotdb_cluster.apps.standard_sql.protocol.server import SqlServer
+    from iotdb_cluster.system.allocators import watch_leftovers
 
     prove_check_of_statements()
     server = SqlServer(settings, listener, node, key=os.environ.get(GATEWAY_KEY_VARIABLE, ""), landlock_version=version)
+    gc.freeze()  # The libraries live as long as the process, so a collection need not look at them.
+    watch_leftovers(collects_garbage=True)
     threading.Thread(target=_exit_at_end_of_input, daemon=True).start()
     threading.Thread(target=server.answer_node, args=(link,), daemon=True).start()
     print("files and network" if version >= NETWORK_VERSION else "files" if version else "none", flush=True)

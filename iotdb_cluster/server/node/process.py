@@ -57,7 +57,7 @@ from iotdb_cluster.storage.logstore.disk import RealDisk
 from iotdb_cluster.storage.logstore.journal import Journal
 from iotdb_cluster.storage.logstore.settings import JournalSettings
 from iotdb_cluster.system.admission import Admission
-from iotdb_cluster.system.allocators import keep_freed_memory, return_freed_memory
+from iotdb_cluster.system.allocators import keep_freed_memory, return_freed_memory, watch_leftovers
 from iotdb_cluster.system.interruptions import print_interruption
 from iotdb_cluster.system.large_queries import LargeQueries
 from iotdb_cluster.system.machine_memory import read_memory
@@ -396,6 +396,7 @@ def run_node(
     warn_without_lock()
     allow_open_files()
     process = NodeProcess(settings, options, **more)
+    watch_leftovers(collects_garbage=False)
     received: list[int] = []
 
     def stop(number: int, frame: object) -> None:

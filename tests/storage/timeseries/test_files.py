@@ -19,7 +19,7 @@ from iotdb_cluster.errors import Corruption, FileDamaged, StorageFailure
 from iotdb_cluster.storage.logstore.disk import RealDisk
 from iotdb_cluster.storage.timeseries.jobs.check import damage_in
 from iotdb_cluster.storage.timeseries.parquet.file_health import FileHealth
-from iotdb_cluster.storage.timeseries.parquet.format import _SHARED_MAX, _shared_names, column_names
+from iotdb_cluster.storage.timeseries.parquet.format import _SHARED_MAX_BYTES, _shared_names, column_names
 from iotdb_cluster.storage.timeseries.parquet.manifest import CHECK_BLOCK_BYTES
 from iotdb_cluster.storage.timeseries.parquet.opened_files import OpenedFile, OpenedFiles
 from iotdb_cluster.storage.timeseries.parquet.read_caches import ReadCache
@@ -153,11 +153,13 @@ def test_the_indexes_of_files_share_names_and_columns(bench: Any) -> None:
     assert first.columns is third.columns
 
 
-def test_names_in_use_stay_shared_however_many_others_come() -> None:
+def test_names_in_use_stay_shared_however_many_others_come_and_long_lists_push_out_the_rest() -> None:
     in_use = _shared_names(["root.sg.d1", "root.sg.d2"])
-    for other in range(2 * _SHARED_MAX):
-        _shared_names([f"root.other.d{other}"])
+    unused = _shared_names(["root.sg.d3", "root.sg.d4"])
+    for other in range(20):
+        _shared_names([f"root.other.d{other}".ljust(_SHARED_MAX_BYTES // 10, "x")])
         assert in_use is _shared_names(["root.sg.d1", "root.sg.d2"])
+    assert unused is not _shared_names(["root.sg.d3", "root.sg.d4"])
 
 
 def test_a_device_may_be_named_like_a_key_of_the_footer(bench: Any) -> None:

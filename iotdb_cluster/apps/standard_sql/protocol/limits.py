@@ -4,7 +4,6 @@ A *step* is one call of the engine, such as parsing a query or computing a batch
 one of a limited number of slots. A *light* step is known to be quick, as for a catalog query, and may also use a few
 spare permits."""
 
-import os
 import threading
 import time
 from collections.abc import Callable, Iterator, Sequence
@@ -19,6 +18,7 @@ from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState, StatementT
 from iotdb_cluster.apps.standard_sql.protocol.exits import Exit, ExitProcess, FailureRun, exit_process
 from iotdb_cluster.apps.standard_sql.protocol.shared_memory import SharedMemory, pool_mb
 from iotdb_cluster.settings import Settings
+from iotdb_cluster.system.allocators import resident_bytes
 from iotdb_cluster.system.ballast import free_bytes_of_node
 from iotdb_cluster.system.fair_semaphore import FairSemaphore, Permit
 from iotdb_cluster.types.disk_floors import DiskFloors
@@ -54,10 +54,6 @@ SPARE_PERMIT_COUNT = 3
 """The number of extra permits (slots for running a query) that only quick work, such as catalog queries, can get.
 
 With them, a tool can still log in, and find and stop the queries that hold all other permits."""
-
-
-def resident_bytes() -> int:
-    return int(Path("/proc/self/statm").read_text(encoding="ascii").split()[1]) * os.sysconf("SC_PAGE_SIZE")
 
 
 def _free_disk_bytes(settings: Settings) -> int:

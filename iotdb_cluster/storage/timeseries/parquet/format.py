@@ -47,7 +47,9 @@ from iotdb_cluster.storage.columns.compact_ints import CompactInts
 from iotdb_cluster.storage.columns.values import TIME, Times
 from iotdb_cluster.storage.timeseries.memory.device_masks import buckets_of
 from iotdb_cluster.storage.timeseries.parquet.decimals import DECIMAL_TYPES, SCALING_CHARACTERS
+from iotdb_cluster.storage.timeseries.parquet.sized_cache import SizedCache
 from iotdb_cluster.types.buckets import BUCKETS
+from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.paths import name_of
 from iotdb_cluster.types.precision import GREATEST_TIME, Precision
 from iotdb_cluster.types.schema import DataType
@@ -554,8 +556,10 @@ def _make_index(
     )
 
 
-_SHARED_MAX = 64
-"""The number of recent lists of devices or columns that are remembered, so that the indexes of files share them."""
+_SHARED_MAX_BYTES = 32 * MIB
+"""The memory of each cache of recent lists of devices or columns, by which the indexes of files share these lists."""
+_LIST_BYTES, _NAME_BYTES, _COLUMN_BYTES = 4_096, 64, 320
+"""The most that a list, a name and a column take in these caches, besides the characters."""
 
 
 def _shared_names(names: Iterable[str]) -> tuple[str, ...]:
@@ -563,12 +567,14 @@ def _shared_names(names: Iterable[str]) -> tuple[str, ...]:
     return _first_equal(tuple(map(sys.intern, names)))
 
 
-@lru_cache(_SHARED_MAX)
-def _first_equal(names: tuple[str, ...]) -> tuple[str, ...]:
-    return names
+def _names_bytes(names: tuple[str, ...]) -> int:
+    return _LIST_BYTES + _NAME_BYTES * len(names) + sum(map(len, names))
 
 
-@lru_cache(_SHARED_MAX)
+_first_equal = SizedCache(lambda names: names, _names_bytes, _SHARED_MAX_BYTES)
+
+
+@lru_cache(8)
 def _leaves(types: tuple[DataType, ...]) -> tuple[int, ...]:
     fields = [len(SCALED_FIELDS) if data_type in DECIMAL_TYPES else 1 for data_type in types]
     return (*range(len(FIXED_COLUMNS)), *accumulate(fields, initial=len(FIXED_COLUMNS)))
@@ -583,8 +589,14 @@ class _Columns(NamedTuple):
     doubled: Mapping[tuple[str, DataType], int]
 
 
-@lru_cache(_SHARED_MAX)
-def _shared_columns(signature: Signature) -> _Columns:
+def _columns_of(signature: Signature) -> _Columns:
     columns = {name: (at, data_type) for at, (name, data_type) in enumerate(signature, len(FIXED_COLUMNS))}
     doubled = {key: at for at, key in enumerate(signature, len(FIXED_COLUMNS)) if columns[key[0]][0] != at}
     return _Columns(signature, tuple([data_type for _, data_type in signature]), columns, doubled)
+
+
+def _columns_bytes(signature: Signature) -> int:
+    return _LIST_BYTES + sum([_COLUMN_BYTES + len(name) for name, _ in signature])
+
+
+_shared_columns = SizedCache(_columns_of, _columns_bytes, _SHARED_MAX_BYTES)
