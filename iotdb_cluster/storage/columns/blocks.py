@@ -6,6 +6,7 @@ In this module, a *part* is one of the `DeviceRows` that are merged, and a *piec
 part. A *head* is the name, type and properties of a column.
 """
 
+from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import cached_property
@@ -421,7 +422,13 @@ class MergedOrder:
                 # Otherwise each column would be searched in each piece.
                 pieces = [(_sparse_columns(pieces, taken, run_ends, len(times)), 0, len(times))]
                 taken = run_ends = None
-            columns = {key: _column(pieces, key, taken, run_ends) for key in keys}
+            alone = {} if taken is None or run_ends is None else _columns_of_one_piece(pieces, taken, run_ends)
+            columns = {
+                key: _column([own[0]], key, own[1], None)
+                if (own := alone.get(key))
+                else _column(pieces, key, taken, run_ends)
+                for key in keys
+            }
         return DeviceRows(self.devices[first : last + 1], ends, times, columns)
 
     def _excerpt(self, taken: Positions) -> "tuple[list[_RowRange], Positions]":
@@ -511,6 +518,25 @@ def _sparse_columns(
         for data_type, cells in cells_of(columns, rows)
     )
     return SparseColumns.of(count, parts)
+
+
+def _columns_of_one_piece(
+    pieces: Sequence[_ColumnSlice], taken: Positions, run_ends: Positions
+) -> dict[ColumnKey, tuple[_ColumnSlice, Positions]]:
+    """Find the columns that need no merge, if each piece has each selected device and timestamp exactly once.
+
+    These are the columns that only one piece has. Each comes with that piece, and with the selected positions in it.
+    A very wide table is written in such slices, and to look for each column in each slice would take quadratic time.
+    """
+    if len(taken) != len(pieces) * len(run_ends) or (np.diff(run_ends, prepend=-1) != len(pieces)).any():
+        return {}
+    lengths = np.array([high - low for _, low, high in pieces])
+    # Rows with the same device and timestamp are in the order of their pieces.
+    positions = taken.reshape(-1, len(pieces)) - (lengths.cumsum() - lengths)
+    if ((positions < 0) | (positions >= lengths)).any():
+        return {}
+    counts = Counter(chain.from_iterable(columns for columns, _, _ in pieces))
+    return {key: own for own in zip(pieces, positions.T, strict=True) for key in own[0][0] if counts[key] == 1}
 
 
 def _column(

@@ -28,6 +28,7 @@ from iotdb_cluster.storage.columns.values import NATIVE, array_of, converted
 from iotdb_cluster.types.block import Block, BlockColumn
 from iotdb_cluster.types.plans import BlockListPlan, BlockPlan, CreateSeriesPlan
 from iotdb_cluster.types.schema import DataType, Encoding, Measurement
+from tests.counting import lines_in
 from tests.storage.timeseries.timeseries_model import device_rows
 
 B, I, L, F, D, T = DataType  # noqa: E741
@@ -293,3 +294,24 @@ def test_series_for_many_devices_are_one_plan() -> None:
     measurements = (Measurement("s", D, Encoding.GORILLA), Measurement("t", T, props=(("unit", "°C"),)))
     plan = CreateSeriesPlan("root.sg", ("root.sg.a", "root.sg.é"), measurements)
     assert plan == decode_plan(encode_plan(plan))
+
+
+def column_slices(count, width):
+    """Three rows of two devices, in blocks with different columns. Only the column `all` is in each block."""
+    return [
+        device_rows(
+            [
+                (device, time, {("all", L): part} | {(f"s{part}_{at}", L): time + at for at in range(width)})
+                for device, time in [("root.sg.e", 2), ("root.sg.d", 3), ("root.sg.e", 1)]
+            ]
+        )
+        for part in range(count)
+    ]
+
+
+def test_a_table_that_came_in_slices_of_columns_is_joined_at_the_same_cost_for_each_column():
+    few, many = column_slices(2, 200), column_slices(20, 20)
+    rows = joined(many)
+    assert ([3, 1, 2], 401) == (rows.times.tolist(), len(rows.columns))
+    assert [[19, 19, 19], [8, 6, 7]] == [rows.columns[name, L].values.tolist() for name in ("all", "s7_5")]
+    assert lines_in(lambda: joined(many)) < 1.5 * lines_in(lambda: joined(few))

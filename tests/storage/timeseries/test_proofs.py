@@ -267,3 +267,13 @@ def test_the_checksum_of_blocks_is_that_of_their_last_undeleted_values(seed, mon
         blocks.append((rows_of(random.choice([block, sparse_block])("root.sg", rows).block), len(deletions)))
     one_by_one = [device_rows([(device, time, {key: value})]) for (device, key, time), value in points.items()]
     assert sum_of(map(checksum_of, one_by_one)) == visible_points.checksum_of_blocks(blocks, deletions)
+
+
+@pytest.mark.parametrize(("times", "is_compared"), [([1, 2], False), ([1, 2, 1], True)])
+def test_blocks_with_different_columns_are_compared_only_if_one_of_them_repeats_a_time(times, is_compared, monkeypatch):
+    blocks = [[("root.sg.x", time, {(name, D): at}) for at, time in enumerate(times)] for name in "ab"]
+    last = {(time, key): value for rows in blocks for _, time, cells in rows for key, value in cells.items()}
+    expected = sum_of(checksum_of(device_rows([("root.sg.x", time, {key: last[time, key]})])) for time, key in last)
+    if not is_compared:
+        monkeypatch.delattr(visible_points._Blocks, "_replaced_among")
+    assert expected == visible_points.checksum_of_blocks([(device_rows(rows), 0) for rows in blocks], [])
