@@ -126,6 +126,8 @@ class _Interpolated:
                 continue
             while not column.valid[-1] and not firsts and await self._read():
                 pass
+            if not (last or firsts):
+                continue  # The series has ended.
             fill = _fill_dates if output.logical_type is LogicalType.DATE else _fill_linear
             filled[place] = fill(column, rows.times, before, firsts[0] if firsts else None)
         self._waiting_bytes -= rows.size_bytes
@@ -157,7 +159,7 @@ class _Interpolated:
 
 def _point_of(column: Column, times: Times, which: int) -> Points | None:
     """Return a copy of the first (0) or last (-1) point of a column, or None if it has no points."""
-    places = range(len(times)) if column.valid is None else np.flatnonzero(column.valid)
+    places = range(len(times)) if column.valid is None else column.valid.nonzero()[0]
     return Points(times[[places[which]]], column.values[[places[which]]]) if len(places) else None
 
 

@@ -36,11 +36,11 @@ class ScanColumns:
         self.chosen: list[list[ColumnKey]] = []
         """For each kind of device (set of measurements and types), the columns that the scan returns."""
         self.readable: list[list[ColumnKey]] = []
-        readable: set[ColumnKey] = set()
+        readable: dict[ColumnKey, None] = {}  # The order of a set would take far longer to sort.
         for kind in schema.kinds:
             keys = [(name, each.data_type) for name, each in kind.items()]
             keys = [key for key in keys if scan.readable is None or key[0] in scan.readable]
-            readable.update(keys)
+            readable.update(dict.fromkeys(keys))
             self.readable.append(keys)
             self.chosen.append([key for key in keys if scan.measurements is None or key[0] in scan.measurements])
         self.row_rule = RowRule(sorted(readable), are_all=scan.readable is None)
