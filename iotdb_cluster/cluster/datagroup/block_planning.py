@@ -31,7 +31,7 @@ from iotdb_cluster.storage.timeseries.schema.shapes import wrong_type
 from iotdb_cluster.storage.timeseries.schema.tree import DeviceKinds
 from iotdb_cluster.types.block import Block
 from iotdb_cluster.types.helpers.frozen import value
-from iotdb_cluster.types.paths import check_device, check_measurement, series_path, split_series
+from iotdb_cluster.types.paths import check_device, check_measurement, nodes_of, series_path, split_series
 from iotdb_cluster.types.plans import BlockPlan, CreateSeriesPlan
 from iotdb_cluster.types.schema import (
     EXACT_IN_DOUBLE,
@@ -428,7 +428,7 @@ class BlockPlanner(BasePlanner):
         return self._block.rules.new_series(*key, self._props.get(key, ()))
 
 
-def _parents_first(devices: Sequence[str], measurements: Container[str]) -> Iterator[tuple[str, ...]]:
+def _parents_first(devices: Sequence[str], measurements: set[str]) -> Iterator[tuple[str, ...]]:
     """Yield the devices in batches, each for one log entry, so that a device below a new series comes after that
     series.
 
@@ -442,10 +442,12 @@ def _parents_first(devices: Sequence[str], measurements: Container[str]) -> Iter
         devices = list(below)
 
 
-def _lies_below(device: str, parents: Container[str], measurements: Container[str]) -> bool:
+def _lies_below(device: str, parents: Container[str], measurements: set[str]) -> bool:
     """Tell whether a device's path is at or below the path of a series, made of one of `parents` and one of
     `measurements`.
     """
+    if measurements.isdisjoint(nodes_of(device)):
+        return False
     while device:
         device, last = split_series(device)
         if last in measurements and device in parents:

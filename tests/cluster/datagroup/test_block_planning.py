@@ -8,7 +8,7 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from iotdb_cluster.cluster.datagroup.block_planning import BlockPlanner, mistyped_rows
+from iotdb_cluster.cluster.datagroup.block_planning import BlockPlanner, _parents_first, mistyped_rows
 from iotdb_cluster.errors import MalformedInput, PathIllegal, PathNotFound, RowsNotWritten, ValueRefused, WrongType
 from iotdb_cluster.protocol.payloads.plans import decode_plan, encode_plan
 from iotdb_cluster.storage.columns.blocks import block_column, packed_texts, rows_of
@@ -266,3 +266,11 @@ def test_the_rules_for_exact_texts_cannot_reach_the_log():
     assert decode_plan(encode_plan(BlockPlan("root.sg", typed)))
     with pytest.raises(MalformedInput, match="rules 2"):
         decode_plan(encode_plan(BlockPlan("root.sg", replace(typed, rules=EXACT_TEXT_WRITES))))
+
+
+def test_ordering_new_devices_takes_no_call_for_each_of_their_levels():
+    def calls(depth):
+        devices = [f"root.sg.d{number}{'.l' * depth}" for number in range(10)]
+        return calls_in(lambda: list(_parents_first(devices, {"s"})))
+
+    assert calls(1) == calls(60)
