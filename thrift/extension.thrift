@@ -684,6 +684,12 @@ service ClientExtension extends rpc.TSIService {
     1: i64 sessionId, 2: string database, 3: list<PathKeys> claims, 4: i64 knownVersion, 5: bool takesAdditions)
 
   /**
+   * From release 0.13 on. Proposes units by the paths of series, and returns the units that these series have afterwards.
+   * A series keeps the attribute `unit` that it has. It is left out if it does not exist, or the user may not write to it.
+   */
+  map<string, string> claimUnits(1: i64 sessionId, 2: map<string, string> units)
+
+  /**
    * From format 5 on. `pattern` matches series as in the current dialect. Only series that the user may read count.
    * The version changes with series, databases, tag keys and the user's grants, and is the same on all nodes.
    */

@@ -7,6 +7,10 @@ ROW_FIELDS_MAX = 100_000
 
 A line may have as many tags. A device may have more series, if several rows bring them.
 """
+UNIT_MAX_CHARACTERS = 40
+"""The longest unit that an import or a collector gives to a series."""
+UNIT_CLAIMS_MAX = 200
+"""The most series whose units one call claims. Their log entries share a sync."""
 
 
 def too_many_fields() -> str:

@@ -39,6 +39,8 @@ class Decoded:
     """The rows from line protocol, each with its measurement and tags. The cluster chooses their devices."""
     marks: list[Point] = field(default_factory=list)
     """The strings such as `n/a` that are not among the rows. They are missing values, unless their series is TEXT."""
+    with_units: list[tuple[Point, str]] = field(default_factory=list)
+    """The numbers in `records` that had a unit, each with that unit. These points have no timestamps."""
     spellings: Spellings = field(default_factory=dict)
     remarks: Remarks = field(default_factory=Remarks)
 
@@ -79,6 +81,7 @@ class Decoder:
         )
         for position, message in enumerate(messages):
             reader.read(position, message)
+        decoded.with_units = reader.with_units
         if reader.records:
             self._add_records(messages, reader.records, reader.collector, decoded)
         for group in _parsed_together(reader.lines):

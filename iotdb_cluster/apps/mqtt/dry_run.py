@@ -16,6 +16,7 @@ from iotdb_cluster.apps.mqtt.message import Message
 from iotdb_cluster.apps.mqtt.placement import Placement
 from iotdb_cluster.apps.mqtt.remarks import Remarks, series_text
 from iotdb_cluster.apps.mqtt.sinks import Stored
+from iotdb_cluster.apps.mqtt.units import SeriesUnits
 from iotdb_cluster.apps.mqtt.values import Point, Series, points_of, type_of
 from iotdb_cluster.client.encoding.time_texts import format_timestamp
 from iotdb_cluster.client.internal_session import InternalSession
@@ -82,22 +83,24 @@ class PrintingSink:
         self._say = say
         self._types: dict[str, DataType] = {}
         self._inner_paths: set[str] = set()
+        self._units = SeriesUnits(lambda claims: claims)
         for path, data_type in (existing or {}).items():
             self._create(path, data_type)
 
     def find_text_series(self, marks: Sequence[Point]) -> Collection[Series]:
-        return Placement(self._mapping.prefix, self._write, Remarks()).find_places(marks, self._find_texts)
+        return Placement(self._mapping.prefix, self._write, Remarks(), self._units).find_places(marks, self._find_texts)
 
     def store(self, messages: Sequence[Message], decoded: Decoded) -> Stored:
         remarks, written, refused = decoded.remarks.copy(), [], []
-        for batch in (*decoded.records, *map(self._with_devices, decoded.lines)):
+        placement = Placement(self._mapping.prefix, self._write, remarks, self._units)
+        records = [placement.without_other_units(batch, decoded.with_units) for batch in decoded.records]
+        for batch in (*records, *map(self._with_devices, decoded.lines)):
             fields, _, places, _ = batch.rows.cells()
             for point, place in zip(points_of(batch.rows, batch.line_numbers), places, strict=True):
                 if (error := self._write_one(point, fields[place].data_type)) is None:
                     written.append(point)
                 else:
                     refused.append((decoded.with_spelling(point), error))
-        placement = Placement(self._mapping.prefix, self._write, remarks)
         written += placement.place(refused)
         written += placement.place_marks(decoded.marks, self._find_texts)
         texts: list[list[str]] = [[] for _ in messages]

@@ -6,18 +6,20 @@ suffix for the value's type. If a device would lie below a series, that level of
 is a string such as `n/a`. It stands for a missing value, unless its series is TEXT, or a TEXT series exists to which
 the strings of its series are diverted. A value that fits nowhere is reported as refused.
 
-The subscriber's account may lack the right to read the schema, so the refusals of the cluster decide. Nothing is
-remembered between batches. So several subscribers choose the same series, also after a restart, and a repair by the
-user takes effect at once.
+The subscriber's account may lack the right to read the schema, so the refusals of the cluster decide. Only units
+(`units.py`) are remembered between batches. So several subscribers choose the same series, also after a restart, and a
+repair by the user takes effect at once.
 """
 
 from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
 from itertools import islice
 from typing import Protocol
 
+from iotdb_cluster.apps.line_protocol.parser import Batch
 from iotdb_cluster.apps.line_protocol.values import add_reason
 from iotdb_cluster.apps.mqtt.remarks import About, Remarks, series_text
-from iotdb_cluster.apps.mqtt.values import Point, Series, parse_string, type_of
+from iotdb_cluster.apps.mqtt.units import SeriesUnits
+from iotdb_cluster.apps.mqtt.values import Parsed, Point, Series, parse_string, points_of, rows_of, type_of
 from iotdb_cluster.errors import ErrorKind, PathIllegal, RequestError, StatusCode
 from iotdb_cluster.types import second_series
 from iotdb_cluster.types.paths import MAX_LEVELS, check_series, name_of, nodes_of, series_path
@@ -65,16 +67,38 @@ class Placement:
     A value may need several attempts. Each write request has the next attempt of all values that are left.
     """
 
-    def __init__(self, prefix: str, write: Write, remarks: Remarks) -> None:
+    def __init__(self, prefix: str, write: Write, remarks: Remarks, units: SeriesUnits) -> None:
         self._prefix_levels = len(nodes_of(prefix))
         self._write = write
         self._remarks = remarks
+        self._units = units
+
+    def without_other_units(self, batch: Batch, with_units: Sequence[tuple[Point, str]]) -> Batch:
+        """Return the rows in which each number whose series has another unit is a string of its second series.
+
+        `with_units` has the numbers of the batch that had a unit, as in `Decoded`.
+        """
+        self._units.learn(with_units)
+        strings: dict[Point, Point] = {}
+        for point, unit in with_units:
+            if conflict := self._units.conflict(point, unit):
+                second = strings[point._replace(spelling="")] = _in_second_series(point.as_string())
+                self._remarks.withdraw_unit(name_of(point.name), unit)
+                self._tell(point, second, conflict)
+        if not strings:
+            return batch
+        points = [
+            strings.get(point._replace(time=0), point)._replace(time=point.time)
+            for point in points_of(batch.rows, batch.line_numbers)
+        ]
+        return Batch(rows_of(points), [point.position for point in points], {}, len(points))
 
     def place(self, refused: Sequence[tuple[Point, RequestError]]) -> list[Point]:
         """Try to store each refused value elsewhere, and return the points that were written.
 
         A value that fits nowhere is reported to the user as refused.
         """
+        self._units.learn((point, parsed.unit) for point, error in refused if (parsed := _number_in(point, error)))
         written: list[Point] = []
         running: list[tuple[_Attempts, RequestError | None]] = [(self._attempts(*each), None) for each in refused]
         while True:
@@ -145,7 +169,7 @@ class Placement:
                 break
             point = point._replace(device=device)
             if (outcome := (yield point)) is None:
-                self._tell(sent, point, left)
+                self._tell(sent, point, left.message)
                 return None
             error = outcome
         add_reason(self._remarks.refused, sent.position, name_of(sent.name), refusal.message)
@@ -159,23 +183,27 @@ class Placement:
         """
         if not _is_wrong_type(refusal) and not _has_series_below(refusal):
             return refusal
-        is_kept = False
+        is_kept, cause = False, refusal.message
         if _is_wrong_type(refusal) and not isinstance(point.value, str):
             # A TEXT series takes every value. Nobody knows whether its strings were meant, so the number is kept, too.
             is_kept = (yield point.as_string()) is None
-        elif _is_wrong_type(refusal) and (parsed := parse_string(str(point.value))):
+        elif parsed := _number_in(point, refusal):
             self._remarks.notices.pop((About.NUMBER_IN_STRING, series_path(point.device, point.name)), None)
-            self._remarks.note_unit(point.position, name_of(point.name), parsed.unit)
-            point = point._replace(value=parsed.value, spelling=str(point.value))
-            if (yield point) is None:
-                return None
+            self._units.learn([(point, parsed.unit)])
+            if conflict := self._units.conflict(point, parsed.unit):
+                cause = conflict
+            else:
+                self._remarks.note_unit(point.position, name_of(point.name), parsed.unit)
+                point = point._replace(value=parsed.value, spelling=str(point.value))
+                if (yield point) is None:
+                    return None
         second = _in_second_series(point)
         error = yield second
         if error is not None and _is_wrong_type(error) and not is_kept and not isinstance(point.value, str):
             second = _in_second_series(point.as_string())
             error = yield second
         if error is None:
-            self._tell(point, second, refusal)
+            self._tell(point, second, cause)
         return None if is_kept else error
 
     def _device_beside(self, device: str, error: RequestError) -> str | None:
@@ -189,9 +217,9 @@ class Placement:
         levels = len(nodes_of(error.series_above))
         return _beside(nodes_of(device), levels) if levels > self._prefix_levels else None
 
-    def _tell(self, sent: Point, stored: Point, cause: RequestError) -> None:
+    def _tell(self, sent: Point, stored: Point, cause: str) -> None:
         own, other = series_text(sent.device, sent.name), series_text(stored.device, stored.name)
-        self._remarks.note(sent.position, About.OTHER_SERIES, other, f"{other} takes values of {own} ({cause.message})")
+        self._remarks.note(sent.position, About.OTHER_SERIES, other, f"{other} takes values of {own} ({cause})")
 
 
 def _fault_of(point: Point) -> PathIllegal | None:
@@ -216,6 +244,11 @@ def _next_point(attempts: _Attempts, outcome: RequestError | None) -> Point | No
 
 def _is_wrong_type(error: RequestError) -> bool:
     return error.code == StatusCode.METADATA_ERROR
+
+
+def _number_in(point: Point, refusal: RequestError) -> Parsed | None:
+    """Return the number or boolean in a string that its series has refused because of its type."""
+    return parse_string(point.value) if isinstance(point.value, str) and _is_wrong_type(refusal) else None
 
 
 def _has_series_below(error: RequestError) -> bool:

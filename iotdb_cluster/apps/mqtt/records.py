@@ -84,6 +84,7 @@ class RecordReader:
         self._spellings = spellings
         self._objects = ObjectReader(mapping, remarks, arrival_s)
         self._strings = StringReader(mapping, remarks, spellings)
+        self.with_units = self._strings.with_units
 
     def read(self, position: int, message: Message) -> None:
         if message.is_repeat or self._devices.is_skipped(message.topic):

@@ -45,10 +45,13 @@ class Remarks:
     def note_unit(self, position: int, name: str, unit: str) -> None:
         """Note that a value is stored without its unit.
 
-        Each unit gets its own notice, because a device that changes from W to kW makes its series wrong.
+        Each unit gets its own notice, because only well-known units are compared with that of the series.
         """
         if unit:
             self.note(position, About.UNIT, f"{name} {unit}", f"'{name}' is stored without its unit '{unit}'")
+
+    def withdraw_unit(self, name: str, unit: str) -> None:
+        self.notices.pop((About.UNIT, f"{name} {unit}"), None)
 
     def note_retained(self, position: int) -> None:
         """Note that a retained message without a usable timestamp was skipped.

@@ -1,16 +1,20 @@
 """The subscriber's session at the cluster."""
 
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from itertools import islice
 from typing import Any
 
 import numpy as np
 
 from iotdb_cluster.apps.mqtt.values import Point
+from iotdb_cluster.client.connections.statuses import NodeTooOld
 from iotdb_cluster.client.internal_session import TransferSession
 from iotdb_cluster.client.tables.blocks import TableBlock
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.types.block import Block, BlockColumn
+from iotdb_cluster.types.write_limits import UNIT_CLAIMS_MAX
 
 _WORD = b"gap"
 
@@ -25,6 +29,16 @@ class SubscriberSession(TransferSession):
     def __init__(self, *arguments: Any, **options: Any) -> None:
         super().__init__(*arguments, **options)
         self.set_login_options(reports_refusals=True, only_writes=True)
+
+    def claim_units(self, claims: Mapping[str, str]) -> dict[str, str]:
+        """Propose a unit for each of some paths, and return the units of those series that exist."""
+        found: dict[str, str] = {}
+        remaining = iter(claims.items())
+        # Delete when the minimum format is 13: nodes of release 0.12 lack the call.
+        with suppress(NodeTooOld):
+            while some := dict(islice(remaining, UNIT_CLAIMS_MAX)):
+                found |= self._call("claimUnits", lambda at: (at, some), check_answer=lambda answer: None)
+        return found
 
     def probe(self, points: Sequence[Point]) -> dict[int, RequestError]:
         """Find out which series are TEXT without the right to read the schema, by a write that must fail.

@@ -15,6 +15,7 @@ from iotdb_cluster.apps.mqtt.message import Message
 from iotdb_cluster.apps.mqtt.placement import Placement
 from iotdb_cluster.apps.mqtt.remarks import Remarks
 from iotdb_cluster.apps.mqtt.session import SubscriberSession
+from iotdb_cluster.apps.mqtt.units import SeriesUnits
 from iotdb_cluster.apps.mqtt.values import Point, Series, point_at, rows_of
 from iotdb_cluster.client.connections.statuses import is_transient
 from iotdb_cluster.errors import ErrorKind, RequestError, RowsRefused, StatusCode, StatusError
@@ -74,6 +75,7 @@ class ClusterSink:
     def __init__(self, session: SubscriberSession, prefix: str) -> None:
         self._session = session
         self._prefix = prefix
+        self._units = SeriesUnits(session.claim_units)
         self._records = LineWriter(GivenPaths(), may_pass=_may_pass)
         self._lines = LineWriter(DevicePaths(), may_pass=_may_pass)
 
@@ -83,7 +85,9 @@ class ClusterSink:
 
     def find_text_series(self, marks: Sequence[Point]) -> Collection[Series]:
         with self._reporting_refusal():
-            return Placement(self._prefix, self._write_points, Remarks()).find_places(marks, self._find_texts)
+            return Placement(self._prefix, self._write_points, Remarks(), self._units).find_places(
+                marks, self._find_texts
+            )
 
     def store(self, messages: Sequence[Message], decoded: Decoded) -> Stored:
         self._session.write_to_leaders(is_wanted=len(messages) >= BACKLOG_MIN_MESSAGES)
@@ -105,12 +109,15 @@ class ClusterSink:
     def _store(self, decoded: Decoded) -> Stored:
         remarks, values = decoded.remarks.copy(), list[RefusedValue]()
         outcome = Outcome(refused=remarks.refused, refused_values=values)
-        for writer, batches in ((self._records, decoded.records), (self._lines, decoded.lines)):
+        placement = Placement(self._prefix, self._write_points, remarks, self._units)
+        self._units.begin_batch()
+        records = [placement.without_other_units(batch, decoded.with_units) for batch in decoded.records]
+        for writer, batches in ((self._records, records), (self._lines, decoded.lines)):
             for batch in batches:
                 self._write(writer, batch, outcome)
         refused = [(decoded.with_spelling(_point_of(each)), each.error) for each in values]
-        placement = Placement(self._prefix, self._write_points, remarks)
         placed = placement.place(refused) + placement.place_marks(decoded.marks, self._find_texts)
+        self._units.end_batch()
         return Stored(outcome.points + len(placed), remarks)
 
     def _find_texts(self, points: Sequence[Point], *, is_guess: bool) -> list[tuple[str, str]]:

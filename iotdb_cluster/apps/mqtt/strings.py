@@ -7,7 +7,7 @@ from typing import Any
 from iotdb_cluster.apps.import_export.importer.layout import quoted, shown
 from iotdb_cluster.apps.mqtt.mapping import Mapping
 from iotdb_cluster.apps.mqtt.remarks import About, Remarks
-from iotdb_cluster.apps.mqtt.values import Spellings, Untyped, Value, is_gap, parse_string, value_of_text
+from iotdb_cluster.apps.mqtt.values import Point, Spellings, Untyped, Value, is_gap, parse_string, value_of_text
 from iotdb_cluster.types.paths import node_of, series_path
 
 _SWITCH_STATES = {"on": True, "off": False}
@@ -28,6 +28,8 @@ class StringReader:
         self._remarks = remarks
         self._spellings = spellings
         self._checked_names: set[str] = set()
+        self.with_units: list[tuple[Point, str]] = []
+        """The numbers whose units were dropped, each with its unit. The points have no timestamps yet."""
 
     def convert(self, position: int, device: str, values: dict[str, Any]) -> dict[str, str]:
         """Convert in place the strings in `values` that stand for numbers or booleans.
@@ -54,6 +56,8 @@ class StringReader:
             if (parsed := parse_string(text)) is None:
                 return text
             self._remarks.note_unit(position, name, parsed.unit)
+            if parsed.unit:
+                self.with_units.append((Point(position, device, node_of(name), 0, parsed.value, text), parsed.unit))
             return parsed.value
         # Parsing is slow, and a hint needs only one example in a batch.
         if name not in self._checked_names:

@@ -3,10 +3,12 @@
 import re
 import unicodedata
 from collections.abc import Sequence
+from functools import lru_cache
 
 from iotdb_cluster.apps.import_export.importer.stated_units import unit_named, words_in
 from iotdb_cluster.apps.import_export.importer.time_columns import TIME_WORD
 from iotdb_cluster.apps.import_export.importer.zone_doubts import mentions_in
+from iotdb_cluster.types.write_limits import UNIT_MAX_CHARACTERS
 
 _LABEL = re.compile(r"[#/ ]*(?:units?|einheit(?:en)?|unités?)\W*", re.IGNORECASE)
 _NO_UNIT = re.compile(r"[-–_/. ]*|n/?a|none|unitless|TS|RN", re.IGNORECASE)
@@ -16,7 +18,6 @@ Campbell's loggers write TS and RN below the time and the row number.
 """
 RDB_TYPE = re.compile(r"\d+[sdn]")
 """Matches the width and type that the RDB files of the USGS have below each heading."""
-_UNIT_MAX_CHARACTERS = 40
 
 _SPELLINGS = (
     (r"(?i)^(?:deg(?:rees?)?[ ._]*|[o*]|° )(?=[CF]$)", "°"),
@@ -45,7 +46,7 @@ def units_among(rows: Sequence[Sequence[str]], headings: Sequence[str]) -> list[
         cells = [bare_unit(cell) for cell in row]
         # Below other headings, `Min` may be a statistic.
         has_time = any(_describes_time(cells[at]) for at in time_places if at < len(cells))
-        if has_time or _LABEL.fullmatch(row[0]) or any(_is_known(cell) or _OF_TIME.search(cell) for cell in cells):
+        if has_time or _LABEL.fullmatch(row[0]) or any(is_well_known(cell) or _OF_TIME.search(cell) for cell in cells):
             return ["" if _NO_UNIT.fullmatch(cell) or _LABEL.fullmatch(cell) else cell for cell in cells]
     return []
 
@@ -60,19 +61,20 @@ def are_same(unit: str, other: str) -> bool:
 
 def are_different(unit: str, other: str) -> bool:
     """True if two well-known units differ. `rel. %` and `%RH` are known neither to be the same nor to be different."""
-    return _is_known(unit) and _is_known(other) and not are_same(unit, other)
+    return is_well_known(unit) and is_well_known(other) and not are_same(unit, other)
 
 
 def bare_unit(cell: str) -> str:
     """Return the unit in a cell without its brackets, or "" for a string that cannot be a unit."""
     bare = re.sub(r"^\[(.*)\]$|^\(([^()]*)\)$", r"\1\2", cell.strip()).strip()
-    return bare if len(bare) <= _UNIT_MAX_CHARACTERS and bare.isprintable() else ""
+    return bare if len(bare) <= UNIT_MAX_CHARACTERS and bare.isprintable() else ""
 
 
-def _is_known(unit: str) -> bool:
+def is_well_known(unit: str) -> bool:
     return _KNOWN.fullmatch(_standard(unit)) is not None
 
 
+@lru_cache(maxsize=1024)
 def _standard(unit: str) -> str:
     text = unicodedata.normalize("NFKC", bare_unit(unit).replace("º", "°"))
     for pattern, replacement in _SPELLINGS:

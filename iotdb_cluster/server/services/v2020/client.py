@@ -38,6 +38,7 @@ from iotdb_cluster.server.requests.permissions import (
 from iotdb_cluster.server.requests.sessions import Caller, Session
 from iotdb_cluster.server.requests.statements.running_queries import sees_all_queries
 from iotdb_cluster.server.requests.tag_keys import visible_tag_keys
+from iotdb_cluster.server.requests.units import claim_units
 from iotdb_cluster.server.requests.writes import row_plan
 from iotdb_cluster.server.services.client_calls import ClientCalls, stored
 from iotdb_cluster.server.services.convert import ordinal, refused_rows, status, status_of
@@ -234,6 +235,9 @@ class ClientService(ClientCalls[structs.TSStatus]):
             separatesPolicies=self._writes.databases.separates_policies(database),
             mayWrite=may_write,
         )
+
+    async def claim_units(self, session_id: int, units: Mapping[str, str], session: Session) -> dict[str, str]:
+        return await claim_units(self._node, self._writes, Permissions(self._node, session), units)
 
     def _claim(self, path: str, keys: Sequence[str], session: Session) -> PathKeys:
         """Check that the user may register these tag keys for a path and that they are valid, and return the claim."""
