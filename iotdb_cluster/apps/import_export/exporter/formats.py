@@ -30,7 +30,7 @@ PART_TEXT_BYTES = 8 * 1024 * 1024
 
 
 def write_csv(schema: pa.Schema, tables: Iterator[pa.Table], out: BinaryIO) -> int:
-    """Write rows with times in ISO 8601, and return their number. An import reads an empty string back as a gap.
+    """Write rows with times in ISO 8601, and return their number. A gap is a cell without quotes.
 
     A binary column has the heading `name(BLOB)` and values such as 0x0aff.
     """

@@ -142,6 +142,10 @@ class Layout(ImportOptions):
     """The cells of the row of units, by the position of their column."""
     is_of_influxdb: bool = False
     """The table is CSV of InfluxDB, so its rows have a measurement and tags."""
+    is_own_export: bool = False
+    """The file is CSV or JSON of `export`, which writes no placeholders for gaps, so even NaN is a value."""
+    has_empty_strings: bool = False
+    """In this CSV file, `""` is an empty string, and only a cell without quotes can be a gap."""
     group_key: Sequence[str] = ()
     """The columns of strings that the annotation `#group` of Flux marks. Their values tell the series apart."""
     result_column: str = ""
@@ -188,6 +192,12 @@ class Layout(ImportOptions):
     def has_quotes(self) -> bool:
         """True if quotes keep a separator or a line break inside a cell."""
         return self.form not in (TOOL, IOTDB)
+
+    @property
+    def stored_nan(self) -> str:
+        """The string that stands for a stored NaN, or "" if NaN marks a gap, as it does in most files."""
+        spelling = "NaN" if self.form == IOTDB else "nan" if self.is_own_export else ""
+        return "" if "nan" in map(str.lower, self.no_value) else spelling
 
     def unit_at(self, place: int) -> str:
         return self.units[place] if place < len(self.units) else ""

@@ -31,9 +31,8 @@ from iotdb_cluster.apps.import_export.importer.cells.values import (
 from iotdb_cluster.apps.import_export.importer.columns import Columns, Key, ValueColumn
 from iotdb_cluster.apps.import_export.importer.fates import Fate, Fates
 from iotdb_cluster.apps.import_export.importer.influx_tags import InfluxTags
-from iotdb_cluster.apps.import_export.importer.layout import INFLUX, IOTDB, STORED_AS, TOOL, Layout, shown
+from iotdb_cluster.apps.import_export.importer.layout import INFLUX, STORED_AS, TOOL, Layout, shown
 from iotdb_cluster.apps.import_export.importer.part_columns import part_cells
-from iotdb_cluster.apps.import_export.importer.sources.iotdb_export import NAN
 from iotdb_cluster.apps.import_export.importer.sources.later_parts import LaterParts
 from iotdb_cluster.apps.import_export.importer.sources.table import BadRow, Batch, Positions, Table, UnreadableRow
 from iotdb_cluster.apps.import_export.importer.sources.unread_lines import UnreadLine, UnreadLines
@@ -341,9 +340,8 @@ class Reader:
             cells = pc.if_else(pc.equal(cells, "t"), "true", pc.if_else(pc.equal(cells, "f"), "false", cells))
         if stored is not DataType.TEXT:
             values, bad = values_of(cells, ARROW[stored], reading, no_value)
-            if self.layout.form == IOTDB and stored in DECIMALS and NAN.lower() not in map(str.lower, no_value):
-                # IoTDB's tool leaves the cell of a gap empty, so this is a stored value.
-                values = pc.if_else(pc.equal(cells, NAN), pa.scalar(np.nan, values.type), values)
+            if stored in DECIMALS and (nan := self.layout.stored_nan):
+                values = pc.if_else(pc.equal(cells, nan), pa.scalar(np.nan, values.type), values)
             return values, bad
         if reading.type_name == "BLOB":
             return from_digits(cells)

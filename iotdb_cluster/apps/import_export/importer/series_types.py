@@ -273,6 +273,9 @@ def _detected_types(survey: ImportProfile, column: ValueColumn) -> dict[int, str
     names = {key: type_for(kinds, layout.separator, layout.decimal, whole) for key, kinds in of_key.items()}
     if _has_only_t_and_f(survey, column):
         return {key: "BOOLEAN" if name else "" for key, name in names.items()}
+    if layout.is_own_export and not layout.no_value:
+        # All of its cells are values, even if a series has only strings such as "none", or only NaN.
+        return {key: name or ("TEXT" if of_key[key] & kind.MARK else "DOUBLE") for key, name in names.items()}
     if set(names.values()) == {"", "TEXT"}:
         # Among strings, "none" is a string like others.
         return dict.fromkeys(of_key, "TEXT")

@@ -230,6 +230,9 @@ class ImportProfile:
             found.counts[:, 0] += _filled_counts(cells, series, row_counts)
             return
         kinds = kinds_of(cells, self.reader.layout.no_value, found.units)
+        if self.reader.layout.is_own_export and (nan := self.reader.layout.stored_nan):
+            # This is no mark for a gap. It is no proof of numbers either, because a string may be "nan", too.
+            kinds[mask_of(pc.equal(cells, nan))] = kind.NO_UNIT
         if len(used) == 1:
             found.kinds[used] |= np.bitwise_or.reduce(kinds)
         else:

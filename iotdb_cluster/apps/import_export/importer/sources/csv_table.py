@@ -3,6 +3,7 @@
 import codecs
 import csv
 import io
+import re
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from copy import copy
@@ -45,6 +46,7 @@ csv.field_size_limit(2 * RECORD_MAX_BYTES)
 TOO_LONG = f"has more than {RECORD_MAX_BYTES // 2**20} MB, which is the limit for a row; shorten or remove it"
 NO_END = f"a text in quotes begins here and does not end (a row may have {RECORD_MAX_BYTES // 2**20} MB)"
 _IN_SINGLE_QUOTES = f"^{IN_SINGLE_QUOTES.pattern}$"
+_MARKED_EMPTY = 'x""'
 _BARE_CELLS_MAX = 50
 """The most cells without quotes that are looked at in a piece of a column."""
 _COLUMNS_AT_ONCE = 10_000
@@ -183,7 +185,27 @@ class CsvTable:
             columns[place] = pc.if_else(pc.equal(cells, ""), None, pc.replace_substring(cells, "''", "'"))
         for place, default in self.header.defaults.items():
             columns[place] = columns[place].fill_null(default)
-        return Batch(columns, done, lambda row: records()[row], fates)
+        marked = self._marked_columns(piece, line, [number for number, _ in good])
+        with_empty_strings = marked and [
+            pc.coalesce(cells, pc.if_else(pc.equal(marks, _MARKED_EMPTY), "", None))
+            for cells, marks in zip(columns, marked, strict=True)
+        ]
+        return Batch(columns, done, lambda row: records()[row], fates, with_empty_strings)
+
+    def _marked_columns(self, piece: bytes, line: int, irregular_rows: Sequence[int]) -> list[pa.Array] | None:
+        """Read a piece again, with `_MARKED_EMPTY` for each empty string. Returns None if it has no such string.
+
+        The `csv` module cannot tell `""` from an empty cell. A letter before the quotes fills such a cell, and changes
+        no other cell's borders. `irregular_rows` has the lines of the rows, if the slower reader has found them.
+        """
+        if not self._layout.has_empty_strings:
+            return None
+        borders = re.escape(f"{self.header.separator}\r\n").encode()
+        marked, count = re.subn(rb'""(?<![^%b]"")(?![^%b])' % (borders, borders), _MARKED_EMPTY.encode(), piece)
+        if not count or not irregular_rows:
+            return self._regular_columns(marked) if count else None
+        found, gaps = dict(self._records(marked, line, ignore_row)), [""] * len(self._headings)
+        return [pa.array(cells) for cells in zip(*(found.get(number, gaps) for number in irregular_rows), strict=True)]
 
     def _regular_columns(self, piece: bytes) -> list[pa.Array] | None:
         """Read a piece of the file quickly with Arrow.

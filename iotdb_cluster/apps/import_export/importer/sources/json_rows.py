@@ -11,9 +11,11 @@ from typing import Any, TypeAlias
 
 import numpy as np
 import pyarrow as pa
+import pyarrow.compute as pc
 import pyarrow.ipc
+from numpy.typing import NDArray
 
-from iotdb_cluster.apps.import_export.importer.cells.values import cast_each, is_placeholder
+from iotdb_cluster.apps.import_export.importer.cells.values import cast_each, is_placeholder, mask_of
 from iotdb_cluster.apps.import_export.importer.layout import Layout, listed, quoted, shown
 from iotdb_cluster.apps.import_export.importer.sources.containers import CHUNK_BYTES, Spool
 from iotdb_cluster.apps.import_export.importer.sources.csv_table import RECORD_MAX_BYTES
@@ -48,6 +50,7 @@ _CELLS = pa.schema({"row": pa.int64(), "place": pa.int64(), "cell": pa.binary()}
 """The temporary file has one record for each value, so that its size does not grow with the number of keys."""
 
 Row: TypeAlias = dict[str, str | None]
+_Numbers: TypeAlias = NDArray[np.intp]
 
 
 class _Literal(str):
@@ -108,7 +111,7 @@ class JsonTable:
         for count, (number, row) in enumerate(rows):
             for key, value in row.items():
                 place = self._places.setdefault(key, len(self._places))
-                if not value:
+                if value is None:
                     continue
                 if isinstance(value, _Literal):
                     self._is_text[place] = False
@@ -138,14 +141,23 @@ class JsonTable:
                 numbers = np.setdiff1d(np.arange(before + 1, end + 1), rows[is_bad])
                 order = np.argsort(places, kind="stable")
                 order = order[~np.isin(rows[order], rows[is_bad])]
-                used, starts, counts = np.unique(places[order], return_index=True, return_counts=True)
-                positions, cells = numbers.searchsorted(rows[order]), cells.take(order)
-                filled = {
-                    place: (positions[start : start + count], cells.slice(start, count))
-                    for place, start, count in zip(used.tolist(), starts.tolist(), counts.tolist(), strict=True)
-                }
-                columns = SparseColumns(len(numbers), len(self.headings), filled)
-                yield Batch(columns, end, partial(self._record, values, numbers.tolist()))
+                is_filled = mask_of(pc.not_equal(cells, ""))[order]
+                columns_of = partial(self._columns, numbers, rows, places, cells)
+                record = partial(self._record, values, numbers.tolist())
+                with_empty_strings = None if is_filled.all() else columns_of(order)
+                yield Batch(columns_of(order[is_filled]), end, record, with_empty_strings=with_empty_strings)
+
+    def _columns(
+        self, numbers: _Numbers, rows: _Numbers, places: _Numbers, cells: pa.Array, order: _Numbers
+    ) -> SparseColumns:
+        """Arrange the `cells` that `order` lists, column by column, in the rows with these `numbers`."""
+        used, starts, counts = np.unique(places[order], return_index=True, return_counts=True)
+        positions, cells = numbers.searchsorted(rows[order]), cells.take(order)
+        filled = {
+            place: (positions[start : start + count], cells.slice(start, count))
+            for place, start, count in zip(used.tolist(), starts.tolist(), counts.tolist(), strict=True)
+        }
+        return SparseColumns(len(numbers), len(self.headings), filled)
 
     def _record(self, values: pa.RecordBatch, numbers: list[int], row: int) -> tuple[int, list[str]]:
         start, end = values["row"].to_numpy().searchsorted([numbers[row], numbers[row] + 1])

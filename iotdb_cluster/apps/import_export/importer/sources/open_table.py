@@ -18,6 +18,7 @@ from iotdb_cluster.apps.import_export.importer.lines.pieces import is_line_proto
 from iotdb_cluster.apps.import_export.importer.sources import iotdb_export
 from iotdb_cluster.apps.import_export.importer.sources.containers import PARQUET, WORKBOOK, Input, Spool
 from iotdb_cluster.apps.import_export.importer.sources.csv_table import RECORD_MAX_BYTES, TOO_LONG, CsvTable
+from iotdb_cluster.apps.import_export.importer.sources.gap_notation import is_own_export, quotes_by_need
 from iotdb_cluster.apps.import_export.importer.sources.header import Header, find_header, time_above, zone_above
 from iotdb_cluster.apps.import_export.importer.sources.influx_csv import Annotations, InfluxTable, influx_tables
 from iotdb_cluster.apps.import_export.importer.sources.json_rows import JSON_BEGIN, JsonTable, check_lines_above_json
@@ -67,6 +68,7 @@ def open_tables(source: Input, layout: Layout, spool: Spool) -> list[tuple[Table
     if not layout.separator and is_line_protocol(head):
         found(LINE_PROTOCOL)
         return [(path, layout)]
+    layout.is_own_export = is_own_export(head)
     if JSON_BEGIN.match("".join(head[:10])):
         found(JSON)
         objects = JsonTable(path, "" if "zip" in source.archives else layout.member, layout, spool)
@@ -100,6 +102,8 @@ def open_tables(source: Input, layout: Layout, spool: Spool) -> list[tuple[Table
     layout.zone_mentions = [*mentions_in([*lines_above, *map(" ".join, header.descriptions)]), *layout.zone_mentions]
     layout.date_form_above = date_form_in(lines_above)
     layout.units = units_among(header.descriptions, header.headings)
+    if layout.form == PLAIN and source.kind != WORKBOOK and not header.is_padded and header.separator != " ":
+        layout.has_empty_strings = layout.is_own_export or quotes_by_need(head, header)
     if header.separator == " ":
         path = rewritten(
             path, spool, lambda lines: _BLANKS.sub(lambda found: found[1] or b"\t" * bool(found[2]), lines)

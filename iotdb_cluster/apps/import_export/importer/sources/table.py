@@ -88,14 +88,17 @@ class Batch:
     """Returns the number in the file and the cells of the row at a position. It is slow, and meant for messages."""
     fates: Fates = field(default_factory=Counter)
     """The counts of the lines that begin no record: empty ones, and those inside a string."""
+    with_empty_strings: Sequence[pa.Array] | None = None
+    """The same columns with their empty strings, if the file tells those from gaps. Only values may be empty."""
 
     def filled(self, place: int) -> tuple[Positions, pa.Array]:
-        """Return the cells of a column with their rows. Empty cells are left out only if most cells are empty."""
-        if isinstance(self.columns, SparseColumns):
-            positions, cells = self.columns.filled.get(place, _NO_CELLS)
-            if _SPARSE_FACTOR * len(cells) < len(self.columns[0]):
+        """Return the cells of a column of values with their rows. Gaps are left out only if most cells are gaps."""
+        columns = self.with_empty_strings or self.columns
+        if isinstance(columns, SparseColumns):
+            positions, cells = columns.filled.get(place, _NO_CELLS)
+            if _SPARSE_FACTOR * len(cells) < len(columns[0]):
                 return positions, cells
-        return ALL_ROWS, self.columns[place]
+        return ALL_ROWS, columns[place]
 
 
 class Table(Protocol):
