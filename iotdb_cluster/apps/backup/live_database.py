@@ -1,6 +1,6 @@
 """Sends the requests with which `restore --merge` reads and writes a database that is in use."""
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from itertools import pairwise
 from typing import NamedTuple
 
@@ -8,6 +8,7 @@ import numpy as np
 
 from iotdb_cluster.apps.backup.saved_rows import block_calls, series_calls
 from iotdb_cluster.apps.backup.sources import ClusterCalls, state_of
+from iotdb_cluster.apps.backup.watched_writes import WatchedWriter
 from iotdb_cluster.client.calls.device_calls import DeviceBlock, DeviceCalls
 from iotdb_cluster.client.calls.row_calls import RowCalls
 from iotdb_cluster.client.connections.statuses import check
@@ -143,6 +144,9 @@ class LiveDatabase:
                 else:
                     columns = {key: column.expanded().where(is_shared) for key, column in block.columns.items()}
                     yield Overlap(positions[is_shared], columns)
+
+    def watched_writer(self, missing_of: Callable[[DeviceRows], DeviceRows]) -> WatchedWriter:
+        return WatchedWriter(self._calls, self.path, missing_of)
 
     def write(self, rows: DeviceRows) -> int:
         """Write rows, and return how many points the cluster has refused as expired. Any other refusal is raised."""

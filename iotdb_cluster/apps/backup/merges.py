@@ -1,8 +1,8 @@
 """Writes the points of a backup that a live database lacks (`restore --merge`).
 
 Each batch of saved rows is compared with the database just before it is written. So a merge keeps no state, and a
-repetition writes only what is still missing. The comparison and the write are two requests: a point that a client
-writes between them, at the very time of a saved one, is replaced.
+repetition writes only what is still missing. A point that a client writes between the comparison and the write stays
+(`watched_writes.py`).
 """
 
 import shlex
@@ -26,6 +26,7 @@ from iotdb_cluster.storage.columns.blocks import ColumnKey, DeviceRows, rows_by_
 from iotdb_cluster.storage.columns.frames import Column, Mask
 from iotdb_cluster.storage.columns.values import DECIMALS, NATIVE, NUMBERS, Values, blank, native
 from iotdb_cluster.storage.columns.widening import check_no_wider
+from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.messages.wording import counted
 from iotdb_cluster.types.paths import path_above, series_path
 from iotdb_cluster.types.patterns import BELOW, Pattern
@@ -134,6 +135,7 @@ class Merger:
         """The chosen measurements of each device, by the device's path in the live database, not in the backup."""
         self._live_types: dict[str, SeriesTypes] = {}
         self._counts = MergeCounts()
+        self._has_watches = supports(live.state().format, Feature.WATCHES)
         self._has_refusals = False
         """True if the cluster has refused points as expired during the merge.
 
@@ -250,6 +252,19 @@ class Merger:
         return f"{path} was {saved.name}, and is {now.name} now{widening_advice(now, saved)}"
 
     def _merge(self, rows: DeviceRows) -> None:
+        counts, options = self._counts, self._options
+        missing, differing = self._compare(rows)
+        counts.equal += rows.points - missing.points - differing.points
+        # Delete when the minimum format is 13: the test for watches.
+        is_watched = self._has_watches and not options.is_dry_run
+        counts.written += self._write_missing(missing) if is_watched else self._write(missing)
+        if options.overwrites:
+            counts.overwritten += self._write(differing)
+        else:
+            counts.different += differing.points
+
+    def _compare(self, rows: DeviceRows) -> tuple[DeviceRows, DeviceRows]:
+        """Return the points that the database lacks, and those for which it has another value."""
         missing = {key: _valid_of(column).copy() for key, column in rows.columns.items()}
         differing = {key: np.zeros(len(rows), np.bool_) for key in rows.columns}
         for positions, live_columns in self._live.overlaps(rows):
@@ -262,25 +277,39 @@ class Merger:
                 at = positions[in_both]
                 missing[key][at] = False
                 differing[key][at] = _differ(rows.columns[key].values[at], live.values[in_both], key[1])
-        counts, differing_count = self._counts, sum(map(_count, differing.values()))
-        counts.equal += rows.points - sum(map(_count, missing.values())) - differing_count
-        counts.written += self._write(rows, missing)
-        if self._options.overwrites:
-            counts.overwritten += self._write(rows, differing)
-        else:
-            counts.different += differing_count
+        return _selected(rows, missing), _selected(rows, differing)
 
-    def _write(self, rows: DeviceRows, wanted: Mapping[ColumnKey, Mask]) -> int:
-        """Write the values that the masks in `wanted` select. Return their number, less those refused as expired.
+    def _write_missing(self, rows: DeviceRows) -> int:
+        """Write points that the database has just lacked, unless a client writes them first. Return their number.
 
-        A dry run only counts the values.
+        Points that have expired during the merge are written as long as their deletion waits. Otherwise a continuous
+        query would compute their windows without them.
         """
-        rows = replace(rows, columns={key: Column(rows.columns[key].values, wanted[key]) for key in wanted})
-        rows = rows.with_values()
+        different_before = self._counts.different
+
+        def missing_of(some: DeviceRows) -> DeviceRows:
+            missing, differing = self._compare(some)
+            self._counts.different += differing.points
+            return missing
+
+        with_expired_rows = self._live.watched_writer(missing_of).write(rows)
+        expired = sum(self._compare(block)[0].points for block in with_expired_rows)
+        self._note_expired(expired)
+        return rows.points - expired - (self._counts.different - different_before)
+
+    def _write(self, rows: DeviceRows) -> int:
+        """Write points, and return their number, less those refused as expired. A dry run only counts them."""
         expired = self._live.write(rows) if len(rows) and not self._options.is_dry_run else 0
-        self._counts.expired += expired
-        self._has_refusals |= expired > 0
+        self._note_expired(expired)
         return rows.points - expired
+
+    def _note_expired(self, refused_points: int) -> None:
+        self._counts.expired += refused_points
+        self._has_refusals |= refused_points > 0
+
+
+def _selected(rows: DeviceRows, masks: Mapping[ColumnKey, Mask]) -> DeviceRows:
+    return replace(rows, columns={key: Column(rows.columns[key].values, masks[key]) for key in masks}).with_values()
 
 
 def _valid_of(column: Column) -> Mask:

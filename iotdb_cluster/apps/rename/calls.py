@@ -5,13 +5,12 @@ from contextlib import contextmanager
 
 from iotdb_cluster.apps.backup.live_database import LiveDatabase
 from iotdb_cluster.apps.backup.sources import CALL_TIMEOUT_MS, ClusterCalls, state_of
+from iotdb_cluster.apps.backup.watched_writes import send_step
 from iotdb_cluster.client.calls.device_calls import DeviceCalls
 from iotdb_cluster.client.calls.sql_calls import SqlCalls
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.errors import CommandRefused
-from iotdb_cluster.protocol.payloads.periods import decode_message
 from iotdb_cluster.protocol.payloads.plans import encode_plan
-from iotdb_cluster.protocol.payloads.records import encode_record
 from iotdb_cluster.protocol.payloads.renames import RenameAction, RenameRequest, RenameResponse
 from iotdb_cluster.protocol.payloads.schemas import decode_schemas
 from iotdb_cluster.types.paths import WILDCARD, series_path
@@ -24,10 +23,6 @@ _CHANGES_AT_ONCE = 100
 
 Schemas = dict[str, TimeseriesSchema]
 """Series by their paths."""
-
-
-class WrittenMeanwhile(CommandRefused):
-    """A change was refused, because its series were written or changed since they were read."""
 
 
 class RenameCalls:
@@ -49,10 +44,7 @@ class RenameCalls:
 
     def step(self, request: RenameRequest) -> RenameResponse:
         """Send a request. Raises `WrittenMeanwhile` if a data group has refused it because of its watch."""
-        response = decode_message(RenameResponse, self._calls.call("renameStep", encode_record(request)))
-        if response.refusal:
-            raise WrittenMeanwhile(response.refusal)
-        return response
+        return send_step(self._calls, request)
 
     def matching(self, patterns: Iterable[str]) -> Schemas:
         """Return the series that match patterns of the current dialect, by their names or their aliases."""

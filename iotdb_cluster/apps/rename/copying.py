@@ -1,40 +1,36 @@
 """Compares the points of old series with those of their new ones, and writes the missing points.
 
 A collector may write to a new series at any time, and its value must not be overwritten. So missing points are written
-under a watch, after a second comparison (`storage/timeseries/watches.py`).
+under a watch, after a second comparison (`apps/backup/watched_writes.py`).
 """
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from functools import partial
 from typing import NamedTuple
 
 import numpy as np
 
-from iotdb_cluster.apps.backup.saved_rows import block_calls
-from iotdb_cluster.apps.rename.calls import RenameCalls, WrittenMeanwhile
+from iotdb_cluster.apps.backup.watched_writes import WrittenMeanwhile
+from iotdb_cluster.apps.rename.calls import RenameCalls
 from iotdb_cluster.apps.rename.stages import SeriesPair
 from iotdb_cluster.client.calls.device_calls import DeviceBlock
-from iotdb_cluster.errors import CommandRefused
-from iotdb_cluster.protocol.payloads.plans import encode_plan
-from iotdb_cluster.protocol.payloads.renames import RenameAction, RenameRequest
 from iotdb_cluster.storage.columns.blocks import ENDS, ColumnKey, DeviceRows, Positions
 from iotdb_cluster.storage.columns.frames import Column, Mask, Points
 from iotdb_cluster.storage.columns.runs import equal_numbers
 from iotdb_cluster.storage.columns.sparse import Cells, SparseColumn, SparseColumns, cells_of
-from iotdb_cluster.storage.columns.sparse_rows import block_in_form_of, common_cells
+from iotdb_cluster.storage.columns.sparse_rows import common_cells
 from iotdb_cluster.storage.columns.values import NATIVE, Value, Values, python_value
 from iotdb_cluster.storage.columns.widening import are_rounded, check_no_wider
 from iotdb_cluster.types.devices import Aggregation, DeviceScan, Partial, PartialFunction, RowChoice
 from iotdb_cluster.types.paths import series_path, split_series
-from iotdb_cluster.types.plans import BlockPlan
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.schema import DataType
 from iotdb_cluster.types.widening import NARROWER, check_not_widened, may_round
 
 _DEVICES_AT_ONCE = 500
-"""The most devices of one scan. A watch must be able to list them all as written."""
+"""The most devices of one scan."""
 _COUNTS_AT_ONCE = 2_000
-_WRITE_ATTEMPTS = 20
 
 
 class _Batch(NamedTuple):
@@ -117,8 +113,9 @@ class PointCopier:
                 missing = self._missing(rows, batch.database)
                 if len(missing) and before_write is not None:
                     before_write()
-                    for piece, _ in block_calls(batch.database, missing):
-                        self._write(piece, batch.database, _WRITE_ATTEMPTS)
+                    missing_of = partial(self._missing, database=batch.database)
+                    writer = self.calls.database(batch.database).watched_writer(missing_of)
+                    self._found.has_expired_points |= bool(writer.write(missing))
                 self.advance(rows.points)
         return self._found
 
@@ -227,32 +224,6 @@ class PointCopier:
             path = series_path(rows.devices[int(rows.ends.searchsorted(row, "right"))], name)
             new_value = None if stored is None else python_value(stored, 0)
             self._found.example = Difference(path, int(rows.times[row]), python_value(cells.values, 0), new_value)
-
-    def _write(self, rows: DeviceRows, database: str, attempts: int) -> None:
-        """Write those of the points that are still missing."""
-        watch = RenameRequest(
-            RenameAction.WATCH, database, rows.devices, first=int(rows.times.min()), last=int(rows.times.max())
-        )
-        token = self.calls.step(watch).token
-        missing = self._missing(rows, database)
-        if not len(missing):
-            self.calls.step(RenameRequest(RenameAction.END, database, token=token))
-            return
-        block = encode_plan(BlockPlan(database, block_in_form_of(missing)))
-        try:
-            response = self.calls.step(RenameRequest(RenameAction.WRITE, database, token=token, plans=(block,)))
-            self._found.has_expired_points |= response.has_expired_rows
-        except WrittenMeanwhile as refusal:
-            if attempts == 1:
-                raise CommandRefused(
-                    f"the copy has stopped, because {refusal} in each attempt. Repeat the command when nothing else "
-                    "writes points of the same timestamps there"
-                ) from refusal
-            # Each half has fewer devices or a shorter time range, so a collector is less likely to write there.
-            middle = (len(missing) + 1) // 2
-            for low, high in ((0, middle), (middle, len(missing))):
-                if low < high:
-                    self._write(missing.slice(low, high).with_values(), database, attempts - 1)
 
 
 def _cells_of(column: Column, row_count: int) -> Points:

@@ -14,7 +14,8 @@ from datetime import UTC
 from itertools import groupby
 
 from iotdb_cluster.apps.backup.progress import Progress
-from iotdb_cluster.apps.rename.calls import RenameCalls, WrittenMeanwhile
+from iotdb_cluster.apps.backup.watched_writes import WrittenMeanwhile
+from iotdb_cluster.apps.rename.calls import RenameCalls
 from iotdb_cluster.apps.rename.copying import Comparison, PointCopier
 from iotdb_cluster.apps.rename.plan import RenamePlan
 from iotdb_cluster.apps.rename.query_waits import QueryWaits

@@ -1,5 +1,6 @@
 """`restore --merge` writes the missing points into a live database."""
 
+import itertools
 import random
 import time
 from contextlib import closing
@@ -7,15 +8,18 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from iotdb_cluster.apps.backup import missing_points, saved_rows
+from iotdb_cluster.apps.backup import missing_points, saved_rows, watched_writes
 from iotdb_cluster.apps.backup.live_database import LiveDatabase
 from iotdb_cluster.apps.backup.sources import ClusterCalls
+from iotdb_cluster.apps.backup.watched_writes import WatchedWriter
 from iotdb_cluster.client.connections.logins import Account
 from iotdb_cluster.cluster.datagroup.series_limit import too_many_series
 from iotdb_cluster.errors import RequestError
+from iotdb_cluster.server.requests.continuous.run import ContinuousQueryRun
 from iotdb_cluster.server.requests.databases import Databases
 from iotdb_cluster.server.services.devices import DeviceService
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
+from iotdb_cluster.storage.timeseries.watches import WRITTEN_MAX
 from tests.apps.backup.conftest import Server, command, fill_plant
 from tests.apps.backup.faults import power_cut
 from tests.client.internal import internal
@@ -184,6 +188,21 @@ def test_a_continuous_query_computes_the_merged_points_again(server, dest, merge
     wait_for(lambda: server.sql("SELECT v FROM root.sums.d") == [(0, 3), (HOUR, 4)], "the sums after the merge")
 
 
+@pytest.mark.parametrize("options", [[], pytest.param(["--overwrite"], marks=pytest.mark.long)])
+def test_points_that_expire_during_a_merge_reach_the_query_that_waits(server, dest, merge, monkeypatch, options):
+    start = (time.time_ns() // 10**6 // HOUR - 3) * HOUR
+    server.sql(f"INSERT INTO root.raw.d(time, v) VALUES ({start}, 1), ({start + 1}, 2)")
+    server.run("backup", dest)
+    server.sql(f"DELETE FROM root.raw.d.v WHERE time > {start}")
+    with monkeypatch.context() as patch:
+        patch.setattr(ContinuousQueryRun, "compute", AsyncMock(side_effect=RequestError("planted")))
+        server.sql(SUM_QUERY, "SET TTL TO root.raw 1h")
+        # When the merge began, no point had expired.
+        patch.setattr("iotdb_cluster.cli.merge_command.time_ns", lambda: 0)
+        assert "root.raw: 1 point written" in merge(*options)
+    wait_for(lambda: [(start, 3)] == server.sql(SUMS), "the sum")
+
+
 def save_a_cut_window(server, dest, query=SUM_QUERY):
     """Back up the sum 3 of an hour whose first point has expired, and forget everything. Returns that hour."""
     start = (time.time_ns() // 10**6 // HOUR - 10) * HOUR
@@ -308,13 +327,42 @@ def test_a_merge_stops_if_its_tag_keys_do_not_fit_the_limit_on_series(server, de
     assert "too many series" in server.refusal("restore", dest, "--merge")
 
 
+@pytest.mark.parametrize("comparison", [1, 2])
+def test_a_write_just_after_the_merge_has_found_its_point_missing_stays(server, dest, merge, monkeypatch, comparison):
+    for device in "de":
+        server.sql(f"INSERT INTO root.a.{device}(time, v) VALUES (1, 1), (2, 1), (3, 1)")
+    server.run("backup", dest)
+    server.sql("DELETE FROM root.a.**")
+    overlaps, numbers = LiveDatabase.overlaps, itertools.count(1)
+
+    def before_a_write(live, rows):
+        found = list(overlaps(live, rows))
+        if next(numbers) == comparison:
+            server.sql("INSERT INTO root.a.d(time, v) VALUES (2, 7)")
+        return found
+
+    monkeypatch.setattr(LiveDatabase, "overlaps", before_a_write)
+    written, different = merge()
+    assert [(1, 1, 1), (2, 7, 1), (3, 1, 1)] == server.sql("SELECT d.v, e.v FROM root.a")
+    assert ("root.a: 5 points written", True) == (written, different.startswith("1 point there with another value"))
+
+
+def test_a_merge_writes_more_devices_than_a_watch_lists(server, dest, merge, monkeypatch):
+    with server.session() as session:
+        session.insert_rows([(f"root.a.d{number}", 1, ["v"], [1.5]) for number in range(WRITTEN_MAX + 200)])
+    server.run("backup", dest)
+    server.sql("DELETE FROM root.a.**")
+    monkeypatch.setattr(watched_writes, "_ATTEMPTS", 1)
+    assert ["root.a: 1,200 points written"] == merge()
+
+
 def test_a_merge_during_which_points_expire_refills_nothing(server, dest, merge, monkeypatch):
     server.sql("INSERT INTO root.a.d(time, v) VALUES (1, 1), (2, 1)")
     server.run("backup", dest)
     server.sql("DELETE FROM root.a.d.v")
     changes = []
     monkeypatch.setattr(LiveDatabase, "change_ranges", lambda self, change: changes.append(change))
-    monkeypatch.setattr(LiveDatabase, "write", lambda self, rows: 1)
+    monkeypatch.setattr(WatchedWriter, "write", lambda self, rows: [rows])
     merge()
     assert [] == changes
 
@@ -357,7 +405,7 @@ def test_an_interrupted_merge_keeps_its_generation_and_is_completed(server, dest
     server.run("backup", dest)
     server.sql("DELETE FROM root.a.**")
     with monkeypatch.context() as patch:
-        patch.setattr(LiveDatabase, "write", power_cut)
+        patch.setattr(WatchedWriter, "write", power_cut)
         server.refusal("restore", dest, "--merge")
     merge("--dry-run")
     assert "generation 1 is kept" in server.run("backup", dest, "--keep", "1")
