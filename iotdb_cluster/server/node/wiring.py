@@ -84,7 +84,7 @@ class Controllers:
         self.maker = GroupMaker(context, listener, hooks, bootstrap, store_settings, NodeCaches(store_settings))
         self.start_files = StartFiles(*shared, identity)
         self.repairs = RepairController(
-            context, groups, self.maker, self.start_files, lambda: self.replicas.post_context()
+            context, groups, self.maker, self.start_files, group_client, lambda: self.replicas.post_context()
         )
         self.membership = OwnMembership(
             context,

@@ -49,8 +49,11 @@ from iotdb_cluster.cluster.datagroup.installs import last_install
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.cluster.datagroup.room import copy_floor_bytes
 from iotdb_cluster.cluster.datagroup.snapshots import other_members
+from iotdb_cluster.cluster.metagroup.derived.continuous_query_steps import PointsChanged
+from iotdb_cluster.cluster.metagroup.member import continuous_query_plan
 from iotdb_cluster.cluster.raft.events import TransferLeadership
 from iotdb_cluster.cluster.replication.context import Context
+from iotdb_cluster.cluster.replication.group_client import GroupClient
 from iotdb_cluster.cluster.transfer.pull import SpaceLimit
 from iotdb_cluster.cluster.transfer.range_sources import Helper, RangeUnavailable, at_hand
 from iotdb_cluster.cluster.transfer.remote_history import RemoteHistory
@@ -64,9 +67,9 @@ from iotdb_cluster.storage.timeseries.store import GroupStore
 from iotdb_cluster.topology.moves import GroupSlots
 from iotdb_cluster.types.disputes import Difference
 from iotdb_cluster.types.history import CommittedHistory
-from iotdb_cluster.types.identity import GroupId, LogIndex, Node, NodeId
+from iotdb_cluster.types.identity import META_GROUP, GroupId, LogIndex, Node, NodeId
 from iotdb_cluster.types.membership import Membership
-from iotdb_cluster.types.spans import overlapping
+from iotdb_cluster.types.spans import MarkedSpan, overlapping
 from iotdb_cluster.types.status.report import SnapshotReport, UnavailableReport
 from iotdb_cluster.types.unknown_ranges import UnknownCause, UnknownRange
 
@@ -156,6 +159,7 @@ class RepairController:
         groups: DataGroups,
         maker: GroupMaker,
         start_files: StartFiles,
+        group_client: GroupClient,
         post_context: Callable[[], None],
     ) -> None:
         """Create the controller. `post_context` tells all data groups the position of the meta log and the removed
@@ -166,6 +170,7 @@ class RepairController:
         self._groups = groups
         self._maker = maker
         self._start_files = start_files
+        self._group_client = group_client
         self.history = HistoryChecks(context, groups)
         self._incomplete = IncompleteReplicas(context, groups, maker.hooks.receiver)
         self._damaged: dict[GroupId, DamagedGroup] = {}
@@ -174,6 +179,8 @@ class RepairController:
         self._examined: dict[GroupId, frozenset[str]] = {}
         """The damaged files of each replica in use. Each is logged and examined once."""
         self._choices: deque[_Choice] = deque()
+        self._unreported: deque[UnknownRange] = deque()
+        """The time ranges that choices have replaced, of which continuous queries and pipes do not know yet."""
 
     def add(self, group: GroupId, recovered: RecoveredGroup, damage: Corruption) -> bool:
         """Schedule the repair of a group whose files could not be opened. Return False if it has no other voter."""
@@ -221,6 +228,7 @@ class RepairController:
             await self._start_files.rewrite()
             await self._incomplete.complete()
             await self._look_for_damage(end)
+            await self._report_replaced_ranges()
             await self._follow_choices()
             with suppress(_Stopped):
                 await self._repair_all(end)
@@ -423,9 +431,26 @@ class RepairController:
             except RequestError as error:
                 choice.outcome.fail(error)
             else:
+                self._unreported.append(choice.times)
+                await self._report_replaced_ranges()
                 choice.outcome.resolve(None)
             if choice.group not in self._damaged or self._is_over(choice.group):
                 self._forget(choice.group)
+
+    async def _report_replaced_ranges(self) -> None:
+        """Make continuous queries and pipes read the replaced ranges again, because they may have read the other side.
+
+        No log entry has changed these points, so the data group does not report them. A failed report is repeated.
+        """
+        while self._unreported:
+            times = self._unreported[0]
+            change = PointsChanged(times.database, (MarkedSpan(times.first, times.last),))
+            try:
+                await self._group_client.one(META_GROUP, continuous_query_plan(change), self._context.write_deadline())
+            except RequestError as error:
+                log.info("replaced_range_not_reported", database=times.database, error=error.message)
+                return
+            self._unreported.popleft()
 
     async def _follow(self, choice: _Choice) -> None:
         member, source = self._groups.serving(choice.group), self._context.address_book.find(choice.source)

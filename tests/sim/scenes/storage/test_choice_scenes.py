@@ -1,13 +1,15 @@
 """`resolve --take` replaces only the points that it has shown, and finishes while late rows keep arriving."""
 
+from functools import partial
 from itertools import count
 
 import pytest
 
 from iotdb_cluster.apps.disputes.replicas import Replicas
 from iotdb_cluster.apps.disputes.resolution import Resolution
-from iotdb_cluster.cluster.controllers.repairs import whole_periods
+from iotdb_cluster.cluster.controllers.repairs import repair, whole_periods
 from iotdb_cluster.cluster.datagroup.flushing import Flusher
+from iotdb_cluster.cluster.metagroup.member import continuous_query_plan
 from iotdb_cluster.errors import Busy, CommandRefused
 from tests.sim.cluster.disputes import plant_wrong_value, shown_differences, take_side
 from tests.sim.cluster.history_scene import DATABASE, DEVICES
@@ -97,6 +99,31 @@ def test_a_choice_does_not_copy_a_period_that_a_flush_has_joined_after_the_last_
     with pytest.raises(CommandRefused, match="'iotdb-cluster resolve' again"):
         take_side(scene.calls, scene.ids[second], timeout_s=40)
     assert [[EARLY], [LATE + 5]] == wrong_times(scene)
+
+
+@pytest.mark.parametrize("failures", [0, pytest.param(2, marks=pytest.mark.long)])
+def test_a_continuous_query_follows_a_choice(failures, monkeypatch):
+    scene = plant(nodes=2)
+    first, _ = scene.nodes
+    scene.sql(f"CREATE CQ c BEGIN SELECT first_value(v) INTO root.firsts.d(v) FROM {DEVICE} GROUP BY(1h) END")
+    results = partial(scene.rows, "SELECT v FROM root.firsts.d")
+    scene.run_ms(10_000)
+    assert [scene.points[DEVICE][EARLY].decode()] == [row[-1] for row in results()]
+    flip(scene, {first: EARLY})
+    wait_for_dispute(scene)
+    scene.run_ms(5_000)
+    refusals = [Busy("planted")] * failures
+
+    def plan_or_fail(change):
+        if refusals:
+            raise refusals.pop()
+        return continuous_query_plan(change)
+
+    monkeypatch.setattr(repair, "continuous_query_plan", plan_or_fail)
+    assert [scene.points[DEVICE][EARLY].decode()] == [row[-1] for row in results()]
+    take_side(scene.calls, scene.ids[first], timeout_s=60)
+    scene.run_ms(10_000 + failures * repair.IDLE_MS)
+    assert [WRONG.decode()] == [row[-1] for row in results()]
 
 
 def test_a_comparison_that_fails_releases_the_files_of_the_other_replica(monkeypatch):
