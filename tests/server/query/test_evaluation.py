@@ -71,6 +71,29 @@ def test_whole_numbers_and_decimals_compare_as_in_python(whole, steps, any_decim
         assert expected == [values(each, s=[whole, NOON], x=[decimal])[0] for each in decimal_first]
 
 
+@pytest.mark.parametrize(
+    "condition",
+    [
+        f"s / 1 = {EDGE}.0",
+        f"{EDGE}.0 < s * 1.0",
+        "s + 0.5 > x",
+        "s / 1 = (s - 1) / 1",
+        f"s - 0.0 IN (1, {EDGE}.0)",
+        "CASE WHEN s > 0 THEN s ELSE 0.5 END BETWEEN 0 AND x",
+    ],
+)
+def test_a_comparison_that_the_rounding_of_an_integer_decides_is_refused(condition):
+    with pytest.raises(ExpressionRefused, match=r"cannot hold this time or integer exactly.*CAST"):
+        values(condition, s=[1, EDGE + 1], x=[float(EDGE)])
+
+
+def test_a_comparison_that_does_not_depend_on_such_a_rounding_is_not_refused():
+    assert [True, False] == values("time / 1000000000 > 1700000000", times=[NOON, 5])
+    assert [True] == values("round(time / 1000000000) % 60 = 0", times=[NOON])
+    assert [True, False] == values("s / 1 > x", s=[NOON, EDGE], x=[float(EDGE)])
+    assert [True] == values("CAST(s AS DOUBLE) / 1 = x", s=[EDGE + 1], x=[float(EDGE)])
+
+
 def test_a_zero_divisor_leaves_the_other_remainders_exact():
     last_digit, undefined = values("time % s", times=[NOON], s=[10, 0])
     assert 9 == last_digit

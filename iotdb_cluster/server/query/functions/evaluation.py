@@ -297,10 +297,33 @@ class Batch:
             else:
                 self._refuse_rounded(second, other)
                 found = compare(_difference(one, other), 0.0)
+        else:
+            self._refuse_rounded_ties((first, second), one, other)
         if self._nan_is_greatest and (pa.types.is_floating(one.type) or pa.types.is_floating(other.type)):
             are_nan = pc.is_nan(one), pc.is_nan(other)
             return pc.if_else(pc.or_(*are_nan), compare(*are_nan), found)
         return found
+
+    def _refuse_rounded_ties(self, sides: Sequence[Expression], one: Array, other: Array) -> None:
+        """Refuse a comparison whose sides may be equal only because a division or a decimal has rounded an integer.
+
+        Sides that differ are left alone, so that conditions such as `time / 1000 > 5` work with nanoseconds, too.
+        """
+        calls = [part for side in sides for part in parts_of(side) if isinstance(part, Call)]
+        operands = [
+            (call, operand)
+            for call in calls
+            if (call.name in ARITHMETIC or call.name == "case") and call in self._arrays
+            if pa.types.is_floating(self._arrays[call].type) and call not in self._whole_rows
+            for operand in map(self.computed, call.arguments)
+            if operand.type == pa.int64() and not isinstance(operand, pa.Scalar)
+        ]
+        if not operands or not pa.types.is_floating(one.type) or not _is_rounded(self._full(one)):
+            return
+        is_tie = pc.and_(pc.equal(one, other), pc.greater_equal(pc.abs(one), float(EXACT_IN_DOUBLE)))
+        for call, operand in operands:
+            is_changed = pc.not_equal(_difference(operand, as_double(operand)), 0.0)
+            self._refuse_rounded(call, pc.if_else(pc.and_(self._full(is_tie), is_changed), operand, 0))
 
     def _case(self, call: Call, arguments: list[Array]) -> Array:
         target = ARROW_TYPES[stored_type(call, self._kinds)]
