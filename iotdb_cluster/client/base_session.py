@@ -213,6 +213,7 @@ class BaseSession:
         None, `pandas.NA` and masked values are gaps. `keep_last` is as for the session.
         """
         names, _, texts, has_dates = cells = read_row(measurements, values)
+        time = self._with_fold(device, time, names)
         if has_dates:
             if refused := self._insert_rows([(device, time, measurements, values)], keep_last=keep_last):
                 raise refused[0]
@@ -402,6 +403,10 @@ class BaseSession:
         last = time_of(time, self._zone, self.precision)
         self._warn()
         self._call("deleteData", _request(structs.TSDeleteDataReq, paths=given, timestamp=last))
+
+    def _with_fold(self, device: str, time: Time, names: Sequence[str]) -> Time:
+        """Choose the hour of a single row whose local time occurs twice. This class leaves that to its `fold`."""
+        return time
 
     def _write_row(
         self, device: str, time: Time, at: int, cells: RowValues, send: Callable[[], object], *, keep_last: bool

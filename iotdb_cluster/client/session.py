@@ -1,6 +1,6 @@
 """The session of users' programs, which checks their writes before it sends them."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from datetime import datetime
 from functools import cached_property
 
@@ -14,6 +14,7 @@ from iotdb_cluster.client.encoding.plain_values import plain_time
 from iotdb_cluster.client.tables.given_rows import GivenRows
 from iotdb_cluster.client.tables.given_times import rest_of
 from iotdb_cluster.client.tables.latest_writes import LatestWrites
+from iotdb_cluster.client.tables.second_hour import SecondHour, repeated_length
 from iotdb_cluster.client.tables.single_rows import RowValues
 from iotdb_cluster.client.tables.write_checks import (
     CheckedRows,
@@ -68,6 +69,17 @@ class Session(BaseSession):
     @cached_property
     def _latest(self) -> LatestWrites:
         return LatestWrites()
+
+    @cached_property
+    def _second_hour(self) -> SecondHour:
+        return SecondHour()
+
+    def _with_fold(self, device: str, time: Time, names: Sequence[str]) -> Time:
+        local, zone = plain_time(time), self._zone
+        if not isinstance(local, datetime) or local.tzinfo or local.fold or not repeated_length(local, zone):
+            return time
+        device = stored_or_same(device)
+        return self._second_hour.with_fold(local, device, names, self._latest.horizon(device), zone, self.precision)
 
     def _write_row(
         self, device: str, time: Time, at: int, cells: RowValues, send: Callable[[], object], *, keep_last: bool

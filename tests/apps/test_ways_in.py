@@ -176,7 +176,6 @@ CASES = {
         stored(AUTUMN_RIGHT),
         {
             NO_LOCAL_TIMES: CANNOT_SAY,
-            "insert_row": specified(FIRST_HOUR, autumn_with(0.5, 3.5, 4.5, None, None, 5.5)),
             "insert_statement": refused("occurs twice"),
             "mqtt": warned("replaces the value of an earlier message", autumn_with(0.5, None, None, 3.5, 4.5, 5.5)),
         },

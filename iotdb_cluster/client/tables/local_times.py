@@ -32,7 +32,7 @@ _ZONES_WITH_SUMMER_TIME = (
 )
 """One zone for each common offset and rule of setting the clocks back."""
 
-_CLEAR_STEP_SHARE = 25 / 60
+CLEAR_STEP_SHARE = 25 / 60
 """A step back of at least this share of the repeated hour indicates the change of the clocks.
 
 Half-hourly rows reach it.
@@ -270,7 +270,7 @@ class RepeatedHours:
         """
         if len(local) == 2 and self.span and self.span[0] <= local.min() - hour / 2 <= self.span[1] - hour:
             return False
-        steps, long_step = np.diff(local), _CLEAR_STEP_SHARE * hour
+        steps, long_step = np.diff(local), CLEAR_STEP_SHARE * hour
         back = int(steps.argmin())
         if -steps[back] < long_step:
             return True
