@@ -199,7 +199,7 @@ def test_a_node_that_fills_its_quota_refuses_writes_until_it_has_room(run_comman
         cluster.start()
         cluster.wait_until_ready()
         assert days * 2 * ROWS_A_DAY == rows_of(session)
-        session.execute(f"DELETE FROM root.plant.** WHERE time < {days // 2 * DAY_MS}")
+        session.execute(f"DELETE FROM root.plant.** WHERE time >= 0 AND time < {days // 2 * DAY_MS}")
         wait_for(lambda: takes_writes(session), "writes resume after the deletion", 60)
         assert (days - days // 2) * 2 * ROWS_A_DAY == rows_of(session)
         assert node.is_running

@@ -78,7 +78,7 @@ def test_one_machine_becomes_four_with_even_shares_while_nodes_are_killed(cluste
     writer = Batches(cluster)
     try:
         with Session([(first.ip, first.client_port)], dialect="current") as session:
-            session.execute("DELETE FROM root.plant.*.v WHERE time < 20")
+            session.execute("DELETE FROM root.plant.*.v WHERE time >= 0 AND time < 20")
             session.execute(alter)
         victims = []
 

@@ -78,7 +78,7 @@ def test_all_devices_can_be_written_and_read_without_any_one_room_also_after_a_r
         session.insert_rows([(device, 0, ["v"], [0]) for device in DEVICES])
     followers = plant.followers()
     with plant.session(HOSTS) as session:
-        session.execute("DELETE FROM root.plant.*.v WHERE time <= 0")
+        session.execute("DELETE FROM root.plant.*.v WHERE time >= 0 AND time <= 0")
 
     lost = next(node["identifier"] for node in plant.status(HOSTS[0])["nodes"] if node["ip"] == "127.0.1.3")
     plant.kill("127.0.1.3")

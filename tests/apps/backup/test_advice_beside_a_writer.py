@@ -134,7 +134,7 @@ def test_archiving_keeps_the_old_points_when_it_is_repeated(server, tmp_path):
 
 
 def test_an_export_that_is_repeated_after_the_delete_keeps_the_only_copy(server, tmp_path):
-    export = ("export", f"SELECT level FROM {TANK} WHERE time < {FIRST_TIME}", tmp_path / "old.parquet")
+    export = ("export", f"SELECT level FROM {TANK} WHERE time >= 0 AND time < {FIRST_TIME}", tmp_path / "old.parquet")
     server.sql(f"INSERT INTO {TANK}(time, level) VALUES ({FIRST_TIME - 1}, 7)")
     followers = Followers(server.node.client_address, "root.plant")
     collector = Collector(TANK, {"level": "9"})

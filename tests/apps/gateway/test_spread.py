@@ -110,7 +110,7 @@ def test_the_advice_for_a_large_database_of_a_plain_client_evens_the_nodes_out(n
     assert statement in json.dumps(http.get("/api/cluster").json["cluster"]["databases"])
 
     followers = Followers(nodes[1].client_address, path)
-    session.execute(f"DELETE FROM {path}.** WHERE time < 10")
+    session.execute(f"DELETE FROM {path}.** WHERE time >= 0 AND time < 10")
     session.insert_rows([(f"{path}.d{each}", 10 + each, ["v"], [2.5]) for each in DEVICES])
     assert "clients of IoTDB 0.10" in http.post("/rest/v2/nonQuery", {"sql": statement}).json["message"]
     wait_for(lambda: not ask_current_report(nodes[0].meta_address).change, "the database is spread")

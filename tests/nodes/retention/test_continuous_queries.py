@@ -93,7 +93,7 @@ def test_results_beside_their_source_come_to_rest(db, node):
         "INTO root.ln.a(most, n) FROM root.ln.* GROUP BY(10s) END",
     )
     becomes(db, "SELECT most, n FROM root.ln.a", [(0, 3.0, 2), (20_000, 4.0, 1)])
-    run(db, "DELETE FROM root.ln.a.s WHERE time < 10")
+    run(db, "DELETE FROM root.ln.a.s WHERE time >= 0 AND time < 10")
     becomes(db, "SELECT most, n FROM root.ln.a", [(20_000, 4.0, 1)])
 
     def is_idle():

@@ -49,13 +49,26 @@ def effects(session, statement):
     ("dialect", "pattern"), [("current", "root.plant.**"), ("current", "root.plant.p*.bar"), ("2020", "root.plant")]
 )
 def test_a_delete_names_all_tiers_and_the_pipes_of_points_and_results(node, dialect, pattern):
-    statement = f"DELETE FROM {pattern} WHERE time < 5"
+    statement = f"DELETE FROM {pattern} WHERE time >= 0 AND time < 5"
     with Session([node.client_address], dialect=dialect) as session:
         question = confirmation_for(session, statement).message
         session.execute(statement)
         for text in (question, session.warning):
             assert "change or remove their results in its time range: daily, hourly. A TTL frees space" in text
             assert "delete at their centres, too: means, raw" in text
+
+
+@pytest.mark.parametrize(("dialect", "pattern"), [("current", "root.plant.**"), ("2020", "root.plant")])
+def test_a_delete_of_all_old_points_is_refused_if_their_results_would_go_too(node, dialect, pattern):
+    with Session([node.client_address], dialect=dialect, elapsed_times=True) as session:
+        session.insert_row("root.plant.pump", 1, ["bar"], [1.5])
+        with pytest.raises(RequestError, match="results of daily, hourly.*SET TTL.*time >= 0"):
+            session.execute(f"DELETE FROM {pattern} WHERE time < now() - 90d")
+        with pytest.raises(RequestError, match="results of daily, hourly"):
+            session.delete_data(pattern, 5)
+        assert [(1, 1.5)] == list(session.query("SELECT bar FROM root.plant.pump"))
+        session.execute("DELETE FROM root.lab.press.unread WHERE time < 5")
+        session.execute("DELETE FROM root.plant.pump.bar")
 
 
 @pytest.mark.parametrize(
@@ -211,7 +224,7 @@ def test_a_user_learns_only_the_number_of_dependants_that_they_may_not_list(node
             f"CREATE CQ secret BEGIN {select} END",
         ]
     )
-    delete = "DELETE FROM root.plant.** WHERE time < 5"
+    delete = "DELETE FROM root.plant.** WHERE time >= 0 AND time < 5"
     with Session([node.client_address], user="fitter", password="long secret", dialect="current") as fitter:
         fitter.execute(delete)
         for text in (fitter.warning, " ".join(effects(fitter, delete))):

@@ -4,14 +4,17 @@ from collections.abc import Mapping, Sequence
 
 from iotdb_cluster.errors import PathNotFound
 from iotdb_cluster.server.query.selection import Unmatched
+from iotdb_cluster.server.requests.dependant_names import names_text
 from iotdb_cluster.server.requests.statements.clock import check_now_for_delete
 from iotdb_cluster.server.requests.statements.delete_targets import DeleteTargets
+from iotdb_cluster.server.requests.statements.dependants import find_dependants
 from iotdb_cluster.server.requests.statements.schema_probe import SchemaProbe
 from iotdb_cluster.server.requests.statements.unmatched_paths import UnmatchedPaths
 from iotdb_cluster.server.requests.statements.update_context import UpdateContext
 from iotdb_cluster.server.requests.statements.wrong_units import check_bounds
 from iotdb_cluster.sql import statements as sql
 from iotdb_cluster.storage.timeseries.schema.listing import Kind, Listing
+from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 
 
 class DeleteStatements:
@@ -41,6 +44,7 @@ class DeleteStatements:
     async def delete_points(self, statement: sql.DeleteData) -> None:
         if not self.check_times(statement):
             return
+        await self._check_results_stay(statement)
         by_pattern = {pattern: await self._targets.of(pattern) for pattern in statement.patterns}
         targets = [target for each in by_pattern.values() for target in each]
         if not targets and self._rules.needs_match:
@@ -57,10 +61,29 @@ class DeleteStatements:
 
         The patterns have the meaning of the 2020 dialect, in which a path also matches all series below it.
         """
-        check_bounds(self._update, sql.DeleteData(patterns, last=last))
+        statement = sql.DeleteData(patterns, last=last)
+        check_bounds(self._update, statement)
+        await self._check_results_stay(statement)
         await self._targets.note_spread_series(patterns)
         self._update.affected += patterns
         await self._writes.delete_points(patterns, last, self._deadline, series=self._targets.series)
+
+    async def _check_results_stay(self, statement: sql.DeleteData) -> None:
+        """Refuse, for a guarded session, to delete all points before some time if continuous queries would follow.
+
+        Such a statement is mostly meant to free space, but it would also delete the downsampled history.
+        """
+        update = self._update
+        if not update.session.is_guarded or statement.first != LEAST_TIME or statement.last == GREATEST_TIME:
+            return
+        state, matches_below = self._node.cluster.ready_state(), self._rules.matches_below
+        dependants = await find_dependants(state, update.finder, statement.patterns, matches_below=matches_below)
+        if dependants.followers:
+            update.doubt(
+                "a DELETE of all old points also deletes their downsampled history, the results of "
+                f"{names_text(dependants.followers, update.permissions)}. To free space and keep these, use SET TTL. "
+                "To delete them too, use a DELETE with a lower bound, such as time >= 0"
+            )
 
     async def delete_series(self, patterns: Sequence[str]) -> None:
         """Delete series with their points.
