@@ -119,6 +119,14 @@ def test_metrics_of_the_node(http: Http, database: str) -> None:
     assert after[("process_resident_memory_bytes",)] > 1_000_000
 
 
+def test_metrics_need_no_login_so_they_name_no_path_and_no_user(http: Http, database: str) -> None:
+    assert 204 == http.post("/write", "secret_press,line=secret_line secret_field=1", db=database).status
+    assert 400 == http.post("/write", 'secret_press,line=secret_line secret_field="secret"', db=database).status
+    assert 401 == http.post("/write", "m v=1", headers={"Authorization": "Token secret_user:x"}, db=database).status
+    shown = str(list(metrics(http)))
+    assert ("secret" in shown, database in shown) == (False, False)
+
+
 def test_refusals_are_counted_by_code(http: Http) -> None:
     name = ("iotdb_calls_refused_total", "600", "openSession", "ClientExtension")
     before = metrics(http).get(name, 0)
