@@ -67,8 +67,7 @@ class MergeCommand:
         if raw := [self._live[path].path for path in self._chosen if self._is_downsampled_with_ttl(path)]:
             say(
                 f"Note: continuous queries read {', '.join(raw)}, whose points expire. If the raw points had expired, "
-                "merge downsampled results with --as, so that no query replaces them. "
-                "Before a long merge, lengthen the TTL."
+                "merge downsampled results with --as, so that no query replaces them."
             )
         is_complete = True
         for path, chosen in self._chosen.items():
