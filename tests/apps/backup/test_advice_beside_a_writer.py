@@ -65,7 +65,7 @@ def test_a_restore_of_a_series_that_has_another_type_now(server, tmp_path, optio
 
 
 def test_creating_a_database_again_keeps_its_points_and_labels(server):
-    save, create, restore = tagged_examples(PROJECT / "docs" / "upgrade.md", "leftover")
+    save, create, restore = tagged_examples(PROJECT / "CHANGELOG.md", "leftover")
     server.sql(
         f"CREATE TIMESERIES {TANK}.level(height) INT32 ATTRIBUTES(unit=cm)",
         "CREATE TIMESERIES root.plant.hall.pump.unused DATE",
