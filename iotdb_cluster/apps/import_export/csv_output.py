@@ -3,6 +3,7 @@
 import io
 import re
 from collections.abc import Callable, Collection, Iterator
+from itertools import chain
 from typing import Any
 
 import pyarrow as pa
@@ -11,6 +12,11 @@ import pyarrow.csv
 from iotdb_cluster.apps.import_export.binary_columns import as_digits
 from iotdb_cluster.apps.import_export.guard import guarded_tables
 from iotdb_cluster.client.encoding.time_texts import time_texts
+from iotdb_cluster.types.helpers.sizes import KIB, MIB
+
+SLICE_BYTES = 2 * MIB
+_SLICE_BYTES_PER_COLUMN = 256 * KIB
+"""Each slice costs time for each column, so those of a wide table are larger."""
 
 _QUOTED_CELL = re.compile(rb'(?:"[^"]*")+')
 _NEEDLESSLY_QUOTED = re.compile(rb'"[^",\r\n]+"')
@@ -19,7 +25,7 @@ _NEEDLESSLY_QUOTED = re.compile(rb'"[^",\r\n]+"')
 def csv_of(
     schema: pa.Schema, tables: Iterator[pa.Table], *, time_places: Collection[int] = (), guard: bool = False
 ) -> Iterator[bytes]:
-    """Yield CSV in chunks: first the headings, and then one chunk for each table. Bytes are written as 0x0aff.
+    """Yield CSV in chunks: first the headings, and then the rows of the tables. Bytes are written as 0x0aff.
 
     The timestamps in the columns at `time_places` are written in ISO 8601. `guard` puts an apostrophe before strings
     that a spreadsheet would run as formulas. That step comes first, so that a time before the year 1, which is a
@@ -39,7 +45,17 @@ def csv_of(
         ]
         return pa.table(columns, schema=written)
 
-    return written_parts(pyarrow.csv.CSVWriter, written, map(converted, tables))
+    return written_parts(pyarrow.csv.CSVWriter, written, map(converted, chain.from_iterable(map(_slices_of, tables))))
+
+
+def _slices_of(table: pa.Table) -> Iterator[pa.Table]:
+    """Divide a table of long strings into slices, because its CSV is copied several times on the way to a client."""
+    slice_bytes = max(SLICE_BYTES, _SLICE_BYTES_PER_COLUMN * table.num_columns)
+    size_bytes = table.nbytes
+    if size_bytes <= slice_bytes or not len(table):
+        return iter([table])
+    rows = max(1, len(table) * slice_bytes // size_bytes)
+    return (table.slice(low, rows) for low in range(0, len(table), rows))
 
 
 def with_few_quotes(chunk: bytes) -> bytes:

@@ -154,7 +154,7 @@ class Walk(ABC):
         """Read a string. It must be UTF-8."""
         length = self.length()
         if length > most_bytes:
-            raise MalformedInput(f"a string of {length} bytes: at most {most_bytes} are allowed")
+            raise MalformedInput(f"a string of {length} bytes: at most {most_bytes} are allowed, so shorten it")
         try:
             return self.take(length).decode()
         except UnicodeDecodeError as error:

@@ -47,7 +47,9 @@ def test_a_wrong_length_among_equal_ones_means_what_it_means_to_the_walk(length:
 
 def test_many_names_above_the_limit_are_refused() -> None:
     assert isinstance(outcome(message(["n" * 20] * 10), by_walk=False), tuple)
-    assert "a string of 21 bytes: at most 20 are allowed" == outcome(message(["n" * 21] * 10), by_walk=False)
+    assert "a string of 21 bytes: at most 20 are allowed, so shorten it" == outcome(
+        message(["n" * 21] * 10), by_walk=False
+    )
 
 
 def test_a_very_long_list_takes_little_more_memory_than_its_bytes() -> None:
