@@ -31,6 +31,7 @@ from iotdb_cluster.server.node.configuration.memory_defaults import lowered_defa
 from iotdb_cluster.server.node.host.logging import set_up_logging
 from iotdb_cluster.server.node.host.missing_address import remedy_for_missing_address
 from iotdb_cluster.settings import Settings
+from iotdb_cluster.system.full_collections import take_over_full_collections
 from iotdb_cluster.system.hangups import outlive_hangups
 from iotdb_cluster.system.interruptions import explain_interruption
 from iotdb_cluster.system.journald import print_error
@@ -145,6 +146,7 @@ def start(conf: Path, options: StartOptions, *, show_address: bool, seed_nodes: 
     with lasting_objects():
         from iotdb_cluster.server.node.children.gateway import GatewaySupervisor
         from iotdb_cluster.server.node.process import run_node
+    take_over_full_collections()
 
     log = structlog.get_logger()
     for notice in configuration.notices:

@@ -97,18 +97,22 @@ def skip_unmatched(readers: Mapping[int, SeriesReader], condition: Predicate | N
 
     The remaining rows must still be tested with the condition.
     """
-
-    def unmatched(term: Predicate | None) -> list[Span]:
-        match term:
-            case ValueTest(position, _, test) if position in readers:
-                return readers[position].unmatched(test)
-            case AllOf(terms):
-                return [span for each in terms for span in unmatched(each)]
-            case AnyOf(terms):
-                return intersection(*map(unmatched, terms))
-        return []
-
     # Each tested series adds its own ranges, so they are merged once before every reader gets them.
-    if spans := union(unmatched(condition)):
+    if spans := union(_unmatched(readers, condition)):
         for reader in readers.values():
             reader.skip(spans)
+
+
+def _unmatched(readers: Mapping[int, SeriesReader], term: Predicate | None) -> list[Span]:
+    """Return the time ranges in which statistics rule out a term.
+
+    As a nested function, this would refer to itself, and keep all readers until a full garbage collection.
+    """
+    match term:
+        case ValueTest(position, _, test) if position in readers:
+            return readers[position].unmatched(test)
+        case AllOf(terms):
+            return [span for each in terms for span in _unmatched(readers, each)]
+        case AnyOf(terms):
+            return intersection(*[_unmatched(readers, each) for each in terms])
+    return []
