@@ -8,10 +8,10 @@ the 2020 dialect, whose only wildcard is `*`. From format 9 on, a logged delete 
 statement, with any wildcards (`NamedSeries`).
 """
 
-from collections.abc import Sequence
+from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass
-from functools import lru_cache
-from itertools import chain, product
+from functools import lru_cache, partial
+from itertools import chain, compress, product
 from typing import NamedTuple
 
 from iotdb_cluster.types.paths import WILDCARD, check_pattern, name_of, nodes_of
@@ -134,8 +134,21 @@ class Places(NamedTuple):
         """
         begin = len(parent) + 1
         if any(is_wildcard(name) or f"{parent}.{name}" in children for name in self.telling_nodes):
-            return [self.after(child[begin:]) for child in children]
+            return self._after_names([child[begin:] for child in children])
         return [self.after(child[begin:]) for child in children[:1]] * len(children)
+
+    def matching_names(self, names: Collection[str]) -> list[str]:
+        """Return the names of those children at which the whole pattern matches."""
+        states = self._after_names(names)
+        matches = {state for state in set(states) if state.is_match}
+        return list(compress(names, map(matches.__contains__, states)))
+
+    def _after_names(self, names: Collection[str]) -> "list[Places]":
+        """Return `after` for each name. It is computed once for all names that agree with the same telling nodes."""
+        agreements = [list(map(_agreement_with(node), names)) for node in self.telling_nodes]
+        kinds = list(zip(*agreements, strict=True)) if agreements else [()] * len(names)
+        states = {kind: self.after(name) for kind, name in dict(zip(kinds, names, strict=True)).items()}
+        return list(map(states.__getitem__, kinds))
 
     @property
     def telling_nodes(self) -> set[str]:
@@ -220,6 +233,10 @@ def _may_meet(one: tuple[str, ...], other: tuple[str, ...]) -> bool:
 
 def is_wildcard(node: str) -> bool:
     return "*" in node and node[:1] != "`"
+
+
+def _agreement_with(wanted: str) -> Callable[[str], bool]:
+    return partial(_agree, wanted) if is_wildcard(wanted) else wanted.__eq__
 
 
 def _agree(wanted: str, node: str) -> bool:

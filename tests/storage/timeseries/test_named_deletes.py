@@ -4,14 +4,16 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from iotdb_cluster.storage.timeseries.read.database import Database
 from iotdb_cluster.storage.timeseries.schema.named_series import stored_patterns
 from iotdb_cluster.storage.timeseries.schema.templates import Templates
 from iotdb_cluster.storage.timeseries.schema.tree import SchemaTree
 from iotdb_cluster.types.buckets import bucket_of, is_in
 from iotdb_cluster.types.paths import split_series
 from iotdb_cluster.types.patterns import Pattern
-from iotdb_cluster.types.plans import DeleteTimeseriesPlan, NamedSeries
+from iotdb_cluster.types.plans import DeletePlan, DeleteTimeseriesPlan, NamedSeries
 from iotdb_cluster.types.schema import ALIAS, DataType, Measurement
+from tests.counting import calls_in
 
 DATABASE = "root.plant"
 
@@ -65,6 +67,12 @@ def test_one_stored_pattern_stands_for_all_series_if_it_means_the_same(pattern, 
     assert [(target, None)] == resolved(tree, pattern).targets
 
 
+@pytest.mark.parametrize(("pattern", "calls_per_device"), [("*.s", 0.1), ("d1*.s", 50), ("**.s", 30)])
+def test_finding_the_series_of_many_devices_holds_up_the_log_only_briefly(pattern, calls_per_device):
+    tree = tree_of(f"{DATABASE}.d{number}.{name}" for number in range(2_000) for name in "st")
+    assert calls_in(lambda: resolved(tree, f"{DATABASE}.{pattern}")) < 2_000 * calls_per_device
+
+
 def test_an_alias_names_its_series_unless_another_one_has_that_name_or_the_plan_knows_no_aliases():
     paths = [f"{DATABASE}.{path}" for path in ("a.s", "a.t", "b.s", "b.heat")]
     tree = tree_of(paths, {paths[0]: "heat", paths[2]: "heat"})
@@ -101,6 +109,24 @@ def test_removing_series_together_equals_removing_them_one_by_one(paths, targets
     together, one_by_one = tree_of(paths), tree_of(paths)
     assert [target for target in targets if one_by_one.remove_series(*target)] == together.remove_each(targets)
     assert contents(one_by_one) == contents(together)
+
+
+def test_the_series_of_a_wide_device_are_read_from_a_snapshot_so_that_no_lock_is_needed():
+    tree = tree_of(f"{DATABASE}.d.s{number}" for number in range(300))
+    device, found = tree.devices[f"{DATABASE}.d"], []
+    expected = [device.series(f"s{number}") for number in range(300)]
+    assert calls_in(lambda: found.append(device.series_named("*", or_alias=False))) < 10
+    tree.remove_series(Pattern.parse(f"{DATABASE}.d.s7"))
+    assert expected == list(found[0])
+
+
+def test_deleting_many_series_looks_at_their_database_once(bench, monkeypatch):
+    device, looks, has_points = "root.sg.d", [], Database.has_points
+    bench.device(device, **{f"s{number}": DataType.DOUBLE for number in range(300)})
+    monkeypatch.setattr(Database, "has_points", lambda *arguments: looks.append(1) or has_points(*arguments))
+    bench.write(DeletePlan(5, f"{device}.*", named=NamedSeries(f"{device}.s2*", False, True)))
+    bench.write(DeleteTimeseriesPlan(f"{device}.*", NamedSeries(f"{device}.s1*", False, True)))
+    assert 2 == len(looks)
 
 
 def test_many_series_of_a_device_are_removed_with_one_copy_of_the_others_also_at_a_start(bench, monkeypatch):

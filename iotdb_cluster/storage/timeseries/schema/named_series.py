@@ -6,6 +6,7 @@ affects only the points that exist when it is applied. The result depends on the
 
 from collections.abc import Iterator
 from functools import lru_cache, reduce
+from itertools import accumulate
 from typing import NamedTuple
 
 from iotdb_cluster.storage.timeseries.schema.branches import NO_BRANCH
@@ -51,6 +52,12 @@ def stored_patterns(tree: SchemaTree, database: str, named: NamedSeries, buckets
         exact.append(named.pattern + BELOW)
     if pattern.matches_below and not (pattern.has_newer_wildcard or named.by_alias):
         return StoredPatterns([(wide, buckets)], exact)
+    may_be_alias = named.by_alias and tree.has_alias(pattern.nodes[-1])
+    is_wide = not pattern.has_newer_wildcard and pattern.may_match_below(nodes_of(database))
+    if is_wide and not (has_series_below or may_be_alias):
+        # The usual case needs no walk, during which the node would apply no other entry.
+        has_match = tree.has_match(Pattern.parse(wide))
+        return StoredPatterns([(wide, buckets)], exact) if has_match else StoredPatterns([], [])
 
     walk = _Walk(tree, database, pattern, by_alias=named.by_alias)
     series_count = 0
@@ -62,7 +69,8 @@ def stored_patterns(tree: SchemaTree, database: str, named: NamedSeries, buckets
     if not series_count:
         return StoredPatterns([], [])
     wide_matches = _Walk(tree, database, Pattern.parse(wide), by_alias=False).matches()
-    if not aliased and series_count == sum(match.series_count for match in wide_matches):
+    wide_counts = accumulate(match.series_count for match in wide_matches)
+    if not aliased and all(count <= series_count for count in wide_counts):
         return StoredPatterns([(wide, buckets)], exact)
     return StoredPatterns(list(_targets(tree, walk.matches(), buckets)), exact + aliased)
 
@@ -111,6 +119,8 @@ class _Walk:
             yield _Match(series_path(path, name), 1, is_series=True)
         if aliased is not None:
             yield _Match(series_path(path, aliased), 1, is_series=True, is_by_alias=True)
+        if not branch.children:
+            return
         if (only := places.only_names) is not None:
             children = [child for name in only if (child := series_path(path, name)) in branch.children]
         else:
@@ -131,7 +141,7 @@ class _Walk:
 
         An alias counts only if no series has that name.
         """
-        names = sorted(name for name in template.measurements if places.after(name).is_match)
+        names = sorted(places.matching_names(template.measurements))
         last = places.last_name
         aliased = template.aliases.get(last) if self._by_alias and last not in template.measurements else None
         return names, aliased if aliased not in names and places.after(last).is_match else None

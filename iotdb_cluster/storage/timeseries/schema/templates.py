@@ -143,6 +143,9 @@ class Templates:
         """Return how many devices use the template with this `Template.key`. Any thread may call it."""
         return self._user_counts.get(self._by_key.get(key, NO_MEASUREMENTS), 0)
 
+    def has_alias(self, alias: str) -> bool:
+        return any(alias in template.aliases for template in self._user_counts)
+
     def add_user(self, template: Template) -> int:
         """Count one more device that uses a template. Return the memory that this adds: 0 unless it is the first."""
         if template is NO_MEASUREMENTS:

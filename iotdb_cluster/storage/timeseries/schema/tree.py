@@ -9,6 +9,7 @@ from array import array
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from collections.abc import Set as AbstractSet
 from dataclasses import dataclass, replace
+from functools import partial
 from itertools import compress, groupby, islice, takewhile
 from operator import attrgetter, itemgetter, not_
 from typing import NamedTuple
@@ -120,11 +121,14 @@ class Device:
             created if change.order is None else array(_POSITION_TYPE, map(created.__getitem__, change.order))
         )
 
-    def series_named(self, wanted: str, *, or_alias: bool) -> Sequence[Series]:
-        """The series with this name, or all for a wildcard. With `or_alias`, an alias counts if no name matches."""
+    def series_named(self, wanted: str, *, or_alias: bool) -> Iterable[Series]:
+        """The series with this name, or all for a wildcard. With `or_alias`, an alias counts if no name matches.
+
+        Later changes do not affect the result. So the caller can release the store's lock before it reads many series.
+        """
         names = self.template.measurements
         if wanted == WILDCARD:
-            return [self.series(name) for name in names]
+            return map(Series, map(partial(schema_of, self.path), names.values()), self.created)
         if or_alias and wanted not in names:
             wanted = self.template.aliases.get(wanted, wanted)
         return (self.series(wanted),) if wanted in names else ()
@@ -664,7 +668,14 @@ class SchemaTree:
         if device is not None and (wanted == WILDCARD or wanted in device.template.measurements):
             return True
         children = _children_wanted(nodes, depth, path, self.branches.get(path, NO_BRANCH))
+        if len(nodes) > depth + 2:
+            # The series of the children themselves are not deep enough.
+            children = filter(self.branches.__contains__, children)
         return any(self._has_match_at(child, depth + 1, nodes) for child in children)
+
+    def has_alias(self, alias: str) -> bool:
+        """True if any series has this alias."""
+        return self._templates.has_alias(alias)
 
     def find(self, path: str) -> Series | None:
         device, measurement = split_series(path)
