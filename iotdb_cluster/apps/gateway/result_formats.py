@@ -6,6 +6,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 import pyarrow as pa
+from starlette.responses import JSONResponse
 
 from iotdb_cluster.apps.import_export.csv_output import csv_of, written_parts
 from iotdb_cluster.client.result import Result
@@ -18,6 +19,7 @@ BLOB, DATE = "BLOB", "DATE"
 AS_STRINGS = ("TEXT", "STRING", BLOB, DATE)
 """The types whose values are strings in JSON: a BLOB is `0xcafe`, and a DATE `2024-01-31`."""
 JSON_MAX_BYTES = 16 * 1024 * 1024
+JSON_STEP_VALUES = 10_000
 
 
 class TooManyRows(RequestError):
@@ -109,6 +111,25 @@ def tables_of(result: Result, wanted: Mapping[str, pa.DataType]) -> tuple[pa.Sch
     return schema, (
         pa.table(list(map(converted, each.columns, schema, names)), schema=schema) for each in result.tables()
     )
+
+
+class LongJsonResponse(JSONResponse):
+    """A response that is encoded in steps, because no other thread runs during one call of `json.dumps`."""
+
+    def render(self, content: Any) -> bytes:
+        return _json_in_steps(content).encode()
+
+
+def _json_in_steps(content: Any) -> str:
+    """Encode objects, lists and plain values."""
+    if isinstance(content, dict):
+        return "{" + ",".join([f"{json_items([key])}:{_json_in_steps(value)}" for key, value in content.items()]) + "}"
+    if not isinstance(content, list):
+        return json_items([content])
+    if content and isinstance(content[0], list):
+        return json_list([_json_in_steps(inner) for inner in content])
+    steps = range(0, len(content), JSON_STEP_VALUES)
+    return json_list([json_items(content[low : low + JSON_STEP_VALUES]) for low in steps])
 
 
 def json_items(values: list[Any]) -> str:

@@ -16,7 +16,7 @@ from starlette.responses import JSONResponse, Response
 
 from iotdb_cluster.apps.gateway.console.downloads import download_of
 from iotdb_cluster.apps.gateway.requests import Call, HttpRefused, StreamedResponse
-from iotdb_cluster.apps.gateway.result_formats import CSV, JSON_MAX_BYTES, shown_bytes
+from iotdb_cluster.apps.gateway.result_formats import CSV, JSON_MAX_BYTES, LongJsonResponse, shown_bytes
 from iotdb_cluster.apps.standard_sql.errors import PgError
 from iotdb_cluster.apps.standard_sql.protocol.tokens import split_statements
 from iotdb_cluster.client.base_session import FETCH_ROWS, first_words
@@ -50,8 +50,8 @@ def run(call: Call) -> Response:
     with call.session(for_user_sql=True, is_guarded=call.parameter("skip_missing") != "true") as session:
         sql = _text_of(call)
         if call.parameter("advice") != "true":
-            return JSONResponse(_execute(session, sql, limit))
-        return JSONResponse(_advised(session, sql, limit, is_confirmed=call.parameter("confirmed") == "true"))
+            return LongJsonResponse(_execute(session, sql, limit))
+        return LongJsonResponse(_advised(session, sql, limit, is_confirmed=call.parameter("confirmed") == "true"))
 
 
 def download(call: Call) -> Response:

@@ -9,7 +9,7 @@ from starlette.responses import JSONResponse, Response
 from iotdb_cluster.apps.gateway.requests import Call
 from iotdb_cluster.apps.gateway.rest.bodies import field_of, list_of, query_of
 from iotdb_cluster.apps.gateway.rest.calls import SUCCESS, Rest
-from iotdb_cluster.apps.gateway.result_formats import AS_STRINGS, json_columns
+from iotdb_cluster.apps.gateway.result_formats import AS_STRINGS, LongJsonResponse, json_columns
 from iotdb_cluster.types.paths import nodes_of
 
 PANEL_ROW_LIMIT = 1_000_000
@@ -43,7 +43,7 @@ def expression(call: Call) -> Response:
             data_set["values"] = list(map(_for_plugin, data_set["values"], result.type_names))
         if per_ms > 1 and data_set["timestamps"] is not None:
             data_set["timestamps"] = [at // per_ms for at in data_set["timestamps"]]
-    return JSONResponse(data_set)
+    return LongJsonResponse(data_set)
 
 
 def node(call: Call) -> Response:
