@@ -8,7 +8,7 @@ permit of its running request.
 import threading
 import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager, nullcontext
 from math import inf
 
 from iotdb_cluster.errors import Overloaded
@@ -41,6 +41,9 @@ The delay is therefore bounded, and a stuck flush does not make the node refuse 
 """
 FLUSH_POLL_S = 0.02
 
+PLANNING_WAIT_MAX_S = 3.0
+"""The time after which a large write goes on without its turn. The write that has it may wait for a lost quorum."""
+
 RECENT_S = 600.0
 """The time without a refused request after which an overload counts as over."""
 
@@ -62,6 +65,7 @@ class Admission:
         A query keeps its permit while another node reads for it. With shared permits, two nodes could deadlock.
         """
         self.long_permits = FairSemaphore(permit_count)
+        self.planning_permit = FairSemaphore(1)
         self.timeout_ms = timeout_ms
         self.is_flush_behind: Callable[[], bool] = lambda: False
         """A callback that tells whether new points have filled their memory again before the running flush has ended.
@@ -86,6 +90,14 @@ class Admission:
         The node's own work never waits here.
         """
         return getattr(self._of_thread, "ticket", None)
+
+    def planning(self) -> AbstractContextManager[None]:
+        """Return a context that only one request at a time is in, to plan a large write or to create many series.
+
+        The others wait in the order of their arrival, and are never refused. Otherwise they would take the interpreter
+        lock from the event loop, and their entries would add up in one of its turns.
+        """
+        return nullcontext() if self.ticket is None else self.ticket.planning()
 
     @property
     def waiting_count(self) -> int:
@@ -130,6 +142,7 @@ class Ticket:
         """The CPU time of the thread at which the request needs a permit. None until its first check."""
         self._waited_s = 0.0
         self._ends_at_s = inf
+        self._is_planning = False
 
     def limit_time(self, left_ms: int) -> None:
         """Note when the client of the running request gives up. Only our own client tells that."""
@@ -191,6 +204,23 @@ class Ticket:
             self._waited_s += FLUSH_POLL_S
 
     # -- CPU time
+
+    @contextmanager
+    def planning(self) -> Iterator[None]:
+        """See `Admission.planning`. A request may enter the context again while it is inside."""
+        if self._is_planning:
+            yield
+            return
+        permits = self._admission.planning_permit
+        ends_at_s = time.monotonic() + min(PLANNING_WAIT_MAX_S, self._wait_limit_s())
+        permit = permits.take("", lambda: time.monotonic() >= ends_at_s)
+        self._is_planning = True
+        try:
+            yield
+        finally:
+            self._is_planning = False
+            if permit is not None:
+                permits.free(permit)
 
     @contextmanager
     def measuring(self, cost: StatementCost) -> Iterator[None]:

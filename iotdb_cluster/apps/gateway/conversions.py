@@ -6,7 +6,7 @@ conversions at once would not finish sooner.
 
 import threading
 from collections.abc import Iterator
-from contextlib import contextmanager, nullcontext
+from contextlib import contextmanager
 
 from iotdb_cluster.errors import Busy
 from iotdb_cluster.system.admission import SMALL_REQUEST_BYTES
@@ -46,7 +46,7 @@ class Conversions:
                 "try again soon, or send smaller batches"
             )
         try:
-            with nullcontext() if is_batch else SHORT_INTERVAL:
+            with SHORT_INTERVAL:
                 yield
         finally:
             permits.release()

@@ -29,7 +29,8 @@ from iotdb_cluster.protocol.rpc.other_clients import HTTP_REFUSAL, NOT_HTTP, is_
 from iotdb_cluster.protocol.rpc.patience import PROGRESS_NOTE, Patience
 from iotdb_cluster.protocol.rpc.stream import FIRST_READ_BYTES, Stream
 from iotdb_cluster.protocol.wire.limits import Limits
-from iotdb_cluster.system.admission import Admission, Ticket
+from iotdb_cluster.system.admission import SMALL_REQUEST_BYTES, Admission, Ticket
+from iotdb_cluster.system.switch_interval import SHORT_INTERVAL
 from iotdb_cluster.tls import HANDSHAKE, Tls, cause_of
 from iotdb_cluster.types.identity import Node
 from iotdb_cluster.types.introduction import Introduction
@@ -208,7 +209,10 @@ class Connection:
             # This call arrived while the connection was closing. A socket that is shut down still returns such data.
             return Answer(self.dispatcher.refuse_last_call(message, NoLeader(STOPPING)), go_on=False)
         self._is_answering = True
-        return self.dispatcher.answer(message, self)
+        if len(message) <= SMALL_REQUEST_BYTES:
+            return self.dispatcher.answer(message, self)
+        with SHORT_INTERVAL:
+            return self.dispatcher.answer(message, self)
 
     def _refuse_late_call(self, messages: Messages) -> None:
         """Refuse a call that followed the last answer."""

@@ -237,15 +237,19 @@ class Databases:
         A path that already has a list of the same length keeps it. Afterwards, this node knows which keys each path
         has.
         """
-        plans = [plan_of(TagKeyChanges.of(claimed=some).payload()) for some in _in_entries(claims)]
-        await self._to_meta_group(plans, deadline)
+        await self._change_tag_keys((TagKeyChanges.of(claimed=some) for some in _in_entries(claims)), deadline)
         await self._cluster.catch_up(deadline)
 
     async def free_tag_keys(self, entries: Sequence[PathKeys], deadline: Deadline) -> None:
         """Remove these lists of tag keys from their paths, through the meta log."""
-        await self._to_meta_group(
-            [plan_of(TagKeyChanges.of(freed=some).payload()) for some in _in_entries(entries)], deadline
-        )
+        await self._change_tag_keys((TagKeyChanges.of(freed=some) for some in _in_entries(entries)), deadline)
+
+    async def _change_tag_keys(self, steps: Iterable[TagKeyChanges], deadline: Deadline) -> None:
+        """Propose one entry after the other, because a node applies all entries of a call without a pause."""
+        for number, step in enumerate(steps):
+            if number:
+                self._group_client.note_progress()
+            await self._to_meta_group([plan_of(step.payload())], deadline)
 
 
 def _spread_plan(step: Spread) -> bytes:

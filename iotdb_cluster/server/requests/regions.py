@@ -19,7 +19,10 @@ from iotdb_cluster.types.incarnations import Incarnation, named
 from iotdb_cluster.types.plans import ExpirePlan, Plan, open_database_plan
 
 _PLANS_AT_ONCE = 100
-"""The most plans in one call. A group applies them together, and its other writes wait meanwhile."""
+"""The most plans in one call. A group applies them together, and its other writes wait meanwhile.
+
+Each full call restarts the timeout of the request.
+"""
 
 
 class RegionPlan(NamedTuple):
@@ -93,6 +96,8 @@ async def to_regions(
                     done.append(outcome)
                 elif not isinstance(outcome, SlotMoving) or len(moving) == len(asked):
                     raise outcome
+            if len(asked) == _PLANS_AT_ONCE:
+                group_client.note_progress()
 
     try:
         await group_client.retry_while_moving(attempt, deadline)

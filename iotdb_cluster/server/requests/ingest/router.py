@@ -8,7 +8,7 @@ from typing import cast
 
 import numpy as np
 
-from iotdb_cluster.clock import Deadline, RequestProgress
+from iotdb_cluster.clock import Deadline
 from iotdb_cluster.cluster.datagroup.planning import check_first
 from iotdb_cluster.cluster.metagroup.view import ClusterView
 from iotdb_cluster.cluster.replication.context import Context
@@ -182,7 +182,7 @@ class Router:
             errors = await self._insert_step(step, rows, deadline)
             failure = next(filter(_is_interruption, errors.values()), None)
             if failure is None:
-                self._note_progress()
+                self._group_client.note_progress()
             else:
                 # A later step must not overtake this one. And a tablet has one status, although a part may be written.
                 if number or len(errors) < len(_rows_in(step)) or not all(map(_had_no_effect, errors.values())):
@@ -206,10 +206,6 @@ class Router:
             if not self._context.admission.is_flush_behind():
                 return
             await pause(Deadline.after(self._context.clock, _FLUSH_POLL_MS))
-
-    def _note_progress(self) -> None:
-        """Restart the timeout of the request, which has finished another piece of its work."""
-        RequestProgress.current().note(self._context.clock.now_ms())
 
     async def _attempt(self, insert: _Insert) -> None:
         """Send the unsent rows once. Raises `SlotMoving` if some must wait while their data moves between groups."""
@@ -323,7 +319,7 @@ class Router:
             try:
                 plan = encode_plan(BlockPlan(path, own.block))
                 places[await self._create_database(path, plan, insert.deadline)] = members
-                self._note_progress()
+                self._group_client.note_progress()
             except RequestError as refusal:
                 insert.refuse([own], refusal)
         return places
@@ -369,7 +365,7 @@ class Router:
                     # The remaining parts must not overtake one that will be sent again.
                     if again := next((each for each in latest if isinstance(each, _REPEATED)), None):
                         return list(zip(own, chain(outcomes, repeat(again)), strict=False))
-                    self._note_progress()
+                    self._group_client.note_progress()
             return list(zip(own, outcomes, strict=True))
 
         answers = await gather([send(group, own) for group, own in parts_by_group.items()])

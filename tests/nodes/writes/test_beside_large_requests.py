@@ -1,0 +1,122 @@
+"""Large requests work in steps, one at a time and outside of locks, so that small writes go on beside them."""
+
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import nullcontext
+
+import pytest
+
+from iotdb_cluster.client.session import Session
+from iotdb_cluster.cluster.datagroup import creation_steps
+from iotdb_cluster.cluster.datagroup.member import DataGroupMember
+from iotdb_cluster.cluster.datagroup.planning import Planner
+from iotdb_cluster.cluster.replication.group_client import GroupClient
+from iotdb_cluster.protocol.rpc import connection
+from iotdb_cluster.server.requests import databases, regions
+from iotdb_cluster.system import admission
+from tests.client.internal import internal
+
+T = 1_700_000_000_000
+LARGE_TEXT = "x" * admission.SMALL_REQUEST_BYTES
+
+
+@pytest.fixture
+def client(node):
+    with Session([node.client_address]) as session:
+        yield session
+
+
+@pytest.fixture
+def steps(node, monkeypatch):
+    """The number of plans in each call that a client's request makes, and "progress" for each new timeout."""
+    events, leader = [], GroupClient.leader
+
+    def counting(self, group, plans, *more, **options):
+        if node.admission.ticket is not None:
+            events.append(len(plans))
+        return leader(self, group, plans, *more, **options)
+
+    monkeypatch.setattr(GroupClient, "leader", counting)
+    monkeypatch.setattr(GroupClient, "note_progress", lambda _: events.append("progress"))
+    return events
+
+
+def test_each_step_of_a_deletion_with_many_paths_restarts_its_timeout(client, new_name, steps, monkeypatch):
+    monkeypatch.setattr(regions, "_PLANS_AT_ONCE", 2)
+    device, names = f"{new_name()}.d", list("abcde")
+    client.insert_row(device, T, names, [1.5] * 5)
+    steps.clear()
+    client.delete_data([f"{device}.{name}" for name in names], T)
+    assert [2, "progress", 2, "progress", 1] == steps
+
+
+def test_many_tag_keys_are_proposed_entry_by_entry(client, new_name, steps, monkeypatch):
+    monkeypatch.setattr(databases, "_KEYS_OF_ENTRY", 2)
+    database = new_name()
+    answer = internal(client).claim_tag_keys(database, [(f"{database}.m{at}", ["k"]) for at in range(5)], 0)
+    assert (5, [1, "progress", 1, "progress", 1]) == (len(answer.found), steps)
+
+
+def test_only_a_large_write_needs_the_permit_for_planning(node, client, new_name, monkeypatch):
+    device, has_permit, prepare = f"{new_name()}.d", [], Planner.prepare
+
+    def noting(*arguments):
+        if node.admission.ticket is not None:
+            has_permit.append(not node.admission.planning_permit.has_room(""))
+        return prepare(*arguments)
+
+    client.insert_row(device, T, ["s"], ["first"])
+    monkeypatch.setattr(Planner, "prepare", noting)
+    client.insert_row(device, T, ["new"], ["small"])
+    client.insert_row(device, T, ["s"], [LARGE_TEXT])
+    assert [False, True] == has_permit
+
+
+def test_only_one_request_at_a_time_proposes_a_step_of_new_series(node, new_name, monkeypatch):
+    monkeypatch.setattr(creation_steps, "STEP_WORK", 20_000)
+    monkeypatch.setattr(admission, "PLANNING_WAIT_MAX_S", 60)
+    running, counts, propose = set(), [], DataGroupMember._propose_prepared
+
+    async def counting(member, prepared, deadline):
+        if prepared.budget is not None and sum(prepared.budget.work.values()):
+            running.add(threading.get_ident())
+            counts.append(len(running))
+        try:
+            return await propose(member, prepared, deadline)
+        finally:
+            running.discard(threading.get_ident())
+
+    def write(database):
+        with Session([node.client_address]) as session:
+            session.insert_rows([(f"{database}.d{number}", T, ["v"], [1.5]) for number in range(300)])
+
+    monkeypatch.setattr(DataGroupMember, "_propose_prepared", counting)
+    with ThreadPoolExecutor(4) as clients:
+        list(clients.map(write, [new_name() for _ in range(4)]))
+    assert (True, {1}) == (len(counts) > 8, set(counts))
+
+
+def test_a_large_write_goes_on_if_the_permit_stays_taken(node, client, new_name, monkeypatch):
+    monkeypatch.setattr(admission, "PLANNING_WAIT_MAX_S", 0.01)
+    device, permits = f"{new_name()}.d", node.admission.planning_permit
+    taken = permits.try_take("")
+    try:
+        client.insert_row(device, T, ["s"], [LARGE_TEXT])
+    finally:
+        permits.free(taken)
+    assert [(1,)] == [tuple(row) for row in client.query(f"SELECT count(s) FROM {device}")]
+
+
+def test_only_a_large_write_shortens_the_switch_interval(client, new_name, monkeypatch):
+    entered = []
+
+    class NotedInterval(nullcontext):
+        def __enter__(self):
+            entered.append(True)
+
+    monkeypatch.setattr(connection, "SHORT_INTERVAL", NotedInterval())
+    device = f"{new_name()}.d"
+    client.insert_row(device, T, ["s"], ["small"])
+    assert not entered
+    client.insert_row(device, T, ["s"], [LARGE_TEXT])
+    assert entered
