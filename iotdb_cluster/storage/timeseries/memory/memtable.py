@@ -12,7 +12,7 @@ from bisect import bisect_left, bisect_right
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
-from functools import cached_property, lru_cache
+from functools import lru_cache
 from itertools import accumulate, chain, compress
 from operator import itemgetter
 from sys import intern
@@ -37,6 +37,7 @@ from iotdb_cluster.storage.columns.values import (
 )
 from iotdb_cluster.storage.timeseries.memory.deletions import Deletion, spans_left, times_within
 from iotdb_cluster.storage.timeseries.memory.name_list import NameList
+from iotdb_cluster.types.helpers.cached import cached_property
 from iotdb_cluster.types.schema import DataType
 
 ROWS_PER_BLOCK = 512

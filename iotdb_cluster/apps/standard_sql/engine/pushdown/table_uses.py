@@ -4,7 +4,6 @@ The rules that shrink a scan decide on this basis, whatever else the SELECT join
 """
 
 from dataclasses import dataclass
-from functools import cached_property
 
 from sqlglot import exp
 
@@ -18,6 +17,7 @@ from iotdb_cluster.apps.standard_sql.engine.pushdown.joins import is_nearest_par
 from iotdb_cluster.apps.standard_sql.engine.statement import Statement
 from iotdb_cluster.apps.standard_sql.engine.tables import TIME, Table
 from iotdb_cluster.apps.standard_sql.engine.templates import find_all, without_parentheses
+from iotdb_cluster.types.helpers.cached import cached_property
 
 
 @dataclass(frozen=True)
