@@ -2,7 +2,8 @@
 
 from enum import StrEnum
 
-from iotdb_cluster.errors import Busy, ClusterError, ErrorKind, RequestError, StatusCode
+from iotdb_cluster.client.connections.statuses import is_killed
+from iotdb_cluster.errors import Busy, ClusterError, RequestError, StatusCode
 
 
 class SqlState(StrEnum):
@@ -91,7 +92,7 @@ def pg_error_of(error: ClusterError) -> PgError:
     if isinstance(error, Busy):
         return PgError(SqlState.INSUFFICIENT_RESOURCES, error.message)
     if isinstance(error, RequestError):
-        if error.kind is ErrorKind.QUERY_KILLED:
+        if is_killed(error):
             return PgError(SqlState.QUERY_CANCELED, error.message)
         return PgError(_STATES.get(error.code, SqlState.SYSTEM_ERROR), error.message)
     return PgError(SqlState.SYSTEM_ERROR, str(error))

@@ -20,7 +20,7 @@ from iotdb_cluster.errors import (
     Unsupported,
 )
 from iotdb_cluster.types.formats import FIRST_RELEASES, MINIMUM_FORMAT
-from iotdb_cluster.types.messages.old_wording import QUERY_TIMEOUT, series_above_by_wording
+from iotdb_cluster.types.messages.old_wording import QUERY_KILLED, QUERY_TIMEOUT, series_above_by_wording
 
 _KINDS: dict[int, type[RequestError]] = {
     kind.code: kind for kind in (DiskNearlyFull, NotReady, OutcomeUnknown, NoLeader, ReadOnly)
@@ -47,6 +47,11 @@ def is_over_time_limit(error: RequestError) -> bool:
     if error.kind is not None:
         return error.kind is ErrorKind.QUERY_TIMED_OUT
     return error.code == StatusCode.TIME_OUT and QUERY_TIMEOUT in error.message
+
+
+def is_killed(error: RequestError) -> bool:
+    """Tell whether KILL QUERY has ended a query. The request for a later page is a call of IoTDB 0.10, as above."""
+    return error.kind is ErrorKind.QUERY_KILLED or error.reason == QUERY_KILLED
 
 
 _TRANSIENT = NO_EFFECT_CODES | {

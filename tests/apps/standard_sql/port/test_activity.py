@@ -13,6 +13,7 @@ from psycopg.errors import (
 )
 from structlog.testing import capture_logs
 
+from iotdb_cluster.apps.standard_sql.errors import SqlState, pg_error_of
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import RequestError
 from tests.apps.standard_sql.port.rig import ENDLESS, Wire, sql_port
@@ -82,6 +83,15 @@ def test_show_queries_lists_it_and_kill_query_ends_it(node, root, port, anna, pr
     assert [(1,)] == rows(anna, "SELECT 1")
     with endless(port, anna), pytest.raises(RequestError, match="No such query"):
         root.execute(f"KILL QUERY '{query_id}'")
+
+
+def test_a_kill_between_two_pages_of_the_node_is_a_cancellation_too(node, root):
+    with Session([node.client_address]) as session:
+        result = session.query("SHOW TIMESERIES root.**", fetch_size=1)
+        root.execute("KILL ALL QUERIES")
+        with pytest.raises(RequestError, match="KILL QUERY") as killed:
+            list(result)
+    assert SqlState.QUERY_CANCELED == pg_error_of(killed.value).state
 
 
 def test_other_users_neither_see_nor_stop_it(node, root, port, admin, anna):
