@@ -69,6 +69,15 @@ def test_a_delete_of_all_lost_points_of_a_window_reaches_its_result_and_so_do_la
         assert 2 + 2 * offset == scene.results()[scene.windows[3]]
 
 
+def test_a_delete_by_value_mends_nothing_because_the_lost_points_may_have_had_other_values():
+    scene = LossScene()
+    scene.sql(f"DELETE FROM root.raw.d.s WHERE s = 1 AND time >= {scene.windows[1]}")
+    expected = dict(scene.results_before)
+    del expected[scene.windows[1]]
+    assert expected == scene.results()
+    assert [(LossCause.POINTS_MISSING, scene.windows[2], scene.windows[3])] == scene.losses()
+
+
 def test_a_result_that_a_user_deletes_is_computed_from_the_points_that_are_left():
     scene = LossScene()
     scene.sql(f"DELETE FROM root.fine.d.s WHERE time = {scene.windows[2]}")
