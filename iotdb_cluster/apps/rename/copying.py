@@ -4,9 +4,10 @@ A collector may write to a new series at any time, and its value must not be ove
 under a watch, after a second comparison (`apps/backup/watched_writes.py`).
 """
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
+from itertools import repeat
 from typing import NamedTuple
 
 import numpy as np
@@ -75,6 +76,8 @@ class PointCopier:
     database_of: Callable[[str], str]
     advance: Callable[[int], None] = lambda points: None
     """Is called with the number of points of each page that is done."""
+    replaced_before: Mapping[str, int] = field(default_factory=dict)
+    """By new series: the time before which a different value counts as missing, so that the old value replaces it."""
     _found: Comparison = field(default_factory=Comparison)
 
     def count(self) -> int:
@@ -183,8 +186,13 @@ class PointCopier:
                         check_not_widened(f"a series {name}", narrower, stored_type)
                 if (own := columns.cells.get(stored_type)) is not None:
                     places, theirs = common_cells(own, listed.moved(positions))
-                    is_missing[stored_type][places] = False
                     differs = _differ(own.values[places], listed.values[theirs])
+                    other, missing = places[differs], is_missing[stored_type]
+                    missing[places] = False
+                    missing[other] = self._are_replaced(
+                        rows, own.rows[other], (own.names[at] for at in own.columns[other])
+                    )
+                    differs &= ~missing[places]
                     self._note_different_cells(rows, own.where(places[differs]), listed.values[theirs[differs]])
         return SparseColumns(len(rows), {of: own.where(is_missing[of]) for of, own in columns.cells.items()})
 
@@ -206,12 +214,25 @@ class PointCopier:
                     places = np.minimum(own.times.searchsorted(stored.times), len(own) - 1)
                     is_shared = own.times[places] == stored.times
                     places, stored_values = places[is_shared], stored.values[is_shared]
-                    is_missing[key][places] = False
                     differs = _differ(own.values[places], stored_values)
+                    other = places[differs]
+                    is_missing[key][places] = False
+                    is_missing[key][other] = self._are_replaced(rows, own.times[other], repeat(key[0]))
+                    differs &= ~is_missing[key][places]
                     different = Points(own.times[places[differs]], own.values[places[differs]])
                     self._note_differences(rows, key[0], different, stored_values[differs])
         missing = _with_cells(rows, {key: own.where(is_missing[key]) for key, own in cells.items()})
         return missing.with_values()
+
+    def _are_replaced(self, rows: DeviceRows, positions: Positions, names: Iterable[str]) -> list[bool]:
+        """Tell for some cells, each with the position of its row and its measurement, whether the old value wins."""
+        if not self.replaced_before:
+            return [False] * len(positions)
+        devices = rows.ends.searchsorted(positions, "right").tolist()
+        return [
+            time < self.replaced_before.get(series_path(rows.devices[device], name), LEAST_TIME)
+            for device, name, time in zip(devices, names, rows.times[positions].tolist(), strict=False)
+        ]
 
     def _note_differences(self, rows: DeviceRows, name: str, cells: Points, stored: Values | None) -> None:
         """Count some points that differ. `name` is the measurement of the first, which may serve as the example."""

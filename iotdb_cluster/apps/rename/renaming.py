@@ -2,7 +2,8 @@
 
 1. The new databases, TTLs and series are created, and all points are copied. The results of continuous queries come
    first, beginning with the last tier. Otherwise a query would compute its oldest window from the points that have not
-   expired yet, and the complete result would no longer count as missing.
+   expired yet, and the complete result would no longer count as missing. Afterwards the results are compared again,
+   because a query may have replaced one when only a part of its points had arrived (`copied_results.py`).
 2. The old series are deleted, stage by stage. The raw series come first, or a query would compute their results again.
    Each stage is compared once more under a watch, so the data group refuses the deletion if anything was written since.
 3. What belonged to the old path is removed: its TTLs and its emptied databases.
@@ -16,6 +17,7 @@ from itertools import groupby
 from iotdb_cluster.apps.backup.progress import Progress
 from iotdb_cluster.apps.backup.watched_writes import WrittenMeanwhile
 from iotdb_cluster.apps.rename.calls import RenameCalls
+from iotdb_cluster.apps.rename.copied_results import mark_copies, remove_marks
 from iotdb_cluster.apps.rename.copying import Comparison, PointCopier
 from iotdb_cluster.apps.rename.plan import RenamePlan
 from iotdb_cluster.apps.rename.query_waits import QueryWaits
@@ -73,7 +75,11 @@ class Renaming:
         # Another database refuses points that are kept only for a query. So the copied results must count them.
         self._queries.until_expired_points_are_read(first_plan.databases_left)
         for stage in reversed(first_plan.stages):
-            self._copy(stage, "copying")
+            self._copy(stage, "copying", restores_results=True)
+        for stage in first_plan.stages:
+            if stage.query:
+                self._copy(stage, "checking", restores_results=True)
+                remove_marks(self._calls, stage)
         if first_plan.stages and not first_plan.stages[0].query:
             self._delete_raw(first_plan.stages[0])
         self._delete_results()
@@ -116,8 +122,11 @@ class Renaming:
                 changes.append(ChangePropertiesPlan(pair.new_path, pair.new.props, pair.meanwhile.props))
         self._calls.change_properties(changes)
 
-    def _copy(self, stage: Stage, verb: str) -> Comparison:
-        """Copy the points that the new series of a stage lack. Raises `CommandRefused` if raw values differ."""
+    def _copy(self, stage: Stage, verb: str, *, restores_results: bool = False) -> Comparison:
+        """Copy the points that the new series of a stage lack. Raises `CommandRefused` if raw values differ.
+
+        With `restores_results`, old results also replace those that a query has computed from their copied points.
+        """
         self._progress.begin(f"{verb} {stage.old_text}", self.points.get(stage.query, 0))
         self._create_series(stage.pairs)
         queries = self.plan.state.continuous_queries
@@ -126,8 +135,11 @@ class Renaming:
             if queries.queries or queries.expired or queries.incomplete:
                 record_missing_points(self._calls, stage)
 
+        copier = self._copier(stage.pairs)
+        if restores_results and stage.query:
+            copier.replaced_before = mark_copies(self._calls, stage)
         record()
-        comparison = self._copier(stage.pairs).copy(record)
+        comparison = copier.copy(record)
         if comparison.different and not stage.query:
             raise CommandRefused(f"{self._conflict_text(comparison, stage.pairs)}. The old series were not deleted")
         return comparison

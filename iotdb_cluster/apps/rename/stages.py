@@ -23,6 +23,9 @@ from iotdb_cluster.types.widening import ROUNDING_WATCH, can_widen
 PENDING_ALIAS = "pending_alias"
 """The property that keeps the alias for a new series, while the old series in the same device still has it."""
 
+COPIED_BEFORE = "copied_before"
+"""The property that marks a new series of results while its raw points are copied (`copied_results.py`)."""
+
 
 def sql_type(schema: TimeseriesSchema) -> DataType | LogicalType:
     return schema.logical_type or schema.data_type
@@ -63,6 +66,7 @@ class SeriesPair:
         """The new series when the rename is over. An existing one keeps its own labels, and gets the missing ones."""
         props = dict(self.before.props) | dict(self.more_props)
         props.pop(ROUNDING_WATCH, None)
+        props.pop(COPIED_BEFORE, None)
         if props.get(ALIAS) == name_of(split_series(self.new_path)[1]):
             del props[ALIAS]
         if self.new is None:

@@ -1,11 +1,13 @@
 """`iotdb-cluster rename` moves the results of continuous queries, even if their raw points have expired."""
 
+from collections import Counter
 from functools import partial
 from itertools import count
 from unittest.mock import AsyncMock, patch
 
 import pytest
 
+from iotdb_cluster.apps.backup.watched_writes import WatchedWriter
 from iotdb_cluster.errors import NoLeader
 from iotdb_cluster.pending import Pending
 from iotdb_cluster.server.requests.continuous.run import ContinuousQueryRun
@@ -213,6 +215,50 @@ def test_a_series_that_a_condition_names_and_a_result_are_refused():
     scene.come_to_rest()
     assert "query fine reads root.raw.old.is_on" in scene.refusal(f"{OLD}.is_on", f"{OLD}.runs")
     assert "query fine writes to root.fine.old" in scene.refusal("root.fine.old", "root.fine.new")
+
+
+@pytest.mark.parametrize("has_own_points", [False, True])
+def test_a_window_that_a_killed_run_has_half_copied_gets_its_result_back_after_it_has_expired(has_own_points):
+    scene = plant(FINE, COARSE)
+    if has_own_points:
+        scene.write("new", [scene.start + MINUTES * COARSE_MS - 1], 3)
+        scene.come_to_rest()
+    expected = {width: Counter(scene.sums("old", width)) for width in (FINE_MS, COARSE_MS)}
+    write = WatchedWriter.write
+
+    def write_half(writer, rows):
+        if rows.devices != (NEW,):
+            return write(writer, rows)
+        # The window that begins at five minutes and ten seconds has two points, and only the first is copied.
+        write(writer, rows.slice(0, int(rows.times.searchsorted(scene.start + 313_000))))
+        raise Killed
+
+    with patch.object(WatchedWriter, "write", write_half):
+        assert KILLED == run_rename(scene, OLD, NEW).status
+    scene.come_to_rest()
+    assert 1 == scene.points("root.fine.new")[scene.start + 310_000]
+    scene.expire_before("root.raw", scene.start + 325_000)
+    scene.come_to_rest()
+    if has_own_points:
+        for width, sums in expected.items():
+            sums.update(scene.sums("new", width))
+    scene.rename(OLD, NEW)
+    scene.come_to_rest()
+    assert expected[FINE_MS] == scene.points("root.fine.new")
+    assert expected[COARSE_MS] == scene.points("root.coarse.new")
+
+
+def test_a_late_point_that_the_new_path_gets_during_the_copy_counts_in_its_results():
+    scene = plant(FINE, COARSE)
+
+    def write_late():
+        scene.write("new", [scene.start + 5 * COARSE_MS + 1], 100)
+        scene.run_ms(3_000)
+
+    # The first two writes copy the results, and the third the raw points.
+    scene.rename(OLD, NEW, before_call=at_call("WRITE", write_late, 3))
+    scene.written["old"] |= scene.written["new"]
+    check_results(scene)
 
 
 @pytest.mark.parametrize("nodes", [1, pytest.param(3, marks=pytest.mark.long)])
