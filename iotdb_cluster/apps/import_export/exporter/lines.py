@@ -22,6 +22,7 @@ from iotdb_cluster.sql.names import path_text
 from iotdb_cluster.types.paths import series_path, stored_path
 from iotdb_cluster.types.precision import GREATEST_TIME, Precision
 from iotdb_cluster.types.schema import LogicalType
+from iotdb_cluster.types.write_limits import ROW_FIELDS_MAX
 
 _FIELD_TYPES = {
     "BOOLEAN": "boolean",
@@ -97,8 +98,11 @@ class LineExport:
             for column, values in zip(columns, rows.columns[1:], strict=True)
             if values.null_count < len(values)
         ]
-        if not fields:
-            return []
+        # A row of more series than a line may have fields takes several lines.
+        parts = (fields[low : low + ROW_FIELDS_MAX] for low in range(0, len(fields), ROW_FIELDS_MAX))
+        return [line for part in parts for line in self._lines_of_fields(device, times, part)]
+
+    def _lines_of_fields(self, device: str, times: pa.ChunkedArray, fields: Sequence[pa.ChunkedArray]) -> list[bytes]:
         joined = pc.binary_join_element_wise(*fields, "", null_handling="replace")
         has_values = pc.not_equal(joined, "")
         listed = pc.utf8_slice_codeunits(joined.filter(has_values), len(","))

@@ -24,6 +24,7 @@ from iotdb_cluster.storage.columns.frames import Column, last_of_equal
 from iotdb_cluster.storage.columns.runs import Positions, equal_numbers
 from iotdb_cluster.storage.columns.sparse import Cells
 from iotdb_cluster.types.schema import DataType
+from iotdb_cluster.types.write_limits import ROW_FIELDS_MAX
 
 _CSV_CELLS = 1 << 24
 _LINE_ROWS = 1 << 16
@@ -111,6 +112,8 @@ class SparseLines:
             self._keys[place] = self._export.key_of(self._columns[place].device, self._columns[place])
         self._is_named[places] = True
         is_last = last_of_equal(line_of)
+        # A row of more series than a line may have fields takes several lines.
+        is_last |= (np.arange(len(line_of)) - line_of.searchsorted(line_of)) % ROW_FIELDS_MAX == ROW_FIELDS_MAX - 1
         is_first = np.append(True, is_last[:-1])
         device_of, row_of = np.divmod(line_of, len(times))
         heads = [","] * (len(self._devices) + 1)
