@@ -502,9 +502,10 @@ class BaseSession:
         """
         if first_words(sql)[0] in READING:
             return self.query(sql, fetch_size=fetch_size)
+        self._check_statements([sql])
         started = self._start(sql, fetch_size, is_query=False, repeatable=False)
         if started.first.answer.columns is None:
-            self._keep_settings([sql])
+            self._note_executed([sql])
             return None
         return self._result(sql, fetch_size, lambda: started, repeatable=False)
 
@@ -514,14 +515,18 @@ class BaseSession:
         self.warning = None
         if not statements:
             return
+        self._check_statements(statements)
         try:
             self.warning = warning_in(self._sql.batch(statements))
         except RowsRefused as refused:
-            self._keep_settings([sql for number, sql in enumerate(statements) if number not in refused.errors])
+            self._note_executed([sql for number, sql in enumerate(statements) if number not in refused.errors])
             raise
-        self._keep_settings(statements)
+        self._note_executed(statements)
 
-    def _keep_settings(self, statements: Sequence[str]) -> None:
+    def _check_statements(self, statements: Sequence[str]) -> None:
+        """Raise `ValueRefused` if statements must not be sent. This class checks nothing."""
+
+    def _note_executed(self, statements: Sequence[str]) -> None:
         """Remember the time zone and the consistency level that these successful statements have set.
 
         The settings must also hold after a login at another node.

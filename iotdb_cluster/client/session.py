@@ -6,14 +6,14 @@ from functools import cached_property
 
 import numpy as np
 
-from iotdb_cluster.client.base_session import BaseSession, Time
+from iotdb_cluster.client.base_session import BaseSession, Time, first_words
 from iotdb_cluster.client.calls.row_calls import Refused
 from iotdb_cluster.client.connections.one_thread import OneThreadAtATime, Turn
 from iotdb_cluster.client.data_warnings import WarningIssuer, as_warning_lines
 from iotdb_cluster.client.encoding.plain_values import plain_time
 from iotdb_cluster.client.tables.given_rows import GivenRows
 from iotdb_cluster.client.tables.given_times import rest_of
-from iotdb_cluster.client.tables.latest_writes import LatestWrites
+from iotdb_cluster.client.tables.latest_writes import LatestWrites, SentInsert
 from iotdb_cluster.client.tables.second_hour import SecondHour, repeated_length
 from iotdb_cluster.client.tables.single_rows import RowValues
 from iotdb_cluster.client.tables.write_checks import (
@@ -92,6 +92,8 @@ class Session(BaseSession):
             self._check_rows(checked, keep_last=keep_last, is_atomic=True)
         rest_ns = rest_of(given, precision) if isinstance(given, datetime) else 0
         row = RowWrite(stored_or_same(device), at, rest_ns, stored_nodes(cells.names), cells.values)
+        if self._latest.unread:
+            self._latest.read_inserts()
         if rest_ns and not (keep_last or self.write_choices.keep_last):
             self._latest.check_row(row, zone, precision)
         send()
@@ -100,6 +102,7 @@ class Session(BaseSession):
     def _check(self, given: GivenRows, *, keep_last: bool, is_atomic: bool = False) -> Refused:
         self.warning = None
         refused = self._check_rows(given.checked, keep_last=keep_last, is_atomic=is_atomic)
+        self._latest.read_inserts()
         if not (keep_last or self.write_choices.keep_last):
             self._latest.check(given, self._zone, self.precision)
         return refused
@@ -120,6 +123,22 @@ class Session(BaseSession):
 
     def _note_stored(self, given: GivenRows, refused: Refused) -> None:
         self._latest.note_stored(given, refused)
+
+    def _check_statements(self, statements: Sequence[str]) -> None:
+        for insert in () if self.write_choices.keep_last else self._inserts_among(statements):
+            self._latest.check_insert(insert)
+
+    def _note_executed(self, statements: Sequence[str]) -> None:
+        super()._note_executed(statements)
+        for insert in self._inserts_among(statements):
+            self._latest.note_insert(insert)
+
+    def _inserts_among(self, statements: Sequence[str]) -> list[SentInsert]:
+        inserts = [sql for sql in statements if first_words(sql)[0] == "INSERT"]
+        if not inserts:
+            return []
+        settings = self.dialect, self._zone, self.precision
+        return [SentInsert(sql, *settings) for sql in inserts]
 
     def _warn(self, *messages: str | None) -> None:
         """Replace `warning` by the messages that are not None, and issue each as a `DataWarning`."""

@@ -4,8 +4,9 @@ The parser takes a while to import and most programs never need it, so other mod
 """
 
 import re
-from datetime import UTC
+from datetime import UTC, tzinfo
 from functools import lru_cache
+from operator import attrgetter
 from typing import NamedTuple
 
 from iotdb_cluster.client.encoding.literals import with_parameters
@@ -13,8 +14,10 @@ from iotdb_cluster.errors import RequestError
 from iotdb_cluster.sql.expressions import END_OF_GROUP, Call, Expression, Time
 from iotdb_cluster.sql.parser.statements import parse
 from iotdb_cluster.sql.rules import RULES
-from iotdb_cluster.sql.statements import InsertRows, Statement
+from iotdb_cluster.sql.statements import AFTER_NOW, AT_NOW, InsertRows, Statement
 from iotdb_cluster.sql.tree import Query
+from iotdb_cluster.storage.columns.sent_values import RowWrite
+from iotdb_cluster.types.precision import Precision
 
 _LABEL_OF_TIMES = re.compile(r"(?:min|max)_by\(time,.*\)|__endTime", re.IGNORECASE | re.DOTALL)
 
@@ -58,6 +61,20 @@ def inserted_rows(statement: str, dialect: str, parameter_count: int) -> list[In
     return rows
 
 
+def rows_with_times(statement: str, dialect: str, zone: tzinfo, precision: Precision) -> list[RowWrite]:
+    """Return those rows of a valid INSERT whose times do not depend on the node's clock, in the order of time."""
+    insert = _parsed(statement, dialect, zone, precision)
+    if not isinstance(insert, InsertRows):
+        return []
+    rows = []
+    for time, rest_ns, constants in zip(insert.times, insert.rests_ns, insert.rows, strict=False):
+        cells = zip(insert.measurements, constants, strict=True)
+        values = {name: constant.value for name, constant in cells if constant.value is not None}
+        if rest_ns not in (AT_NOW, AFTER_NOW):
+            rows.append(RowWrite(insert.device, time, rest_ns, list(values), list(values.values())))
+    return sorted(rows, key=attrgetter("newest"))
+
+
 def _gives_times(expression: Expression) -> bool:
     match expression:
         case Call("min_time" | "max_time") | Call("min_by" | "max_by", (Time(), _)) | Time():
@@ -65,9 +82,9 @@ def _gives_times(expression: Expression) -> bool:
     return expression == END_OF_GROUP
 
 
-def _parsed(statement: str, dialect: str) -> Statement | None:
-    """Parse a statement for its structure. Its timestamps may be wrong. None if the parser refuses it."""
+def _parsed(statement: str, dialect: str, zone: tzinfo = UTC, precision: Precision = Precision.MS) -> Statement | None:
+    """Parse a statement, with 0 for `now()`. None if the parser refuses it."""
     try:
-        return parse(statement, RULES[dialect], zone=UTC, now=0)
+        return parse(statement, RULES[dialect], zone=zone, now=0, precision=precision)
     except RequestError:
         return None

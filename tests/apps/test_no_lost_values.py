@@ -25,13 +25,14 @@ METHODS = ("insert_row", "insert_rows", "typed_lists", "typed_arrays", "data_fra
 MEMORIES = {
     "methods": (*METHODS, "dict_of_lists"),
     "statements": ("dbapi", "insert_statement"),
+    "session": ("insert_row", "insert_rows", "insert_statement"),
     "gateway": ("line_protocol",),
     "import": ("import_csv",),
     "rest": ("rest",),
     "mqtt": ("mqtt",),
 }
-"""The ways by what they share. A session compares its methods with each other, and its statements with each other."""
-COMPARES_CALLS = ("methods", "statements", "gateway", "mqtt")
+"""The ways by what they share. The node compares a session's statements, and the client all its calls."""
+COMPARES_CALLS = ("methods", "statements", "session", "gateway", "mqtt")
 WRITES_IN_PART = ("gateway", "mqtt")
 """The ways that refuse only the colliding values, and store the rest of the call."""
 REPLACES_SAME_TIME = ("gateway", "rest", "mqtt")
@@ -86,6 +87,8 @@ def test_every_value_of_a_successful_call_is_stored(doors, memory, seed):
     has_digits = memory != "rest"
     stored: dict[int, list[Value]] = {}
     """For each timestamp, the sent values that equal the stored one. Any of them may be the one in the memory."""
+    history: dict[int, list[Value]] = {}
+    """All values that a timestamp has had. One that another kind of call has replaced may still be remembered."""
     refusals = now_ms = 0
     with ExitStack() as stack:
         session = stack.enter_context(Session([doors.node.client_address], time_zone=ZONE, keep_last=keeps_last))
@@ -102,7 +105,8 @@ def test_every_value_of_a_successful_call_is_stored(doors, memory, seed):
 
             if is_refused:
                 assert not keeps_last, case
-                assert memory == "import" or may_be_refused(call, stored, memory), case
+                known = history if memory == "session" else stored
+                assert memory == "import" or may_be_refused(call, known, memory), case
                 assert memory in WRITES_IN_PART or points == {time: own[0].value for time, own in stored.items()}, case
                 assert memory not in WRITES_IN_PART or {each.time_ms for each in call} <= points.keys(), case
             else:
@@ -123,4 +127,6 @@ def test_every_value_of_a_successful_call_is_stored(doors, memory, seed):
                 time: [each for each in (*stored.get(time, ()), *written) if each[::2] == (time, value)]
                 for time, value in points.items()
             }
+            for each in written:
+                history.setdefault(each.time_ms, []).append(each)
     assert bool(refusals) == (has_digits and not keeps_last), "the calls must collide to test anything"

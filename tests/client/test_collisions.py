@@ -59,6 +59,38 @@ def test_a_call_collides_with_the_latest_value_of_any_method(node, device, first
         assert [2.5] == values_of(session, device)
 
 
+def insert(device, time, value):
+    return f"INSERT INTO {device}(time, v) VALUES ({time.isoformat()}, {value})"
+
+
+STATEMENTS = {
+    "alone": lambda s, *row: s.execute(insert(*row)),
+    "batch": lambda s, *row: s.execute_batch([insert(*row)]),
+}
+
+
+@pytest.mark.parametrize(("method", "statement"), list(itertools.product(["row", "frame"], STATEMENTS)))
+@pytest.mark.parametrize("order", [1, -1])
+def test_inserts_and_write_methods_collide_with_each_other(session, device, method, statement, order):
+    first, second = [WRITES[method], STATEMENTS[statement]][::order]
+    first(session, device, at(1), 0.5)
+    first(session, f"{device}_other", at(1), 0.5)
+    with pytest.raises(ValueRefused, match=f"{device}.v at .* this session has written"):
+        second(session, device, at(2), 1.5)
+    second(session, device, at(2), 0.5)
+    second(session, device, at(0), 2.5)
+    assert [2.5] == values_of(session, device)
+
+
+@pytest.mark.parametrize("statement", STATEMENTS)
+def test_a_refused_insert_blocks_no_write_method(session, device, statement):
+    session.execute(insert(device, at(-1_000), 0.5))
+    with pytest.raises(RequestError):
+        STATEMENTS[statement](session, device, at(1), "'wrong'")
+    session.insert_row(device, at(2), ["v"], [1.5])
+    assert [0.5, 1.5] == values_of(session, device)
+
+
 def test_each_series_of_a_table_keeps_its_own_latest_value(session, device):
     table = {
         "device": ["a", "b", "a", "b"],
