@@ -89,6 +89,18 @@ def test_a_typed_header_keeps_all_types(run, session, file, ending):
     assert comes_back(run, session, database, f"SELECT * FROM {database}.d{ending}", file, "--typed-header")
 
 
+@pytest.mark.parametrize("file", ["out.csv", "out.json"])
+def test_an_empty_string_and_nan_come_back_and_are_verified(run, session, file):
+    database = f"root.empty_{file[4:]}"
+    session.execute(f"INSERT INTO {database}.d(time, note, x) VALUES (1, '', NaN), (2, 'a', null), (3, null, 1.5)")
+    before = repr(sorted(content(session, database).items()))
+    run("export", database, file)
+    session.execute(f"DROP DATABASE {database}")
+    run("import", file)
+    assert before == repr(sorted(content(session, database).items()))
+    run("import", file, "--verify")
+
+
 @pytest.mark.parametrize(
     ("file", "query"),
     [
