@@ -45,7 +45,7 @@ CONSTANTS = {
     "levels of nested JSON": f"{SOURCES}.json_rows:DEPTH_MAX",
     "different keys in a JSON file": f"{SOURCES}.json_rows:KEYS_MAX",
     "characters in a key of JSON": f"{SOURCES}.json_rows:KEY_CHARACTERS_MAX",
-    "MB of memory to unpack an archive or a workbook": f"{SOURCES}.memory_limit:UNPACKING_MAX_BYTES",
+    "MB of memory to unpack an archive, a workbook or a Parquet file": f"{SOURCES}.memory_limit:UNPACKING_MAX_BYTES",
 }
 
 
