@@ -12,15 +12,15 @@ measurement of line protocol, such as `press`. So the entries count against the 
 series, because results, grants and backups rely on it. Only DROP UNUSED TAG KEYS and DROP DATABASE free it.
 """
 
-from bisect import bisect_left, insort
+from bisect import bisect_left
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from hashlib import blake2b
 from itertools import starmap
 from operator import itemgetter
-from typing import Annotated
+from typing import Annotated, TypeVar
 
-from iotdb_cluster.protocol.payloads.reader import PayloadReader, each, read_all, text
+from iotdb_cluster.protocol.payloads.reader import PayloadReader, each, i32, read_all, text
 from iotdb_cluster.protocol.payloads.records import encode_record
 from iotdb_cluster.types.entries import EntryKind, Payload
 from iotdb_cluster.types.helpers.cached import cached_property
@@ -28,17 +28,19 @@ from iotdb_cluster.types.paths import is_prefix, name_of, node_of, nodes_of, spl
 from iotdb_cluster.types.schema import TAG, TimeseriesSchema
 from iotdb_cluster.types.tag_paths import split_keyed_name
 
+T = TypeVar("T")
+
 PathKeys = tuple[str, tuple[str, ...]]
 """A path, and the tag key of each level below it."""
 
-_ENTRY_BYTES = 350
+_ENTRY_BYTES = 400
 _KEY_BYTES = 60
 
 
 def entry_bytes(entry: PathKeys) -> int:
-    """Return the estimated memory of one path with its tag keys, including its item in the index `TagKeys.owners`."""
+    """Return the estimated memory of one path with its tag keys, including its encoding and its item in `owners`."""
     path, keys = entry
-    return _ENTRY_BYTES + len(path) + _KEY_BYTES * len(keys) + sum(map(len, keys))
+    return _ENTRY_BYTES + _KEY_BYTES * len(keys) + 2 * (len(path) + sum(map(len, keys)))
 
 
 @dataclass(frozen=True)
@@ -83,12 +85,16 @@ class TagKeys:
                 new.setdefault((path, len(keys)), (path, keys))
         if not new:
             return self
-        entries = list(self.entries)
-        if len(new) == 1:
-            insort(entries, next(iter(new.values())))  # The logs of earlier formats have an entry for each claim.
-        else:
-            entries = sorted([*entries, *new.values()])
-        return TagKeys(tuple(entries))
+        added = sorted(new.values())
+        places = [bisect_left(self.entries, entry) for entry in added]
+        grown = TagKeys(_with_inserted(self.entries, places, added))
+        # Many measurements arrive in steps, and writers ask for the version after each. So the copy inherits the work.
+        known, inherited = vars(self), vars(grown)
+        if "size_bytes" in known:
+            inherited["size_bytes"] = self.size_bytes + sum(map(entry_bytes, added))
+        if "_encoded_entries" in known:
+            inherited["_encoded_entries"] = _with_inserted(self._encoded_entries, places, map(encode_path_keys, added))
+        return grown
 
     def added_to(self, earlier: "TagKeys", claims: Sequence[PathKeys]) -> list[PathKeys] | None:
         """Return the proposed lists of tag keys (`claims`) that this value contains, if they are all that was added.
@@ -186,12 +192,28 @@ class TagKeys:
 
     def encode(self) -> bytes:
         """Encode the keys for a snapshot."""
-        return each(self.entries, encode_path_keys)
+        return i32(len(self.entries)) + b"".join(self._encoded_entries)
+
+    @cached_property
+    def _encoded_entries(self) -> tuple[bytes, ...]:
+        return tuple([encode_path_keys(entry) for entry in self.entries])
 
     @classmethod
     def decode(cls, data: bytes) -> "TagKeys":
         """Decode the tag keys from a snapshot. Raises `MalformedInput`."""
         return cls(read_all(lambda reader: reader.each(lambda: read_path_keys(reader), 8), "tag keys", data))
+
+
+def _with_inserted(items: tuple[T, ...], places: Sequence[int], new: Iterable[T]) -> tuple[T, ...]:
+    """Return a copy with each new item in front of the item at its place. The places ascend."""
+    merged: list[T] = []
+    low = 0
+    for place, item in zip(places, new, strict=True):
+        merged += items[low:place]
+        merged.append(item)
+        low = place
+    merged += items[low:]
+    return tuple(merged)
 
 
 @dataclass(frozen=True, order=True)
