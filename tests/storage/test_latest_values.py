@@ -8,6 +8,7 @@ from random import Random
 import numpy as np
 import pytest
 
+from iotdb_cluster.apps.line_protocol.latest_lines import LatestLines, LineAdmission
 from iotdb_cluster.apps.line_protocol.parser import parse
 from iotdb_cluster.client.tables.mixed_writes import MixedWrite
 from iotdb_cluster.storage.columns.latest_values import LatestValues
@@ -152,3 +153,16 @@ def test_rows_without_a_time_keep_their_order_unless_the_clock_is_set_back_far()
         write.now = now
         memory.remember(write)
     assert [100_000, 100_001, 100_002, 100_003, 100_010, 50_000, 50_001] == times
+
+
+def test_lines_without_a_time_take_no_step_each_under_the_lock_if_their_time_is_free():
+    latest, now_ns = LatestLines(), 1_700_000_000 * 10**9
+
+    def admit(prefix):
+        body = "\n".join(f"{prefix}{number} v=1" for number in range(2_000)).encode()
+        (batch,) = parse(body, "ns", now_ns, Precision.MS)
+        admission = LineAdmission(latest, "root", Precision.MS)
+        return calls_in(lambda: admission.admit(batch.rows, batch, np.arange(2_000)))
+
+    admit("first")
+    assert admit("second") < 1_000

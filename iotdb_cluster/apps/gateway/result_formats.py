@@ -3,6 +3,7 @@
 import json
 import math
 from collections.abc import Iterator, Mapping
+from operator import length_hint
 from typing import Any
 
 import pyarrow as pa
@@ -19,7 +20,10 @@ BLOB, DATE = "BLOB", "DATE"
 AS_STRINGS = ("TEXT", "STRING", BLOB, DATE)
 """The types whose values are strings in JSON: a BLOB is `0xcafe`, and a DATE `2024-01-31`."""
 JSON_MAX_BYTES = 16 * 1024 * 1024
-JSON_STEP_VALUES = 10_000
+JSON_STEP_SIZE = 20_000
+"""The most values that are encoded in one call, and the most characters or items that these may have together."""
+
+_dumps = json.JSONEncoder(ensure_ascii=False, separators=(",", ":")).encode
 
 
 class TooManyRows(RequestError):
@@ -117,24 +121,45 @@ class LongJsonResponse(JSONResponse):
     """A response that is encoded in steps, because no other thread runs during one call of `json.dumps`."""
 
     def render(self, content: Any) -> bytes:
-        return _json_in_steps(content).encode()
+        return b"".join(map(str.encode, _json_pieces(content)))
 
 
-def _json_in_steps(content: Any) -> str:
-    """Encode objects, lists and plain values."""
+def _json_pieces(content: Any) -> Iterator[str]:
+    """Yield the JSON of an object, a list or a plain value, in short pieces."""
     if isinstance(content, dict):
-        return "{" + ",".join([f"{json_items([key])}:{_json_in_steps(value)}" for key, value in content.items()]) + "}"
-    if not isinstance(content, list):
-        return json_items([content])
-    if content and isinstance(content[0], list):
-        return json_list([_json_in_steps(inner) for inner in content])
-    steps = range(0, len(content), JSON_STEP_VALUES)
-    return json_list([json_items(content[low : low + JSON_STEP_VALUES]) for low in steps])
+        yield "{"
+        for position, (key, value) in enumerate(content.items()):
+            yield f"{',' if position else ''}{_dumps(key)}:"
+            yield from _json_pieces(value)
+        yield "}"
+    elif isinstance(content, list):
+        yield "["
+        yield from _item_pieces(content)
+        yield "]"
+    elif isinstance(content, str):
+        yield '"'
+        for low in range(0, len(content), JSON_STEP_SIZE):
+            yield _dumps(content[low : low + JSON_STEP_SIZE])[1:-1]
+        yield '"'
+    else:
+        yield _dumps(content)
+
+
+def _item_pieces(values: list[Any]) -> Iterator[str]:
+    if len(values) <= JSON_STEP_SIZE and sum(map(length_hint, values)) <= JSON_STEP_SIZE:
+        yield _dumps(values)[1:-1]
+    elif len(values) == 1:
+        yield from _json_pieces(values[0])
+    else:
+        middle = len(values) // 2
+        yield from _item_pieces(values[:middle])
+        yield ","
+        yield from _item_pieces(values[middle:])
 
 
 def json_items(values: list[Any]) -> str:
-    """Return values as the items of a JSON list, without the brackets."""
-    return json.dumps(values, ensure_ascii=False, separators=(",", ":"))[1:-1]
+    """Return values as the items of a JSON list, without the brackets. Other threads can run meanwhile."""
+    return "".join(_item_pieces(values))
 
 
 def json_list(parts: list[str]) -> str:

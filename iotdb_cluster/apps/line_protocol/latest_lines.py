@@ -214,7 +214,8 @@ class LineAdmission:
         """Return the timestamps of the rows. Those of one device that have no time get the same, free one."""
         memory, times = self._latest.values, write.times.copy()
         rows_by_device: dict[tuple[str, int], list[int]] = {}
-        for row in np.flatnonzero(write.rests_ns == NO_TIME).tolist():
+        # All other writers wait for the lock meanwhile, so only the rows whose time may be taken get a Python step.
+        for row in np.flatnonzero((write.rests_ns == NO_TIME) & memory.are_within_horizons(write)).tolist():
             rows_by_device.setdefault((write.devices[row], int(times[row])), []).append(row)
         for (device, now), rows in rows_by_device.items():
             names = (name for row in rows for name in write.values_of(row))

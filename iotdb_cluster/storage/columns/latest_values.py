@@ -113,7 +113,7 @@ class LatestValues:
         if len(set(devices.values)) < len(devices.values):
             distinct, numbers = numbered(devices.values)
             devices = Coded(distinct, numbers[devices.codes])
-        before = np.fromiter(map(self._horizons.get, devices.values, repeat(LEAST_TIME)), np.int64, len(devices.values))
+        before = self._horizons_of(devices.values)
         after = before.copy()
         np.maximum.at(after, devices.codes, write.times)
         self._horizons.update(zip(devices.values, after.tolist(), strict=True))
@@ -141,6 +141,16 @@ class LatestValues:
         if self._unmarked:
             self._mark_all()
         return self._horizons.get(device, LEAST_TIME)
+
+    def are_within_horizons(self, write: RowsWrite) -> Mask:
+        """Return a mask of the rows whose timestamp is not after the `horizon` of their device."""
+        self._mark_all()
+        devices = Coded.of(write.devices)
+        are_within: Mask = write.times <= self._horizons_of(devices.values)[devices.codes]
+        return are_within
+
+    def _horizons_of(self, devices: Sequence[str]) -> Times:
+        return np.fromiter(map(self._horizons.get, devices, repeat(LEAST_TIME)), np.int64, len(devices))
 
     def rival(
         self, device: str, name: str, time: int, point: Point, sender: str = "", request: Hashable = None

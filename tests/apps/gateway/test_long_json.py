@@ -6,10 +6,12 @@ from iotdb_cluster.apps.gateway import result_formats
 from iotdb_cluster.apps.gateway.result_formats import LongJsonResponse
 
 
-def test_no_step_encodes_more_than_its_number_of_values(monkeypatch):
-    monkeypatch.setattr(result_formats, "JSON_STEP_VALUES", 3)
-    counts, json_items = [], result_formats.json_items
-    monkeypatch.setattr(result_formats, "json_items", lambda values: counts.append(len(values)) or json_items(values))
-    content = {"names": ['"°C"', "b"], "times": None, "columns": [[1.5, None] * 5, []], "is_cut": False, "none": {}}
+def test_no_step_encodes_much_more_than_its_share(monkeypatch):
+    monkeypatch.setattr(result_formats, "JSON_STEP_SIZE", 4)
+    steps, dumps = [], result_formats._dumps
+    monkeypatch.setattr(result_formats, "_dumps", lambda value: steps.append(dumps(value)) or steps[-1])
+    columns = [[1.5, None] * 50, [], ['"°C"\n' * 50, "", "a"] * 3]
+    content = {"names": ["a", "b", "c"], "times": None, "columns": columns, "is_cut": False, "none": {}}
     assert content == json.loads(LongJsonResponse(content).body)
-    assert (3, 3) == (max(counts), counts.count(3))
+    assert columns[2] == json.loads(f"[{result_formats.json_items(columns[2])}]")
+    assert max(map(len, steps)) < 25
