@@ -50,7 +50,10 @@ def recent_deletions(manifest: Manifest, deletions: Sequence[Deletion]) -> tuple
     new = [each for each in deletions if each.number >= manifest.next_deletion and each.listed is None]
     if not new:
         return manifest.recent_deletions
-    numbered = [replace(each, number=number) for number, each in enumerate([*manifest.recent_deletions, *new], 1)]
+    candidates = list(enumerate([*manifest.recent_deletions, *new], 1))
+    if len(new) >= RECENT_DELETIONS:
+        candidates = candidates[-RECENT_DELETIONS:]  # The store has already dropped those that a later one includes.
+    numbered = [replace(each, number=number) for number, each in candidates]
     return DeletionList(numbered).all()[-RECENT_DELETIONS:]
 
 

@@ -1,13 +1,17 @@
 """An entry that names the pattern of its statement deletes just the series that match when it is applied."""
 
+from types import SimpleNamespace
+
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from iotdb_cluster.storage.timeseries.memory.deletions import Deletion
 from iotdb_cluster.storage.timeseries.read.database import Database
 from iotdb_cluster.storage.timeseries.schema.named_series import stored_patterns
 from iotdb_cluster.storage.timeseries.schema.templates import Templates
 from iotdb_cluster.storage.timeseries.schema.tree import SchemaTree
+from iotdb_cluster.storage.timeseries.store_history import RECENT_DELETIONS, recent_deletions
 from iotdb_cluster.types.buckets import bucket_of, is_in
 from iotdb_cluster.types.paths import split_series
 from iotdb_cluster.types.patterns import Pattern
@@ -141,3 +145,11 @@ def test_many_series_of_a_device_are_removed_with_one_copy_of_the_others_also_at
     bench.reopen()
     left = {name for name in names if not name.startswith("s1")}
     assert (2, left) == (len(copies), set(bench.store.schema.known_series((device,)).kinds[0]))
+
+
+def test_a_flush_reads_only_the_latest_of_many_deletions_for_other_replicas():
+    manifest = SimpleNamespace(next_deletion=1, recent_deletions=(Deletion(1, f"{DATABASE}.old", 5),))
+    deletions = [Deletion(number, f"{DATABASE}.d.s{number}", 5) for number in range(1, 10_001)]
+    expected = [(each.number + 1, each.path) for each in deletions[-RECENT_DELETIONS:]]
+    assert expected == [(each.number, each.path) for each in recent_deletions(manifest, deletions)]
+    assert calls_in(lambda: recent_deletions(manifest, deletions)) < len(deletions)

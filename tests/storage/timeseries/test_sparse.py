@@ -5,6 +5,7 @@ from random import Random
 from typing import Any
 from unittest.mock import patch
 
+import numpy as np
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
@@ -200,3 +201,13 @@ def test_a_sparse_file_keeps_every_value_of_a_type(bench: Any, data_type: DataTy
     bench.reopen()
     assert {"sparse": 1} == layouts(bench.disk)
     assert comparable(list(enumerate(values, 70))) == comparable(read_all(bench.store, "root.sg.d.s7"))
+
+
+def test_the_deletion_of_a_column_visits_only_the_values_of_that_column() -> None:
+    """A visit of all values for each column would run into the time-out."""
+    names, rows = [f"s{number:05}" for number in range(20_000)], 100
+    columns = np.tile(np.arange(len(names), dtype=np.int32), rows)
+    cells = sparse.Cells(names, np.arange(rows).repeat(len(names)), columns, np.zeros(len(columns)))
+    gone = [(name, 10, np.ones(20, np.bool_)) for name in names[1:]]
+    left = sparse.SparseColumns(rows, {DataType.DOUBLE: cells}).without(gone).cells[DataType.DOUBLE]
+    assert 10 * [len(names)] + 20 * [1] + 70 * [len(names)] == np.bincount(left.rows).tolist()

@@ -117,10 +117,13 @@ class DeletionList:
         for deletion in deletions:
             self.add(deletion)
 
-    def add(self, deletion: Deletion) -> None:
-        """Add the newest deletion, and drop the older deletions of the same path that it includes."""
+    def add(self, deletion: Deletion, pattern: Pattern | None = None) -> None:
+        """Add the newest deletion, and drop the older deletions of the same path that it includes.
+
+        `pattern` is its path, if the caller has already parsed that.
+        """
         self.last = max(self.last, deletion.number)
-        pattern = Pattern.parse(deletion.path)
+        pattern = pattern or Pattern.parse(deletion.path)
         near = self._by_prefix.setdefault(fixed_nodes(pattern), [])
         near[:] = [(own, each) for own, each in near if each.path != deletion.path or not deletion.covers(each)]
         near.append((pattern, deletion))
