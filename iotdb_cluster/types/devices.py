@@ -9,6 +9,7 @@ from dataclasses import dataclass, field, replace
 from enum import IntEnum
 
 from iotdb_cluster.types.filters import CompareOp
+from iotdb_cluster.types.helpers.frozen import value
 from iotdb_cluster.types.schema import DataType, LogicalType
 
 SCAN_MAX_DEVICES = 8_192
@@ -94,7 +95,7 @@ class PartialFunction(IntEnum):
     """The values at `MIN_TIME` and at `MAX_TIME`. If several devices have one there, any of them."""
 
 
-@dataclass(frozen=True, slots=True)
+@value
 class Partial:
     """Names one aggregate that a scan is asked to compute, such as the sum of a measurement. It holds no result.
 
@@ -106,10 +107,13 @@ class Partial:
     series: tuple[str, DataType] | None = None
     """The measurement and the stored type. None aggregates the rows themselves, with `COUNT`, `MIN_TIME` or `MAX_TIME`.
     """
+    column: tuple[str, DataType] = field(init=False, repr=False, compare=False)
+    """The name and type of the column that holds this aggregate in the response to a scan."""
 
-    @property
-    def column(self) -> tuple[str, DataType]:
-        """The name and type of the column that holds this aggregate in the response to a scan."""
+    def __post_init__(self) -> None:
+        object.__setattr__(self, "column", self._column())
+
+    def _column(self) -> tuple[str, DataType]:
         if self.series is None:
             return self.function.name, DataType.INT64
         measurement, data_type = self.series

@@ -163,7 +163,7 @@ def scans_for(names_of_devices):
     ]
     scans = planned_scans(wanted)
     assert all(len(set(scan.devices)) == len(scan.devices) for scan in scans)
-    return [(len(scan.devices), len(scan.columns)) for scan in scans]
+    return [(len(scan.devices), sum(len(similar.keys) for similar in scan.columns)) for scan in scans]
 
 
 def test_devices_share_a_scan_unless_most_of_its_cells_would_be_unwanted():
@@ -171,6 +171,13 @@ def test_devices_share_a_scan_unless_most_of_its_cells_would_be_unwanted():
     assert [(34, 34), (34, 34), (32, 32)] == scans_for([number] for number in range(100))
 
 
+@pytest.mark.parametrize(("data_type", "scan_count"), [(DataType.DOUBLE, 1), (DataType.TEXT, 5)])
+def test_the_tags_of_a_plc_share_their_scan_and_table_unless_they_are_strings(data_type, scan_count):
+    functions = frozenset({Function.MAX_VALUE})
+    scans = planned_scans(WantedSeries(at, "root.sg.d", (f"tag{at}", data_type), functions) for at in range(5_000))
+    assert [1] * scan_count == [len(scan.columns) for scan in scans]
+
+
 def test_a_wide_device_needs_several_scans(monkeypatch):
-    monkeypatch.setattr(scan_plan, "_MOST_COLUMNS", 3)
+    monkeypatch.setattr(scan_plan, "_most_columns", lambda wanted: 3)
     assert [(2, 3), (3, 2)] == scans_for(["abcd", "abcd", "e"])

@@ -7,7 +7,7 @@ from math import gcd
 
 import numpy as np
 
-from iotdb_cluster.server.query.aggregate.scan_plan import PlannedScan, ScanColumn
+from iotdb_cluster.server.query.aggregate.scan_plan import PlannedScan, SimilarColumns
 from iotdb_cluster.server.query.functions.partial_aggregates import PartialAggregates, SeriesAggregates
 from iotdb_cluster.server.query.functions.windows import Grid, Groups
 from iotdb_cluster.server.query.scan.devices import DeviceCursor
@@ -39,16 +39,16 @@ class ScanAggregator:
         """
         aggregates: dict[int, SeriesAggregates] = {}
         for planned in self._planned:
-            tables = [_table_of(column, grid, self._count_strings) for column in planned.columns]
+            tables = [_table_of(similar, grid, self._count_strings) for similar in planned.columns]
             for scan in self._scans(planned, grid):
                 cursor = self._open_cursor(scan)
                 while cursor.has_more:
                     positions, page = await cursor.next_page()
                     panes = _Panes(page, planned.group_of[positions], grid)
-                    for column, table in zip(planned.columns, tables, strict=True):
-                        panes.add_to(table, column)
-            for column, table in zip(planned.columns, tables, strict=True):
-                aggregates.update(zip(column.positions, map(SeriesAggregates, repeat(table), count()), strict=False))
+                    for similar, table in zip(planned.columns, tables, strict=True):
+                        panes.add_to(table, similar)
+            for similar, table in zip(planned.columns, tables, strict=True):
+                aggregates.update(zip(similar.positions, map(SeriesAggregates, repeat(table), count()), strict=False))
         return aggregates
 
     def close(self) -> None:
@@ -81,10 +81,10 @@ def pane_width(grid: Grid) -> int:
     return 0 if windows is None or grid.count == 1 else gcd(windows.unit, windows.step)
 
 
-def _table_of(column: ScanColumn, grid: Grid, count_strings: Callable[[int], None] | None) -> PartialAggregates:
-    size = column.groups_per_series
+def _table_of(similar: SimilarColumns, grid: Grid, count_strings: Callable[[int], None] | None) -> PartialAggregates:
+    size = similar.groups_per_series
     cells = grid if size == 1 else Grid(size * grid.count)
-    return PartialAggregates(column.key[1], cells, column.functions, len(column.positions), count_strings)
+    return PartialAggregates(similar.data_type, cells, similar.functions, len(similar.positions), count_strings)
 
 
 class _Panes:
@@ -113,28 +113,49 @@ class _Panes:
         self._group_of_bin = groups.repeat(grid.count)
         self._window_of_bin = np.tile(np.arange(grid.count), len(groups))
 
-    def add_to(self, table: PartialAggregates, column: ScanColumn) -> None:
+    def add_to(self, table: PartialAggregates, similar: SimilarColumns) -> None:
+        """Merge the page's results for some columns into their table."""
         columns = self._page.columns
-        is_wanted = (column.place_of >= 0)[self._group_of_row]
-        probed = {probe.series: columns[probe.column] for probe in column.probes if probe.column in columns}
-        check_no_wider({key: cells for key, cells in probed.items() if key is not None}, column.key, is_wanted)
-        some_cells = columns.get(column.partials[0].column)
-        if some_cells is None:
+        is_wanted = (similar.place_of >= 0).take(self._group_of_row, axis=1)
+        for probes in similar.probes:
+            for number, probe in enumerate(probes):
+                if probe.series is not None and probe.column in columns:
+                    check_no_wider({probe.series: columns[probe.column]}, similar.keys[number], is_wanted[number])
+        some_cells = [columns.get(partial.column) for partial in next(iter(similar.partials.values()))]
+        numbers = []
+        for number, cells in enumerate(some_cells):
+            if cells is not None:
+                numbers.append(number)
+                if cells.valid is not None:
+                    is_wanted[number] &= cells.valid
+        if not numbers:
             return
-        (bins,) = (is_wanted if some_cells.valid is None else is_wanted & some_cells.valid).nonzero()
-        partials = {partial.function: columns[partial.column].values[bins] for partial in column.partials}
-        if self._rows_of_bins is not None and len(bins):
-            bins, begins, ends = self._rows_of_bins.runs(bins)
-            partials = {function: _combined(function, values, begins, ends) for function, values in partials.items()}
-        # A count that no function needs only has to show that there are points. Such times have no meaning.
-        unneeded = np.ones(len(bins), np.int64)
-        table.merge(
-            column.place_of[self._group_of_bin[bins]] * self._window_count + self._window_of_bin[bins],
-            partials.get(PartialFunction.COUNT, unneeded),
-            partials.get(PartialFunction.MIN_TIME, unneeded),
-            partials.get(PartialFunction.MAX_TIME, unneeded),
-            {name: partials[function] for function, name in PARTIAL_NAMES.items() if function in partials},
-        )
+        values = {
+            function: np.array([columns[partials[number].column].values for number in numbers])
+            for function, partials in similar.partials.items()
+        }
+        is_wanted = is_wanted[numbers]
+        places = similar.place_of[numbers].take(self._group_of_bin, axis=1) * self._window_count + self._window_of_bin
+        if self._rows_of_bins is None:
+            _merge(table, places[is_wanted], {function: own[is_wanted] for function, own in values.items()})
+            return
+        for at in np.flatnonzero(is_wanted.any(axis=1)).tolist():
+            (rows,) = is_wanted[at].nonzero()
+            bins, begins, ends = self._rows_of_bins.runs(rows)
+            combined = {function: _combined(function, own[at][rows], begins, ends) for function, own in values.items()}
+            _merge(table, places[at][bins], combined)
+
+
+def _merge(table: PartialAggregates, places: Positions, partials: Mapping[PartialFunction, Values]) -> None:
+    # A count that no function needs only has to show that there are points. Such times have no meaning.
+    unneeded = np.ones(len(places), np.int64)
+    table.merge(
+        places,
+        partials.get(PartialFunction.COUNT, unneeded),
+        partials.get(PartialFunction.MIN_TIME, unneeded),
+        partials.get(PartialFunction.MAX_TIME, unneeded),
+        {name: partials[function] for function, name in PARTIAL_NAMES.items() if function in partials},
+    )
 
 
 def _combined(function: PartialFunction, values: Values, begins: Positions, ends: Positions) -> Values:

@@ -19,7 +19,8 @@ from iotdb_cluster.storage.columns.blocks import ColumnKey
 from iotdb_cluster.storage.columns.frames import ranges
 from iotdb_cluster.storage.columns.runs import Positions
 from iotdb_cluster.types.devices import SCAN_MAX_PARTIALS, Partial, PartialFunction
-from iotdb_cluster.types.widening import wider_types
+from iotdb_cluster.types.schema import DataType
+from iotdb_cluster.types.widening import NARROWER, wider_types
 
 _NEEDED = {
     Function.COUNT: (PartialFunction.COUNT,),
@@ -34,10 +35,10 @@ _NEEDED = {
     Function.EXTREME: (PartialFunction.LEAST, PartialFunction.GREATEST),
 }
 
-_MOST_COLUMNS = SCAN_MAX_PARTIALS // 16
-"""The maximum number of columns in one scan.
+_MOST_COLUMNS_WITH_STRINGS = SCAN_MAX_PARTIALS // 16
+"""The maximum number of columns in a scan of strings. A response has at least one whole row, however long they are.
 
-No column needs 16 partial aggregates, even with those that detect a widened type (`ScanColumn.probes`).
+No column needs 16 partial aggregates, even with those that detect a widened type (`SimilarColumns.probes`).
 """
 
 _CELLS_PER_SERIES = 4
@@ -61,6 +62,10 @@ class WantedSeries(NamedTuple):
     functions: frozenset[Function]
 
 
+_GroupedSeries = tuple[WantedSeries, int]
+"""A series, and the number of its first result group in a scan."""
+
+
 class Members(NamedTuple):
     """The devices that each sample device of a plan stands for, because the statement treats them alike.
 
@@ -73,28 +78,30 @@ class Members(NamedTuple):
     keeps_apart: bool = False
 
 
-class ScanColumn:
-    """One measurement and data type that a scan aggregates, and the result groups of devices for which it is wanted.
+class SimilarColumns:
+    """Columns that a scan aggregates with the same functions, and the result groups for which each is wanted.
 
-    The column's table of partial aggregates has a place for each of these groups.
+    A column is a measurement with a data type, and all these have the same type. They share one table of partial
+    aggregates, which has a place for each wanted pair of a column and a group.
     """
 
-    def __init__(self, series: Sequence[WantedSeries], first_groups: Sequence[int], size: int, count: int) -> None:
-        """Create the column for some series with the same measurement and type.
-
-        The scan has `count` result groups. Each series takes `size` of them, beginning at its item in `first_groups`.
-        """
-        self.key = key = series[0].key
-        self.positions = [one.position for one in series]
+    def __init__(self, series: Sequence[_GroupedSeries], functions: frozenset[Function], size: int, count: int) -> None:
+        """Create the columns of some series. The scan has `count` result groups, and each series takes `size`."""
+        numbers: dict[ColumnKey, int] = {}
+        firsts = [numbers.setdefault(one.key, len(numbers)) * count + first_group for one, first_group in series]
+        self.keys = keys = list(numbers)
+        self.data_type = keys[0][1]
+        self.positions = [one.position for one, _ in series]
+        self.functions = functions
         self.groups_per_series = size
-        self.place_of: Positions = np.full(count, -1, np.int64)
-        """For each result group of the scan, its index in this column's partial aggregates, or -1 if it is unwanted."""
-        self.place_of[ranges(np.array(first_groups), np.full(len(series), size))] = np.arange(len(series) * size)
-        self.functions = frozenset[Function]().union(*{one.functions for one in series})
-        needed = sorted(partial_functions(self.functions))
-        self.partials = [Partial(function, key) for function in needed]
-        self.probes = [Partial(needed[0], (key[0], wider)) for wider in wider_types(key[1])]
-        """Extra partial aggregates that detect a change of the series to a wider type.
+        self.place_of: Positions = np.full((len(keys), count), -1, np.int64)
+        """For each column and result group, its index in the table of partial aggregates, or -1 if it is unwanted."""
+        self.place_of.put(ranges(np.array(firsts), np.full(len(series), size)), np.arange(len(series) * size))
+        needed = sorted(partial_functions(functions))
+        self.partials = {function: list(map(Partial, repeat(function), keys)) for function in needed}
+        """For each needed function, the partial aggregate of each column."""
+        self.probes = [[Partial(needed[0], (name, wider)) for name, _ in keys] for wider in wider_types(self.data_type)]
+        """For each wider type, extra partial aggregates that detect a change of a column's series to that type.
 
         A group has a result for a probe only if its series was widened after the query had looked it up.
         """
@@ -114,15 +121,17 @@ class PlannedScan:
         """The number of each device's result group. The points of the devices in one group are aggregated together."""
         if is_merged:
             self.group_of = self.group_of.repeat(list(map(len, read)))
-        alike: dict[tuple[ColumnKey, int], list[tuple[WantedSeries, int]]] = {}
+        functions: dict[ColumnKey, frozenset[Function]] = {}
+        for one in chain.from_iterable(of_devices):
+            if not one.functions <= functions.setdefault(one.key, one.functions):
+                functions[one.key] |= one.functions
+        alike: dict[tuple[DataType, frozenset[Function], int], list[_GroupedSeries]] = {}
         for series, size, first_group in zip(of_devices, sizes, accumulate(sizes, initial=0), strict=False):
             for one in series:
-                alike.setdefault((one.key, size), []).append((one, first_group))
-        self.columns = [
-            ScanColumn([one for one, _ in pairs], [group for _, group in pairs], size, sum(sizes))
-            for (_, size), pairs in alike.items()
-        ]
-        self.partials = tuple(dict.fromkeys(chain.from_iterable(one.partials + one.probes for one in self.columns)))
+                alike.setdefault((one.key[1], functions[one.key], size), []).append((one, first_group))
+        self.columns = [SimilarColumns(own, wanted, size, sum(sizes)) for (_, wanted, size), own in alike.items()]
+        lists = [own for similar in self.columns for own in (*similar.partials.values(), *similar.probes)]
+        self.partials = tuple(dict.fromkeys(chain.from_iterable(lists)))
 
 
 def partial_functions(functions: Iterable[Function]) -> set[PartialFunction]:
@@ -138,21 +147,31 @@ def planned_scans(wanted: Iterable[WantedSeries], members: Members | None = None
     of_device: dict[str, list[WantedSeries]] = {}
     for series in wanted:
         of_device.setdefault(series.device, []).append(series)
+    most_columns = _most_columns([*chain.from_iterable(of_device.values())])
     alike: dict[frozenset[ColumnKey], list[Sequence[WantedSeries]]] = {}
     for of_one in of_device.values():
-        for begin in range(0, len(of_one), _MOST_COLUMNS):
-            some = of_one[begin : begin + _MOST_COLUMNS]
+        for begin in range(0, len(of_one), most_columns):
+            some = of_one[begin : begin + most_columns]
             alike.setdefault(frozenset([series.key for series in some]), []).append(some)
-    return list(map(PlannedScan, _packed(alike), repeat(members)))
+    return list(map(PlannedScan, _packed(alike, most_columns), repeat(members)))
+
+
+def _most_columns(wanted: Sequence[WantedSeries]) -> int:
+    """Return the maximum number of columns in one scan."""
+    if any(series.key[1] is DataType.TEXT for series in wanted):
+        return _MOST_COLUMNS_WITH_STRINGS
+    functions = chain.from_iterable({series.functions for series in wanted})
+    # A column may also need a probe for each type to which a series can be widened.
+    return SCAN_MAX_PARTIALS // (len(partial_functions(functions)) + len(NARROWER))
 
 
 def _packed(
-    alike: Mapping[frozenset[ColumnKey], Sequence[Sequence[WantedSeries]]],
+    alike: Mapping[frozenset[ColumnKey], Sequence[Sequence[WantedSeries]]], most_columns: int
 ) -> Iterator[list[Sequence[WantedSeries]]]:
     """Pack devices into scans with limited numbers of columns and unwanted cells, and yield the devices of each scan.
 
     A device with very many series is split into several lists of series. No scan gets two lists of one device, because
-    at least one of them fills `_MOST_COLUMNS` by itself.
+    at least one of them fills `most_columns` by itself.
     """
     devices: list[Sequence[WantedSeries]] = []
     keys: frozenset[ColumnKey] = frozenset()
@@ -161,7 +180,7 @@ def _packed(
         own_count = len(own_keys) * len(own_devices)
         width = len(keys | own_keys)
         most_cells = _CELLS_PER_SERIES * (series_count + own_count) + _SPARE_CELLS
-        if devices and (width > _MOST_COLUMNS or width * (len(devices) + len(own_devices)) > most_cells):
+        if devices and (width > most_columns or width * (len(devices) + len(own_devices)) > most_cells):
             yield devices
             devices = []
             keys = frozenset()

@@ -16,8 +16,8 @@ from collections.abc import Mapping, Sequence
 from collections.abc import Set as AbstractSet
 from contextlib import suppress
 from dataclasses import replace
-from functools import cached_property, partial, reduce
-from operator import or_
+from functools import cached_property, partial
+from itertools import chain, compress
 from typing import NamedTuple
 
 import numpy as np
@@ -33,14 +33,21 @@ from iotdb_cluster.server.query.scan.aggregate_source import (
     without_end_values,
 )
 from iotdb_cluster.server.query.scan.finished_windows import FinishedWindows
-from iotdb_cluster.server.query.scan.group_tables import EXACT_SUM, Bins, FilledBins, GroupTable
+from iotdb_cluster.server.query.scan.group_tables import (
+    EXACT_SUM,
+    Bins,
+    FilledBins,
+    GroupTable,
+    group_tables,
+    shared_tables,
+)
 from iotdb_cluster.server.query.scan.other_bands import parts_for_empty_windows, split_bands
 from iotdb_cluster.server.query.scan.part_aggregator import PartAggregator, RunTable
 from iotdb_cluster.server.query.scan.summaries.aggregator import SummaryAggregator
 from iotdb_cluster.server.query.scan.summaries.reader import SummaryReader
 from iotdb_cluster.storage.columns.blocks import ENDS, ColumnKey, DeviceRows
 from iotdb_cluster.storage.columns.device_pages import DevicePage
-from iotdb_cluster.storage.columns.frames import Mask, ranges
+from iotdb_cluster.storage.columns.frames import Column, Mask, ranges
 from iotdb_cluster.storage.columns.runs import Positions
 from iotdb_cluster.storage.columns.series_table import ROW, SeriesTable
 from iotdb_cluster.storage.columns.values import Values, text_bytes_of
@@ -165,7 +172,7 @@ class _PageAggregator:
         The tables raise `TextsTooLong` once their strings exceed the limit of the page, if the page can shrink.
         """
         strings = PageStrings(limits, len(bins), len(bins) * self._row_cells)
-        return {key: GroupTable(key, wanted, bins, count_strings=strings.count) for key, wanted in functions.items()}
+        return group_tables(functions, bins, strings.count)
 
     def _devices_in(self, group_count: int) -> int:
         """Return the number of devices in the first `group_count` groups."""
@@ -212,8 +219,10 @@ class _PageAggregator:
         fill = partial(self._fill, parts, grid, limits)
         tables = self._tables(self._functions, bins, limits)
         fill([*tables.values()])
-        if rounded := [key for key, table in tables.items() if table.may_have_rounded]:
-            tables |= {key: GroupTable(key, self._functions[key], bins, splits_integers=True) for key in rounded}
+        if rounded := sorted(key for together in shared_tables(tables) for key in together.rounded):
+            # The new tables come last, so that their results replace the rounded ones in `_page_of`.
+            exact = group_tables({key: self._functions[key] for key in rounded}, bins, splits_integers=True)
+            tables = {key: table for key, table in tables.items() if key not in exact} | exact
             fill([tables[key] for key in rounded])
         return tables
 
@@ -282,33 +291,35 @@ class _PageAggregator:
         columns = self._pages.columns
         kind_of = columns.kind_of[self._pages.in_request]
         kinds = [{ROW, *keys} for keys in columns.chosen]
-        is_in_page = self._group_of < bins.group_count
-        lacking = {key: np.array([key in kind for kind in kinds])[kind_of] & is_in_page for key in tables}
+        keys = [key for together in shared_tables(tables) for key in together.keys]
+        has_column = np.array([list(map(kind.__contains__, keys)) for kind in kinds]).T
+        lacking = has_column[:, kind_of] & (self._group_of < bins.group_count)
         batches = self._reader.growing_batches(
-            self._scan.first, last, lambda: self._series_of(lacking), newest_first=of_end <= OF_NEWEST
+            self._scan.first, last, lambda: self._series_of(keys, lacking), newest_first=of_end <= OF_NEWEST
         )
         for batch in batches:
             self._pages.check()
-            unfinished = [tables[key] for key, is_lacking in lacking.items() if is_lacking.any()]
-            places = np.flatnonzero(reduce(or_, lacking.values()))
+            unfinished = [tables[key] for key in compress(keys, lacking.any(axis=1))]
+            places = np.flatnonzero(lacking.any(axis=0))
             own, others = self._split_bands(batch)
             self._fill(self._parts(own, places), Grid(1), limits, unfinished)
             self._fill_empty_windows(others, Grid(1), limits, tables[ROW])
-            for table in unfinished:
-                lacking[table.key][places] &= table.count[self._group_of[places]] == 0
-            if not any(lacking[table.key].any() for table in unfinished):
+            counts = np.concatenate([together.counts for together in shared_tables(tables)])
+            lacking[:, places] &= counts[:, self._group_of[places]] == 0
+            if not lacking.any():
                 break
         return tables
 
-    def _series_of(self, lacking: Mapping[ColumnKey, Mask]) -> SeriesTable:
+    def _series_of(self, keys: Sequence[ColumnKey], lacking: Mask) -> SeriesTable:
         """Return the series to read for the columns and devices that still lack a result.
 
-        If the scan has a condition, the whole rows of these devices are read.
+        `lacking` has a row for each of the `keys`, and an item for each device. If the scan has a condition, the whole
+        rows of these devices are read.
         """
         if self._filter is not None:
-            return self._reader.rows_of(np.flatnonzero(reduce(or_, lacking.values())))
-        key_of, device_of = np.array(list(lacking.values())).nonzero()
-        return SeriesTable(self._reader.devices, list(lacking), device_of, key_of).take(np.arange(len(key_of)))
+            return self._reader.rows_of(np.flatnonzero(lacking.any(axis=0)))
+        key_of, device_of = lacking.nonzero()
+        return SeriesTable(self._reader.devices, keys, device_of, key_of).take(np.arange(len(key_of)))
 
     # ---- from summaries
 
@@ -348,7 +359,7 @@ class _PageAggregator:
         counts_rows = PartialFunction.COUNT in self._functions[ROW]
         summarized = SummaryReader(self._pages, places, first, last, counts_rows=counts_rows)
         last = SummaryAggregator(summarized, tables, grid, add_files).fill()
-        if any(table.may_have_rounded for table in tables.values()):
+        if any(together.rounded for together in shared_tables(tables)):
             return None
         device_count = self._devices_in(group_count)
         has_more = last < self._scan.last and reader.first_stored_time(last + 1, self._scan.last) is not None
@@ -492,10 +503,10 @@ class _PageAggregator:
         else:
             # The ends of the range may be open, and no calendar has such times.
             times = np.full(len(places), min(max(0, self._scan.first), self._scan.last))
-        tables = [table for source in sources for table in source.values()]
-        table_of = {(table.key, function): table for table in tables for function in table.functions}
-        columns = {
-            each.column: table_of[each.series or ROW, each.function].column(each.function, places)
-            for each in self._partials
-        }
+        results: dict[PartialFunction, dict[ColumnKey, Column]] = {}
+        for together in chain.from_iterable(map(shared_tables, sources)):
+            for function in together.functions:
+                own = zip(together.keys, together.columns(function, places), strict=True)
+                results.setdefault(function, {}).update(own)
+        columns = {each.column: results[each.function][each.series or ROW] for each in self._partials}
         return DevicePage(counts, times, columns, extent.resume)

@@ -1,10 +1,13 @@
 """Collects partial aggregates for each group of devices and each window. Such a pair is called a bin."""
 
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Set as AbstractSet
 from dataclasses import dataclass
+from itertools import count, repeat
 
 import numpy as np
 
+from iotdb_cluster.server.query.scan.sparse_runs import ColumnRuns
 from iotdb_cluster.storage.columns.blocks import ColumnKey
 from iotdb_cluster.storage.columns.frames import Column, merged_times
 from iotdb_cluster.storage.columns.runs import Positions, RunStatistics, with_quiet_nans
@@ -68,6 +71,7 @@ class FilledBins:
         self.key = ROW
         self.partials: tuple[str, ...] = ()
         self.needs_times = False
+        self.together = None
         self._bins = bins
         self._found = [np.empty(0, np.int64)]
         """The numbers of the bins found so far.
@@ -87,45 +91,67 @@ class FilledBins:
         return merged_times(self._found)
 
 
-class GroupTable:
-    """A `RunTable` that collects partial aggregates of one column for each bin (pair of device group and window).
+class GroupTables:
+    """Collects the partial aggregates of columns with one type and the same functions, for each bin.
+
+    A bin is a pair of device group and window. Each array has the bins of the first column, then those of the second
+    one, and so on. So thousands of columns share the fixed cost of an array operation.
 
     Statistics have sums only as doubles. Sums of integers are exact while they stay small, which the least and the
-    greatest value show. If `may_have_rounded` is true in the end, fill a new table that `splits_integers`.
+    greatest value show. For the columns that are `rounded` in the end, fill new tables with `splits_integers`.
     """
 
     def __init__(
         self,
-        key: ColumnKey,
+        keys: Sequence[ColumnKey],
         functions: Collection[PartialFunction],
         bins: Bins,
         *,
         splits_integers: bool = False,
         count_strings: Callable[[int], None] = lambda size: None,
     ) -> None:
-        """Create an empty table.
+        """Create empty tables.
 
-        `count_strings` is told by how many bytes the strings of the table grow, and may raise to abandon the table.
+        `count_strings` is told by how many bytes the strings of the tables grow, and may raise to abandon them.
         """
         self._count_strings = count_strings
-        self.key = key
+        self.keys = keys
         self.functions = functions
         self.needs_times = not _WITH_TIMES.isdisjoint(functions)
-        self.may_have_rounded = False
-        self.count = np.zeros(len(bins), np.int64)
+        self.rounded: set[ColumnKey] = set()
+        """The columns whose exact sums are wrong, because the sums in the statistics may have lost digits."""
+        self._data_type = data_type = keys[0][1]
         self._bins = bins
-        self._min_time = np.full(len(bins) if self.needs_times else 0, GREATEST_TIME)
+        size = len(keys) * len(bins)
+        self._count = np.zeros(size, np.int64)
+        self._min_time = np.full(size if self.needs_times else 0, GREATEST_TIME)
         self._max_time = np.full(len(self._min_time), LEAST_TIME)
         names = partials_for(functions)
-        self._values = {name: blank(len(bins), DataType.DOUBLE if name == "sum" else key[1]) for name in names}
+        self._values = {name: blank(size, DataType.DOUBLE if name == "sum" else data_type) for name in names}
         self._has_exact_sum = not EXACT_SUM.isdisjoint(functions)
-        self._high, self._low = np.zeros((2, len(bins) if self._has_exact_sum else 0), np.int64)
+        self._high, self._low = np.zeros((2, size if self._has_exact_sum else 0), np.int64)
         if self._has_exact_sum:
             names |= {"high sum", "low sum"} if splits_integers else {"sum", "least", "greatest"}
         self.partials = tuple(sorted(names))
 
-    def add(self, devices: Positions, windows: Positions, found: RunStatistics) -> None:
-        places = self._bins.places(devices, windows)
+    @property
+    def counts(self) -> Positions:
+        """The number of points, with a row for each column and an item for each bin."""
+        return self._by_column(self._count)
+
+    def _by_column(self, values: Values) -> Values:
+        return values.reshape(len(self.keys), len(self._bins))
+
+    def add_runs(self, runs: ColumnRuns) -> None:
+        """Add those of some runs that belong to the columns of these tables."""
+        numbers = dict(zip(self.keys, count()))
+        columns = np.fromiter(map(numbers.get, runs.keys, repeat(-1)), np.int64)[runs.found.runs]
+        (own,) = (columns >= 0).nonzero()
+        self.add(columns[own], runs.devices[own], runs.windows[own], runs.found.where(own))
+
+    def add(self, columns: Positions | int, devices: Positions, windows: Positions, found: RunStatistics) -> None:
+        """Add partial aggregates. `columns` has the position in `keys` of each, or one position for all."""
+        places = self._bins.places(devices, windows) + columns * len(self._bins)
         if self.needs_times:
             np.minimum.at(self._min_time, places, found.first)
             np.maximum.at(self._max_time, places, found.last)
@@ -135,11 +161,11 @@ class GroupTable:
                 self._add_values(name, places, found)
         if self._has_exact_sum:
             self._add_exact_sums(places, found)
-        np.add.at(self.count, places, found.counts)
+        np.add.at(self._count, places, found.counts)
         self._count_strings(self._text_bytes_at(places) - former_bytes)
 
     def _text_bytes_at(self, places: Positions) -> int:
-        if self.key[1] is not DataType.TEXT:
+        if self._data_type is not DataType.TEXT:
             return 0
         return sum([text_bytes_of(values[merged_times([places])]) for values in self._values.values()])
 
@@ -153,7 +179,7 @@ class GroupTable:
             known[places[wins]] = values[wins]
         else:
             values = with_quiet_nans(values)
-            is_new = self.count[places] == 0
+            is_new = self._count[places] == 0
             known[places[is_new]] = values[is_new]
             # NaN is greater than every number. So it is the least value only if there is no number.
             choose = np.fmin if name == "least" else np.maximum
@@ -165,22 +191,24 @@ class GroupTable:
             sums = found.partials["low sum"]
         else:
             farthest = np.maximum(-1.0 * found.partials["least"], 1.0 * found.partials["greatest"])
-            if (found.counts * farthest >= EXACT_IN_DOUBLE).any():
-                self.may_have_rounded = True
-                return
-            sums = found.partials["sum"].astype(np.int64)
+            may_round = found.counts * farthest >= EXACT_IN_DOUBLE
+            if may_round.any():
+                self.rounded.update(map(self.keys.__getitem__, np.unique(places[may_round] // len(self._bins))))
+            sums = np.where(may_round, 0, found.partials["sum"]).astype(np.int64)
         np.add.at(self._high, places, sums >> LOW_BITS)
         np.add.at(self._low, places, sums & _LOW_MASK)
 
-    def column(self, function: PartialFunction, places: Positions) -> Column:
-        """Return the results of a function for the bins (pairs of device group and window) at `places`."""
-        has_points = self.count[places] > 0
-        return Column(self._results(function)[places], None if has_points.all() else has_points)
+    def columns(self, function: PartialFunction, places: Positions) -> list[Column]:
+        """Return, for each of `keys`, the results of a function in the bins at `places`."""
+        has_points = self.counts.take(places, axis=1) > 0
+        are_full = np.count_nonzero(has_points, axis=1) == len(places)
+        masks = [None if is_full else mask for mask, is_full in zip(has_points, are_full, strict=True)]
+        return list(map(Column, self._by_column(self._results(function)).take(places, axis=1), masks))
 
     def _results(self, function: PartialFunction) -> Values:
         match function:
             case PartialFunction.COUNT:
-                return self.count
+                return self._count
             case PartialFunction.MIN_TIME:
                 return self._min_time
             case PartialFunction.MAX_TIME:
@@ -190,3 +218,48 @@ class GroupTable:
             case PartialFunction.SUM_LOW:
                 return self._low & _LOW_MASK
         return self._values[PARTIAL_NAMES[function]]
+
+
+class GroupTable:
+    """A `RunTable` for the column with the position `number` in some `GroupTables`."""
+
+    __slots__ = ("_number", "key", "needs_times", "partials", "together")
+
+    def __init__(self, together: GroupTables, number: int = 0) -> None:
+        self.together = together
+        self._number = number
+        self.key = together.keys[number]
+        self.partials = together.partials
+        self.needs_times = together.needs_times
+
+    @property
+    def count(self) -> Positions:
+        """The number of points in each bin."""
+        counts: Positions = self.together.counts[self._number]
+        return counts
+
+    def add(self, devices: Positions, windows: Positions, found: RunStatistics) -> None:
+        self.together.add(self._number, devices, windows, found)
+
+
+def group_tables(
+    functions: Mapping[ColumnKey, AbstractSet[PartialFunction]],
+    bins: Bins,
+    count_strings: Callable[[int], None] = lambda size: None,
+    *,
+    splits_integers: bool = False,
+) -> dict[ColumnKey, GroupTable]:
+    """Create an empty table for each column. Columns with the same type and functions share their `GroupTables`."""
+    alike: dict[tuple[DataType, frozenset[PartialFunction]], list[ColumnKey]] = {}
+    for key, wanted in functions.items():
+        alike.setdefault((key[1], frozenset(wanted)), []).append(key)
+    tables: dict[ColumnKey, GroupTable] = {}
+    for (_, wanted), keys in alike.items():
+        together = GroupTables(keys, wanted, bins, splits_integers=splits_integers, count_strings=count_strings)
+        tables.update(zip(keys, map(GroupTable, repeat(together), count()), strict=False))
+    return tables
+
+
+def shared_tables(tables: Mapping[ColumnKey, GroupTable]) -> list[GroupTables]:
+    """Return the distinct `GroupTables` behind the tables of some columns."""
+    return list(dict.fromkeys([table.together for table in tables.values()]))

@@ -16,8 +16,9 @@ from typing import NamedTuple, Protocol
 import numpy as np
 
 from iotdb_cluster.server.query.functions.windows import Grid
+from iotdb_cluster.server.query.scan.group_tables import GroupTables
 from iotdb_cluster.server.query.scan.hourly import hour_runs, hours_fit, hours_fit_cache, hours_have
-from iotdb_cluster.server.query.scan.sparse_runs import SparseRuns, WindowRows
+from iotdb_cluster.server.query.scan.sparse_runs import ColumnRuns, SparseRuns, WindowRows
 from iotdb_cluster.storage.columns.blocks import ColumnKey
 from iotdb_cluster.storage.columns.frames import Column, Mask
 from iotdb_cluster.storage.columns.runs import PARTIALS, Positions, Runs, RunStatistics, joined_runs
@@ -69,6 +70,10 @@ class RunTable(Protocol):
     partials: tuple[str, ...]
     needs_times: bool
     """If false, the first and last timestamps may be left out of the statistics that `add` gets."""
+
+    @property
+    def together(self) -> GroupTables | None:
+        """The collector that takes the results of this column and of similar ones in one call, if there is one."""
 
     def add(self, devices: Positions, windows: Positions, found: RunStatistics) -> None:
         """Add partial aggregates, each for one device and one window. A device may have several in a window.
@@ -224,8 +229,8 @@ class PartAggregator:
             if (runs := _row_runs(chunk, grid)) is not None:
                 found.add(chunk, runs.window_rows())
             if following is None or following.source is not chunk.source or found.size >= BATCH_RUNS:
-                for key, devices, windows, statistics in found.take():
-                    tables[key].add(devices, windows, statistics)
+                for of_type in found.take():
+                    _add_runs(of_type, tables)
 
     def _decode_columns(self, parts: Positions, tables: Sequence[RunTable], grid: Grid) -> None:
         if not tables:
@@ -404,6 +409,17 @@ def _row_runs(chunk: Chunk, grid: Grid) -> _RowRuns | None:
         return None
     part_of, windows, begins, ends = grid.runs_of_parts(chunk.source.times(chunk.number), begins[filled], ends[filled])
     return _RowRuns(chunk, filled[part_of], windows, begins, ends) if len(begins) else None
+
+
+def _add_runs(runs: ColumnRuns, tables: Mapping[ColumnKey, RunTable]) -> None:
+    """Add the runs of some columns to their collectors, with one call for the columns that share one."""
+    for together in dict.fromkeys([tables[key].together for key in runs.keys]):
+        if together is not None:
+            together.add_runs(runs)
+            continue
+        for key, devices, windows, found in runs.by_column():
+            if tables[key].together is None:
+                tables[key].add(devices, windows, found)
 
 
 def _parts_have(table: RunTable) -> bool:

@@ -5,12 +5,13 @@ would outweigh its few points. See `part_aggregator.py` for the other terms.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
+from itertools import repeat
 from typing import NamedTuple
 
 import numpy as np
 
 from iotdb_cluster.storage.columns.blocks import ColumnKey
-from iotdb_cluster.storage.columns.runs import Positions, Runs, RunStatistics, joined_runs
+from iotdb_cluster.storage.columns.runs import Positions, Runs, RunStatistics, equal_numbers, joined_runs
 from iotdb_cluster.storage.columns.sparse import Cells
 from iotdb_cluster.storage.columns.values import Times, text_bytes_of
 from iotdb_cluster.storage.timeseries.parquet.reader import VALUE_BYTES
@@ -29,8 +30,22 @@ class WindowRows(NamedTuple):
     ends: Positions
 
 
+class ColumnRuns(NamedTuple):
+    """The runs of some columns of one type. `found.runs` has the position in `keys` of each run's column."""
+
+    keys: Sequence[ColumnKey]
+    devices: Positions
+    windows: Positions
+    found: RunStatistics
+
+    def by_column(self) -> Iterator[tuple[ColumnKey, Positions, Positions, RunStatistics]]:
+        """Yield each column that has runs, with their devices, windows and statistics."""
+        for column, own in equal_numbers(self.found.runs):
+            yield self.keys[column], self.devices[own], self.windows[own], self.found.where(own)
+
+
 class _TypeRuns(NamedTuple):
-    """The runs of all columns of one type. `found.runs` has the column of each."""
+    """The runs of all columns of one type in a chunk. `found.runs` has the column of each."""
 
     devices: Positions
     windows: Positions
@@ -38,14 +53,13 @@ class _TypeRuns(NamedTuple):
 
 
 class SparseRuns:
-    """Collects the runs of some columns from several chunks, and then hands them out by column.
+    """Collects the runs of some columns from several chunks, and then hands them out by type.
 
     `partials` has the names of the partial aggregates that are wanted for each column.
     """
 
     def __init__(self, reader: DatabaseReader, partials: Mapping[ColumnKey, Sequence[str]]) -> None:
         self._points = VisiblePoints(reader, partials)
-        self._partials = partials
         self._of_type: dict[DataType, set[str]] = {}
         for (_, data_type), names in partials.items():
             self._of_type.setdefault(data_type, set()).update(names)
@@ -60,25 +74,17 @@ class SparseRuns:
                 self._waiting.setdefault(data_type, []).append(runs)
                 self.size += len(runs.windows) + sum(map(text_bytes_of, runs.found.partials.values())) // VALUE_BYTES
 
-    def take(self) -> Iterator[tuple[ColumnKey, Positions, Positions, RunStatistics]]:
-        """Remove all runs, and yield each column that has some with their devices, windows and statistics."""
+    def take(self) -> Iterator[ColumnRuns]:
+        """Remove all runs, and yield those of each type, in the order of their chunks."""
         waiting, self._waiting = self._waiting, {}
         self.size = 0
         for data_type, parts in waiting.items():
-            found = joined_runs([part.found for part in parts])
-            order = found.runs.argsort(kind="stable")
-            found = found.where(order)
-            devices = np.concatenate([part.devices for part in parts])[order]
-            windows = np.concatenate([part.windows for part in parts])[order]
-            columns, begins = np.unique(found.runs, return_index=True)
-            ends = [*begins[1:].tolist(), len(order)]
-            for column, own in zip(columns.tolist(), map(slice, begins.tolist(), ends), strict=True):
-                key = self._points.names[data_type][column], data_type
-                partials = {name: found.partials[name][own] for name in self._partials[key]}
-                statistics = RunStatistics(
-                    found.runs[own], found.counts[own], found.first[own], found.last[own], partials
-                )
-                yield key, devices[own], windows[own], statistics
+            yield ColumnRuns(
+                list(zip(self._points.names[data_type], repeat(data_type))),
+                np.concatenate([part.devices for part in parts]),
+                np.concatenate([part.windows for part in parts]),
+                joined_runs([part.found for part in parts]),
+            )
 
 
 def _runs_of(cells: Cells, times: Times, rows: WindowRows, names: set[str]) -> _TypeRuns | None:

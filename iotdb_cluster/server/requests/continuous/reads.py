@@ -18,6 +18,7 @@ from iotdb_cluster.server.query.plan.binder import Binder, StatementCache
 from iotdb_cluster.server.query.plan.planner import QueryPlanner
 from iotdb_cluster.server.query.plan.scopes import BoundQuery
 from iotdb_cluster.server.query.rows import Rows
+from iotdb_cluster.server.query.scan.devices import DeviceCursor
 from iotdb_cluster.server.query.selection import Catalog, KnownSeries
 from iotdb_cluster.server.requests.continuous.parts import PART_SERIES, RULES, kind_of_series
 from iotdb_cluster.server.requests.into.select_into import PAGE_BYTES, PAGE_ROWS, TargetValues, pieces_of
@@ -27,11 +28,13 @@ from iotdb_cluster.sql.expressions import Call, Constant, Expression, Path, Time
 from iotdb_cluster.sql.tree import Item, Query, TimeGroups
 from iotdb_cluster.storage.columns.frames import Points
 from iotdb_cluster.storage.columns.values import Times, text_bytes_of
+from iotdb_cluster.types.devices import Aggregation, DeviceScan, Partial, PartialFunction, RowChoice
 from iotdb_cluster.types.paths import ROOT, WILDCARD, split_series
 from iotdb_cluster.types.patterns import ANY_NODES, BELOW
 
 _FIRST_SERIES = 64
 """The number of series with which the search for the earliest point begins."""
+_FIRST_ROW = Partial(PartialFunction.MIN_TIME)
 
 
 class WindowReader:
@@ -110,6 +113,22 @@ class WindowReader:
     ) -> dict[str, int]:
         """The time of the first point from `start` and before `end`, for the series that have one."""
         return await self._times("min_time", series, start, end)
+
+    async def first_row_time(self, series: Sequence[KnownSeries], start: int, end: int) -> int:
+        """Return the time of the first row from `start` and before `end` in the devices of some series, or else `end`.
+
+        None of the series has an earlier point in that range. The search has no cost for each series.
+        """
+        self.context.begin_call()
+        devices = tuple(dict.fromkeys([split_series(one.path)[0] for one in series]))
+        aggregation = Aggregation([0] * len(devices), (_FIRST_ROW,))
+        scan = DeviceScan(devices, None, start, end - 1, RowChoice.ALL, aggregation=aggregation)
+        cursor = DeviceCursor(self._planner.catalog.finder, scan)
+        while cursor.has_more:
+            _, page = await cursor.next_page()
+            if len(page.times):
+                end = min(end, int(page.columns[_FIRST_ROW.column].values.min()))
+        return end
 
     async def earliest_time(self, series: Sequence[KnownSeries], start: int, end: int, enough: int) -> int:
         """Return the time of the first point of any series from `start` and before `end`, or `end` if there is none.

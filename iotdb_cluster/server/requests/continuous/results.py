@@ -170,6 +170,8 @@ class ResultRules:
         deletes = self.deletes_of(target.copy)
         is_known, is_same = _compared(new, stored)
         is_old, is_frozen = self.is_old(target, new.times), self.is_old(target, stored.times)
+        if len(new) == len(stored) and is_same.all() and not is_frozen.any():
+            return Decision()  # the usual case, because each written result is computed once more
         # A window without points keeps its result, which may be imported or stem from a source that was dropped.
         may_change = _has(target.with_points, stored.times) | _within(stored.times, self._in_windows(deletes))
         may_change &= ~is_frozen & (stored.times < self._end) & (stored.times > expiry.not_kept)

@@ -179,8 +179,7 @@ class ContinuousQueryRun:
         start, end = schedule.start_of(pending.start), schedule.end_of(pending.stop - 1)
         series = [*targets.selected, *targets.stored, *[targets.known[path] for path in targets.left_out]]
         series = list({one.path: one for one in series}.values())
-        # Any point before the second window means that the run begins with the first one.
-        first = await self._reader.earliest_time(series, start, end, min(end, schedule.start_of(pending.start + 1)))
+        first = await self._first_point(series, pending.start, end)
         neighbours = Neighbours(self._reader, self._query.reach, targets.known)
         is_trusted = pending.start < trusted
         if is_trusted and first > start and await neighbours.any_holds_at(targets.selected, start):
@@ -192,6 +191,19 @@ class ContinuousQueryRun:
         longest = self._node.precision.per_day // (24 if self._select.grouping is None else 1)
         high = min(schedule.window_at(schedule.start_of(low) + longest), low + _CELLS_MAX // max(1, len(series)))
         return range(low, min(max(high, low + 1), pending.stop))
+
+    async def _first_point(self, series: Sequence[KnownSeries], window: int, end: int) -> int:
+        """Return the time of the first point of some series from a window on and before `end`, or else `end`.
+
+        The result may be the time of a later point, if a run would begin with the same window for both.
+        """
+        schedule, look_back = self._schedule, self._query.look_back
+        start = schedule.start_of(window)
+        first_row = await self._reader.first_row_time(series, start, end)
+        if first_row >= end:
+            return end
+        enough = schedule.start_of(max(window, schedule.window_at(first_row - look_back)) + 1) + look_back
+        return await self._reader.earliest_time(series, start, end, min(end, enough))
 
     async def _first_filled(self, sources: Sequence[KnownSeries], start: int) -> int:
         """Return the first time at which FILL may give a result to a window without points.

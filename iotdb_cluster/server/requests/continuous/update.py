@@ -192,6 +192,8 @@ class WindowUpdate:
             times = results.times
             if with_points is not None:
                 times = reduce(np.union1d, [with_points.get(path, NO_TIMES) for path in copy.selected])
+            elif copy.is_count:
+                times = times[results.values != 0]
             known_times = [found[path] for found in (firsts, lasts) for path in copy.selected if path in found]
             extent = (min(known_times), max(known_times)) if known_times else None
             own = stored.get(copy.path, NO_POINTS)
@@ -218,7 +220,9 @@ class WindowUpdate:
         """Tell whether an extra read must find the windows that have points, because the results do not show them."""
         select = self._select
         calls = [part for item in select.items for part in parts_of(item.expression) if isinstance(part, Call)]
-        is_plain = all(call.name in AGGREGATES and not call.name.startswith("count") for call in calls)
+        # A count is 0 in a window without points, but also in one in which an earlier value holds.
+        other_counts = ("count_if", "count_time", "count") if self._query.reach.max_gap else ("count_if", "count_time")
+        is_plain = all(call.name in AGGREGATES and call.name not in other_counts for call in calls)
         return not is_plain or any(clause is not None for clause in (select.where, select.having, select.fill))
 
     def _has_cut_window(self, expiries: Mapping[str, Expiry]) -> bool:

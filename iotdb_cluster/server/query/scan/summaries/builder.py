@@ -10,7 +10,7 @@ from itertools import compress
 import numpy as np
 
 from iotdb_cluster.server.query.functions.windows import Grid, Windows
-from iotdb_cluster.server.query.scan.group_tables import PARTIAL_NAMES, Bins, GroupTable
+from iotdb_cluster.server.query.scan.group_tables import PARTIAL_NAMES, Bins, GroupTable, GroupTables
 from iotdb_cluster.server.query.scan.part_aggregator import PartAggregator
 from iotdb_cluster.storage.columns.blocks import ENDS, ColumnKey, DeviceRows
 from iotdb_cluster.storage.columns.frames import last_of_equal
@@ -170,14 +170,15 @@ class _ColumnTable:
     def __init__(self, series: StoredSeries, key: ColumnKey, numbers: Positions, hour_count: int) -> None:
         self.key = key
         self.needs_times = True
+        self.together = None
         self._numbers = numbers
         self._devices = series.device_positions(numbers)
         self._hour_count = hour_count
         has_values = key != ROW and key[1] is not DataType.TEXT
         functions = [*_TIMES, *_FUNCTIONS.values()] if has_values else _TIMES
         places = np.arange(len(numbers))
-        self._hours = GroupTable(key, functions, Bins(places, len(numbers), hour_count))
-        self._totals = GroupTable(key, functions, Bins(places, len(numbers), 1))
+        self._hours = GroupTable(GroupTables([key], functions, Bins(places, len(numbers), hour_count)))
+        self._totals = GroupTable(GroupTables([key], functions, Bins(places, len(numbers), 1)))
         self.partials = self._hours.partials
 
     def add(self, devices: Positions, windows: Positions, found: RunStatistics) -> None:
@@ -207,8 +208,8 @@ class _ColumnTable:
 
     def _runs_of(self, table: GroupTable) -> RunStatistics:
         (bins,) = table.count.nonzero()
-        first, last = (table.column(function, bins).values for function in _TIMES)
-        partials = {name: table.column(_FUNCTIONS[name], bins).values for name in self.partials}
+        first, last = (table.together.columns(function, bins)[0].values for function in _TIMES)
+        partials = {name: table.together.columns(_FUNCTIONS[name], bins)[0].values for name in self.partials}
         return RunStatistics(bins, table.count[bins], first, last, partials)
 
     def _stored(self, found: RunStatistics) -> RunStatistics:
