@@ -7,6 +7,7 @@ from typing import Any
 import structlog
 from uvicorn.protocols.http.httptools_impl import HttpToolsProtocol
 
+from iotdb_cluster.apps.gateway.requests import HAS_ARRIVED
 from iotdb_cluster.apps.gateway.settings import GatewaySettings
 from iotdb_cluster.tls import HANDSHAKE, Tls, cause_of
 
@@ -47,11 +48,17 @@ def limited_protocol(settings: GatewaySettings) -> type[HttpToolsProtocol]:
             if self._in_head:
                 self._head_bytes += len(data)
             super().data_received(data)
-            if self._in_head and self._head_bytes > HEAD_MAX_BYTES and not self.transport.is_closing():
+            if not self._in_head or self.transport.is_closing():
+                return
+            if self._head_bytes > HEAD_MAX_BYTES:
                 self.send_400_response(f"The head of a request has at most {HEAD_MAX_BYTES} bytes.")
+            elif self._head_timer is None:
+                # Most heads arrive in one piece, and need no timer.
+                self._expect_head()
 
         def on_message_begin(self) -> None:
-            self._expect_head()
+            self._in_head = True
+            self._stop_timer()
             super().on_message_begin()
 
         def on_headers_complete(self) -> None:
@@ -60,14 +67,17 @@ def limited_protocol(settings: GatewaySettings) -> type[HttpToolsProtocol]:
             self._stop_timer()
             super().on_headers_complete()
 
+        def on_message_complete(self) -> None:
+            self.scope[HAS_ARRIVED] = True  # type: ignore[literal-required]
+            super().on_message_complete()
+
         def _expect_head(self) -> None:
-            self._in_head = True
-            self._stop_timer()
             self._head_timer = self.loop.call_later(settings.head_timeout_s, self.transport.abort)
 
         def _stop_timer(self) -> None:
             if self._head_timer is not None:
                 self._head_timer.cancel()
+                self._head_timer = None
 
     return LimitedProtocol
 

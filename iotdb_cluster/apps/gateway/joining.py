@@ -28,6 +28,15 @@ class _Batch(Generic[R, T]):
         self.results: asyncio.Future[Sequence[T]] = (
             asyncio.Future() if before is None else asyncio.create_task(self._run(run, before))
         )
+        if before is not None:
+            # An event wakes each request with one callback, where `asyncio.shield` takes three.
+            self._has_ended = asyncio.Event()
+            self.results.add_done_callback(lambda _: self._has_ended.set())
+
+    async def shared_results(self) -> Sequence[T]:
+        """Wait for the results. If the caller is cancelled, the batch goes on, because the other requests need it."""
+        await self._has_ended.wait()
+        return self.results.result()
 
     async def _run(self, run: RunBatch[R, T], before: "asyncio.Future[Sequence[T]]") -> Sequence[T]:
         await asyncio.wait([before], timeout=HOLD_MAX_S)
@@ -56,8 +65,7 @@ class Joiner(Generic[R, T]):
         position = len(batch.requests)
         batch.requests.append(request)
         try:
-            # The other requests still need the batch if this one is cancelled.
-            return (await (run(batch.requests) if before is None else asyncio.shield(batch.results)))[position]
+            return (await (run(batch.requests) if before is None else batch.shared_results()))[position]
         finally:
             if before is None:
                 batch.results.set_result(())

@@ -46,7 +46,8 @@ def memory_bytes(rows: DeviceRows) -> int:
             arrays += [column.values, column.valid]
     size = sum([array.nbytes for array in arrays if array is not None])
     for texts in _texts_of(rows):
-        objects = dict(zip(map(id, texts), texts, strict=True))
+        listed = texts.tolist()
+        objects = dict(zip(map(id, listed), listed, strict=True))
         size += sum(map(len, objects.values())) + _OBJECT_BYTES * len(objects)
     return size
 

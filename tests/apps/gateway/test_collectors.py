@@ -312,6 +312,9 @@ def test_a_stalled_client_is_disconnected_and_others_are_served(node: RunningNod
     with gateway([node.client_address], head_timeout_s=1, body_timeout_s=1) as quick:
         with closing(socket.create_connection(quick.address)) as silent:
             assert b"" == silent.recv(100)
+        with closing(socket.create_connection(quick.address, timeout=30)) as halting:
+            halting.sendall(b"POST /write?db=x HTTP/1.1\r\nHo")
+            assert b"" == halting.recv(100)
         with closing(socket.create_connection(quick.address)) as slow:
             slow.sendall(b"POST /write?db=x HTTP/1.1\r\nHost: x\r\nContent-Length: 10\r\n\r\nm")
             assert slow.recv(100).startswith(b"HTTP/1.1 503 ")
