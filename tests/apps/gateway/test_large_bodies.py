@@ -6,9 +6,11 @@ import tracemalloc
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from threading import Event, Semaphore
+from unittest.mock import MagicMock
 
 import pytest
 
+from iotdb_cluster.apps.gateway import requests
 from iotdb_cluster.apps.gateway.conversions import BATCH_MAX_BYTES, LARGER_BODIES_AT_ONCE, Conversions
 from iotdb_cluster.apps.gateway.rest.rows import JsonRows
 from iotdb_cluster.apps.line_protocol.writer import LineWriter
@@ -84,3 +86,32 @@ def test_a_row_with_too_many_fields_is_refused(http, database):
     records = {"devices": [device], "timestamps": [1], "measurements_list": [names], "data_types_list": [kinds]}
     for path, body in (("insertTablet", tablet), ("insertRecords", records | {"values_list": [[1] * count]})):
         assert "more than 100000 fields" in http.post(f"/rest/v2/{path}", body).json["message"]
+
+
+def test_a_small_write_does_not_wait_while_another_body_is_decompressed(http, database, monkeypatch):
+    has_begun, may_end, decompressed = Event(), Event(), requests.decompressed
+
+    def slow(body, encoding, *more):
+        if encoding == "gzip":
+            has_begun.set()
+            assert may_end.wait(10)
+        return decompressed(body, encoding, *more)
+
+    monkeypatch.setattr(requests, "decompressed", slow)
+    with ThreadPoolExecutor() as pool:
+        large = pool.submit(http.post, "/write", gzip.compress(b"large x=1"), headers=GZIP, db=database)
+        assert has_begun.wait(60)
+        small = http.post("/write", "small x=1", db=database)
+        may_end.set()
+        assert (204, 204) == (small.status, large.result().status)
+
+
+def test_statements_and_batches_shorten_the_switch_interval_but_small_writes_do_not(http, database, monkeypatch):
+    interval = MagicMock(**{"__exit__.return_value": None})
+    for module in ("requests", "conversions"):
+        monkeypatch.setattr(f"iotdb_cluster.apps.gateway.{module}.SHORT_INTERVAL", interval)
+    counts = []
+    for path, body in [("/write", "m x=1"), ("/write", "m x=2\n#" + " " * 300_000), ("/api/sql", "SHOW DATABASES")]:
+        assert http.post(path, body, db=database).status < 300
+        counts.append(interval.__enter__.call_count)
+    assert [0, 1, 2] == counts
