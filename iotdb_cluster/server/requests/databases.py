@@ -153,10 +153,13 @@ class Databases:
         `MetadataRefused` for a path that is not a database.
         """
         await self._cluster.catch_up(deadline)
-        state = self._cluster.ready_state()
-        if any(query.watches(path) for query in state.continuous_queries.queries for path in databases):
+        await self.drop_incarnations(_incarnations_to_drop(self._cluster.ready_state(), databases), deadline)
+
+    async def drop_incarnations(self, dropped: Sequence[Dropped], deadline: Deadline) -> None:
+        """Like `drop`, but a database that was created at one of these paths later on stays."""
+        queries = self._cluster.ready_state().continuous_queries.queries
+        if any(query.watches(each.database) for query in queries for each in dropped):
             await self.record_expiry(deadline)
-        dropped = _incarnations_to_drop(state, databases)
         await self._to_meta_group([each.plan() for each in dropped], deadline)
         await self._wait_for_purges(dropped, deadline)
 

@@ -14,9 +14,18 @@ import numpy as np
 from iotdb_cluster.cluster.controllers.clocks.guarded_time import guarded_time_ns
 from iotdb_cluster.cluster.controllers.retention.expiry import expiry_of
 from iotdb_cluster.cluster.controllers.retention.pending_windows import PendingWindows
+from iotdb_cluster.cluster.metagroup.databases.incarnations import Dropped
 from iotdb_cluster.cluster.metagroup.derived.continuous_query_steps import PointsChanged
 from iotdb_cluster.cluster.metagroup.member import continuous_query_plan
-from iotdb_cluster.errors import ChangeRunning, MalformedInput, OutOfTtl, PathNotFound, RequestError, RowsNotWritten
+from iotdb_cluster.errors import (
+    ChangeRunning,
+    MalformedInput,
+    MetadataRefused,
+    OutOfTtl,
+    PathNotFound,
+    RequestError,
+    RowsNotWritten,
+)
 from iotdb_cluster.pending import gather
 from iotdb_cluster.protocol.payloads.plans import decode_plan
 from iotdb_cluster.protocol.payloads.renames import RenameAction, RenameRequest, RenameResponse
@@ -36,6 +45,7 @@ from iotdb_cluster.types.block import Block
 from iotdb_cluster.types.buckets import buckets_of
 from iotdb_cluster.types.formats import Feature
 from iotdb_cluster.types.identity import META_GROUP
+from iotdb_cluster.types.incarnations import OLD_INCARNATION
 from iotdb_cluster.types.paths import check_database, check_device, check_series, is_prefix
 from iotdb_cluster.types.plans import (
     BlockPlan,
@@ -196,7 +206,13 @@ class RenameStep:
         except ChangeRunning:
             await watch.end()
             raise
-        await self._writes.databases.drop([database], self._node.context.write_deadline())
+        sealed = Dropped(database, watch.incarnation or OLD_INCARNATION)
+        try:
+            await self._writes.databases.drop_incarnations([sealed], self._node.context.write_deadline())
+        except RequestError as error:
+            if error.code == MetadataRefused.code:
+                raise ChangeRunning(f"{database} was dropped meanwhile") from error
+            raise
 
 
 def _expired_rows(block: Block, errors: Sequence[RequestError]) -> Iterator[DeviceRows]:

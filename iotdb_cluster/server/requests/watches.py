@@ -27,13 +27,13 @@ class DatabaseWatch:
         state = node.cluster.ready_state()
         state.require(Feature.WATCHES)
         self._node = node
-        self._incarnation = state.incarnation_of(database)
+        self.incarnation = state.incarnation_of(database)
         self.database = database
         self.token = token or f"{node.context.draw(0, (1 << 63) - 1):x}"
 
     def region_plan(self, plan: Plan, device: str | None = None) -> RegionPlan:
         """Address a plan to the watched database, or only to the data group of one of its devices."""
-        return RegionPlan(self.database, self._incarnation, encode_plan(plan), device)
+        return RegionPlan(self.database, self.incarnation, encode_plan(plan), device)
 
     async def send(self, plan: Plan, device: str | None = None) -> None:
         """Send a plan to the data groups. Raises `ChangeRunning` if one refuses it because of the watch."""
@@ -45,7 +45,7 @@ class DatabaseWatch:
         """Send plans to the data groups, and return their errors of the class `tolerated`. Others are raised."""
         node = self._node
         outcomes = await to_regions(node.cluster, node.group_client, plans, node.context.write_deadline(), tolerated)
-        if node.cluster.ready_state().incarnation_of(self.database) != self._incarnation:
+        if node.cluster.ready_state().incarnation_of(self.database) != self.incarnation:
             raise ChangeRunning(f"{self.database} was dropped meanwhile")
         return [outcome for outcome in outcomes if outcome is not None]
 

@@ -6,6 +6,9 @@ from itertools import count
 import pytest
 
 from iotdb_cluster.apps.rename import copying
+from iotdb_cluster.pending import Pending
+from iotdb_cluster.server.requests.watches import DatabaseWatch
+from iotdb_cluster.types.plans import WatchStep
 from tests.sim.cluster.rename_scene import KILLED, Killed, RenameScene, at_call, kill, run_rename
 
 OLD, NEW = "root.plant.pmup", "root.plant.pump"
@@ -319,6 +322,23 @@ def test_a_database_that_is_written_before_its_drop_stays(scene):
     assert 3 == run_rename(scene, "root.plant", "root.works", before_call=write).status
     insert(scene, OLD, 6, 1)
     assert {5: 1, 6: 1} == bars(scene, OLD)
+
+
+def test_a_database_that_is_created_again_after_the_seal_stays(scene, monkeypatch):
+    send, resumed = DatabaseWatch.send, Pending()
+
+    async def held_up(watch, plan, device=None):
+        await send(watch, plan, device)
+        if getattr(plan, "step", None) is WatchStep.SEAL:
+            await resumed
+
+    monkeypatch.setattr(DatabaseWatch, "send", held_up)
+    assert "TIME_OUT" in run_rename(scene, "root.plant", "root.works").output
+    scene.sql("DROP DATABASE root.plant")
+    insert(scene, OLD, 5, 1)
+    resumed.resolve(None)
+    scene.run_ms(2_000)
+    assert {5: 1} == bars(scene, OLD)
 
 
 def test_many_devices_are_copied_in_batches(scene, monkeypatch):
