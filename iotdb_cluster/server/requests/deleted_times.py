@@ -5,16 +5,21 @@ each range would be slow to log and to read past, and a pipe could not remember 
 """
 
 from collections.abc import Iterator, Sequence
+from heapq import nlargest
 from itertools import islice
 
+from iotdb_cluster.cluster.metagroup.derived.incomplete_ranges import MENDED_MAX
 from iotdb_cluster.errors import PathNotFound, RequestError, StorageGroupUnknown
 from iotdb_cluster.protocol.payloads.plans import encode_plan
+from iotdb_cluster.server.query.context import CONSISTENCY_STRONG, QueryContext
 from iotdb_cluster.server.query.node_parts import NodeParts
+from iotdb_cluster.server.requests.lost_files import record_lost_files
 from iotdb_cluster.server.requests.regions import RegionPlan, to_regions
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.paths import series_path
 from iotdb_cluster.types.plans import DeletePlan, DeleteTimesPlan, Plan, start_recording_plan
 from iotdb_cluster.types.span_lists import DeletedTimes, SpanList
+from iotdb_cluster.types.spans import meets
 
 _PLAN_RANGES = 20_000
 """The most time ranges in one plan. Applying it takes a few hundredths of a second."""
@@ -42,6 +47,9 @@ async def delete_times(node: NodeParts, database: str, deleted: Sequence[Deleted
         # A continuous query or a pipe may have passed on points of a database that records no changes yet.
         await send([(start_recording_plan(database), None)])
     if watch or supports(state.format, Feature.LISTED_DELETES):
+        # Only a plain deletion mends an incomplete range. With a watch, the missing points may have had other values.
+        if not watch and (plans := await _mending_plans(node, database, deleted)):
+            await send(plans, PathNotFound)
         for part in _parts_of(deleted):
             only_device = part[0].device if len({each.device for each in part}) == 1 else None
             await send([(DeleteTimesPlan(database, part, watch), only_device)])
@@ -50,6 +58,22 @@ async def delete_times(node: NodeParts, database: str, deleted: Sequence[Deleted
     for device, names, spans in deleted:
         paths = [series_path(device, name) for name in names]
         await send([(DeletePlan(last, path, first), device) for path in paths for first, last in spans], PathNotFound)
+
+
+async def _mending_plans(node: NodeParts, database: str, deleted: Sequence[DeletedTimes]) -> list[tuple[Plan, str]]:
+    """Return plain deletions, with their devices, for the longest ranges in which a series is known to lack points."""
+    if node.cluster.ready_state().continuous_queries.readers_of(database):
+        context = QueryContext(0, node.context.clock, node.context.settings, CONSISTENCY_STRONG)
+        await record_lost_files(node, context, [database])
+    records = [each for each in node.cluster.ready_state().continuous_queries.incomplete if each.database == database]
+    if not records:
+        return []
+    plans: list[tuple[DeletePlan, str]] = []
+    for device, names, spans in deleted:
+        for path in (series_path(device, name) for name in names):
+            missing = [(span.first, span.last) for record in records for span in record.spans_of(path)]
+            plans += [(DeletePlan(last, path, first), device) for first, last in spans if meets((first, last), missing)]
+    return [*nlargest(MENDED_MAX, plans, lambda plan: plan[0].time - plan[0].first)]
 
 
 def _parts_of(deleted: Sequence[DeletedTimes]) -> Iterator[tuple[DeletedTimes, ...]]:

@@ -6,6 +6,8 @@ import pytest
 
 from iotdb_cluster.cluster.controllers.retention.continuous_queries import ContinuousQueryController
 from iotdb_cluster.cluster.metagroup.derived.losses import LossCause
+from iotdb_cluster.server.requests.deleted_times import delete_times
+from iotdb_cluster.types.span_lists import DeletedTimes, SpanList
 from iotdb_cluster.types.spans import MarkedSpan
 from tests.sim.cluster.lost_files import lose_files, report_refill
 from tests.sim.cluster.query_scene import FINE, FINE_MS, QueryScene
@@ -67,6 +69,18 @@ def test_a_delete_of_all_lost_points_of_a_window_reaches_its_result_and_so_do_la
     for offset in (0, 1):
         scene.write("d", [scene.windows[3] + offset], 2)
         assert 2 + 2 * offset == scene.results()[scene.windows[3]]
+
+
+def test_the_ranges_that_a_pipe_or_a_query_removes_are_mended_as_by_a_delete():
+    scene = LossScene()
+    (node,), outcomes = scene.nodes, []
+    spans = SpanList.of([(scene.start, scene.start), (scene.windows[2] + 1_000, scene.windows[4] - 1)])
+    work = delete_times(node.node.parts().node, "root.raw", [DeletedTimes("root.raw.d", ("s",), spans)])
+    node.run(work, lambda value, error: outcomes.append(error))
+    scene.until(lambda: bool(outcomes))
+    expected = scene.results_before | {scene.windows[0]: 9, scene.windows[2]: 1}
+    del expected[scene.windows[3]]
+    assert ([None], expected, []) == (outcomes, scene.results(), scene.losses())
 
 
 def test_a_delete_by_value_mends_nothing_because_the_lost_points_may_have_had_other_values():
