@@ -82,7 +82,10 @@ def test_delete_data_in_the_wrong_unit_deletes_nothing(session, db, last):
     assert TIMES == times_in(session, db)
 
 
-@pytest.mark.parametrize(("ttl", "message"), [("31536000", "8 hours 45 minutes"), ("6m", "6mo for months, or 360s")])
+@pytest.mark.parametrize(
+    ("ttl", "message"),
+    [("31536000", "8 hours 45 minutes"), ("6m", "6mo for months, or 360s"), ("1d6m", "1d6mo for months, or 1d360s")],
+)
 def test_only_our_entrances_refuse_minutes_and_long_numbers(session, db, ttl, message):
     statement = f"SET TTL TO {db} {ttl}"
     if isinstance(session, Session):
@@ -101,6 +104,7 @@ def test_only_our_entrances_refuse_minutes_and_long_numbers(session, db, ttl, me
         ("SET TTL TO DB 6MO", TIMES[2:]),
         ("SET TTL TO DB 3600000MS", TIMES[3:]),
         ("SET TTL TO DB 1800s", TIMES[3:]),
+        ("SET TTL TO DB 1h30m", TIMES[3:]),
         ("ALTER DATABASE DB WITH TTL=1d, DATA_REGION_GROUP_NUM=1", TIMES[3:]),
         ("CREATE DATABASE DB_new WITH TTL=INF", TIMES),
         ("DELETE FROM DB.d.v WHERE time <= 100000000", TIMES[1:]),

@@ -18,7 +18,8 @@ from iotdb_cluster.types.precision import Precision
 LEAST_BARE_TTL_MS = 3_600_000
 """The shortest TTL that may be written without a unit. A smaller one was probably meant as days, hours or seconds."""
 
-_MINUTES = re.compile(r"([0-9]+)m(?![os])", re.IGNORECASE)
+_MINUTES = re.compile(r"(?<![0-9h])([0-9]+)m(?![os])", re.IGNORECASE)
+"""Matches minutes that may be meant as months. Those after hours, as in `1h30m`, cannot."""
 
 
 def check_ttl_unit(update: UpdateContext, statement: SetTtl) -> None:
@@ -35,10 +36,10 @@ def check_ttl_unit(update: UpdateContext, statement: SetTtl) -> None:
             "Add one of y, mo, w, d, h, s and ms, as in 30d, or write INF to keep points forever"
         )
     if session.is_guarded and (minutes := _MINUTES.search(written)):
-        count = int(minutes[1])
+        count, before, after = int(minutes[1]), written[: minutes.start()], written[minutes.end() :]
         raise DoubtfulStatement(
             f"the unit m in the TTL {written} is easily taken for months, but means minutes. "
-            f"Write {count}mo for months, or {60 * count}s for minutes"
+            f"Write {before}{count}mo{after} for months, or {before}{60 * count}s{after} for minutes"
         )
 
 
