@@ -12,6 +12,7 @@ import pyarrow as pa
 import pytest
 
 from iotdb_cluster.apps.import_export.importer.cells.times import TimeReader
+from iotdb_cluster.client.tables import local_times
 from iotdb_cluster.client.tables.given_times import read_single_times
 from iotdb_cluster.client.tables.local_times import RepeatedHours, offset_at, place_local_times
 from iotdb_cluster.types.precision import Precision
@@ -30,6 +31,19 @@ def around_autumn(zone, step, hours=6):
     """Return timestamps at a fixed interval around the change of the clocks, and the timestamp of that change."""
     change = pd.Timestamp(AUTUMNS[zone][0]).value // 10**6
     return np.arange(change - hours * HOUR, change + hours * HOUR, step), change
+
+
+@pytest.mark.parametrize(
+    ("now_minutes", "is_guessed"), [(-31, False), (-10, False), (-2, False), (15, True), (99, True)]
+)
+def test_a_collector_may_write_the_first_hour_while_the_second_lies_in_the_future(monkeypatch, now_minutes, is_guessed):
+    """The rows are from 02:29 in the first hour. As that time of the second hour approaches, they may be from it."""
+    _, change = around_autumn("Europe/Berlin", MINUTE)
+    monkeypatch.setattr(local_times, "time_ns", lambda: (change + now_minutes * MINUTE) * 10**6)
+    given = [datetime.fromisoformat(f"2024-10-27 02:29:0{second}") for second in range(3)]
+    times = read_single_times(given, ZoneInfo("Europe/Berlin"), Precision.MS)
+    assert is_guessed == times.clock_changes.is_guessed
+    assert is_guessed or [change - 31 * MINUTE + 1_000 * second for second in range(3)] == times.values.tolist()
 
 
 def clock_of(times, zone):

@@ -9,6 +9,7 @@ import re
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, time, timedelta, tzinfo
+from time import time_ns
 from typing import Any, NamedTuple
 
 import numpy as np
@@ -430,7 +431,7 @@ def place_local_times(
     skipped, repeated = np.flatnonzero(later < times), np.flatnonzero(later > times)
     if len(skipped) and _are_midnights(local, precision):
         skipped = NO_ROWS  # Where the clocks skip midnight, the day rightly begins after the change.
-    if not len(repeated):
+    if not len(repeated) or _are_being_measured(times[repeated], later[repeated], precision):
         return times, ClockChanges(skipped)
     # Equal neighbours are two hours only in hourly data. Otherwise they are rather two rows of one moment.
     are_hourly = len(np.unique(local[repeated] % (precision.per_day // 24))) <= 1
@@ -448,6 +449,16 @@ def place_local_times(
     doubts = hours.doubts
     is_guessed = doubts.is_out_of_order or doubts.is_unclear or doubts.is_partial
     return times, ClockChanges(skipped, repeated, is_guessed, doubts.not_repeated)
+
+
+def _are_being_measured(first: NDArray[np.int64], second: NDArray[np.int64], precision: Precision) -> bool:
+    """Tell whether repeated local times are in the past as times of the first hour, but not as those of the second.
+
+    A collector that sends a few rows at a time writes such times for an hour each autumn. Its clock may be ahead of
+    this machine's by up to half of the repeated hour.
+    """
+    latest = precision.from_ns(time_ns()) + int(second[0] - first[0]) // 2
+    return bool(first.max() <= latest < second.min())
 
 
 def _steps_of_devices(
