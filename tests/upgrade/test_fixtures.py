@@ -105,6 +105,33 @@ def test_a_catalog_keeps_the_patterns_of_its_deletions():
     assert () != manifest.recent_deletions
 
 
+def test_a_catalog_keeps_its_listed_deletions():
+    """The content of a fixture would be the same if compaction had ended them, or if a pipe had lost them."""
+    disk = Opened("format13-one-files-killed").nodes[0].disk
+    manifest = load_manifest(disk, directory_of(disk))
+    listed = {(each.path, *each.listed) for each in manifest.deletions if each.listed is not None}
+    assert ("root.listed.one.v", *((time, time) for time in (102, 122, 142, 202, 222, 242))) in listed
+    (piped,) = [database for database in manifest.databases if database.path == "root.piped"]
+    spans = [*piped.changes.backlog.taken, *piped.changes.backlog.waiting]
+    assert any(span.listed_in("root.piped.listed.w", 0, 1_000) for span in spans if span.deleted.startswith("+"))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("kept", ["log", "files"])
+def test_interrupted_renames_keep_their_watches_and_seals(kept):
+    """No statement shows them. Those of the last round are only in the log."""
+    scene = Opened(f"format13-one-{kept}-killed")
+    scene.start_all()
+    flush(scene)
+    disk = scene.nodes[0].disk
+    watches = {database.path: database.watches for database in load_manifest(disk, directory_of(disk)).databases}
+    devices = {turn: f"root.renamed.half{turn}" for turn in (1, 2, 3)}
+    assert [((f"{device}.old",), turn, 100, {device}) for turn, device in devices.items()] == [
+        (watch.series.paths, watch.first, watch.last, watch.written) for watch in watches["root.renamed"].running
+    ]
+    assert ["killed"] * 3 == [watches[f"root.sealed{turn}"].sealed_by for turn in devices]
+
+
 def test_the_seals_of_a_half_done_move_are_read():
     """A node would copy the move again if it could not read them, and the content would not show that."""
     disk = Opened("format9-four-moving-killed").nodes[3].disk
