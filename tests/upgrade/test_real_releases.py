@@ -100,8 +100,8 @@ def spread_writers(machines):
     return writers_of(machines, paths.values(), pause_s=0.02)
 
 
-def assert_nothing_is_lost(machine, writers):
-    with Session(machine.address) as session:
+def assert_nothing_is_lost(machine, writers, **options):
+    with Session(machine.address, **options) as session:
         for writer in writers:
             found = dict(session.query(f"SELECT v FROM {writer.group}.d"))
             assert writer.acknowledged.items() <= found.items() <= (writer.acknowledged | writer.unknown).items()
