@@ -166,6 +166,7 @@ class Templates:
         if self._user_counts[template]:
             return 0
         del self._user_counts[template]
+        self._latest = None  # It may hold this template, whose memory no longer counts.
         if self._by_key.get(template.key) is template:
             del self._by_key[template.key]
         return template.size_bytes
