@@ -92,6 +92,7 @@ class Feature(Enum):
 
     SPARSE_PAGES = FORMAT_13, "pages of scans and rows of pipes that list only their points"
     DOUBLE_ROWS = FORMAT_13, "rows of texts whose whole numbers create DOUBLE series"
+    SPARSE_TEXTS = FORMAT_13, "sparse blocks of texts that the leader converts"
 
     WATCHES = FORMAT_13, "renames, and other changes that depend on the stored values,"
 

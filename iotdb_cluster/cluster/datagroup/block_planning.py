@@ -347,7 +347,7 @@ class BlockPlanner(BasePlanner):
         if texts.present is not None or len(ends) > _FEW_DEVICES:
             return {None}
         try:
-            return {_type_shown_by(texts, row, self._block.rules) for row in [0, *ends[:-1].tolist()]}
+            return {type_shown_by(texts.at(row), texts.name, self._block.rules) for row in [0, *ends[:-1].tolist()]}
         except RequestError:
             return {None}
 
@@ -378,7 +378,7 @@ class BlockPlanner(BasePlanner):
         The first text of a device from which a type can be inferred decides.
         """
         if texts.are_alike():
-            return {_type_shown_by(texts, 0, self._block.rules): members}
+            return {type_shown_by(texts.at(0), texts.name, self._block.rules): members}
         found: dict[DataType, Mask] = {}
         for place in np.flatnonzero(members).tolist():
             first_row = int(ends[place - 1]) if place else 0
@@ -386,7 +386,7 @@ class BlockPlanner(BasePlanner):
                 if texts.present is not None and not texts.present[row]:
                     continue
                 try:
-                    data_type = _type_shown_by(texts, row, self._block.rules)
+                    data_type = type_shown_by(texts.at(row), texts.name, self._block.rules)
                 except RequestError as refusal:
                     first = self._refusal_of(self._block.devices[place], texts.name) or refusal
                     self._refusals.append((first, np.array([row])))
@@ -455,8 +455,9 @@ def _lies_below(device: str, parents: Container[str], measurements: set[str]) ->
     return False
 
 
-def _type_shown_by(texts: Texts, row: int, rules: WriteRules) -> DataType:
-    return cast(DataType, rules.type_of_new([V2020_WRITES.value_shown_by(texts.at(row), texts.name)]))
+def type_shown_by(text: str, measurement: str, rules: WriteRules) -> DataType:
+    """Return the type of the new series whose first value is this text. Raises `ValueRefused` if it shows none."""
+    return cast(DataType, rules.type_of_new([V2020_WRITES.value_shown_by(text, measurement)]))
 
 
 def is_mistyped(applied: RequestError | None) -> bool:

@@ -14,6 +14,7 @@ from iotdb_cluster.cluster.datagroup.entries import routed
 from iotdb_cluster.cluster.datagroup.incarnations import other_incarnation
 from iotdb_cluster.cluster.datagroup.series_limit import NO_LIMIT, Allowance, SeriesBudget
 from iotdb_cluster.cluster.datagroup.sparse_planning import SparsePlanner
+from iotdb_cluster.cluster.datagroup.sparse_text_planning import SparseTextPlanner
 from iotdb_cluster.cluster.datagroup.widened_fields import Kinds, wide_creations, with_created
 from iotdb_cluster.cluster.replication.waiting import Outcome
 from iotdb_cluster.errors import (
@@ -352,7 +353,8 @@ class Planner:
             plan = BlockPlan(plan.database, renamed.block)
 
         def prepare(known: DeviceKinds) -> PreparedBlock:
-            kind = SparsePlanner if plan.block.is_sparse else BlockPlanner
+            sparse_kind = SparseTextPlanner if plan.block.has_sparse_texts else SparsePlanner
+            kind = sparse_kind if plan.block.is_sparse else BlockPlanner
             planner = kind(plan, known, self.find_series, auto_create=self.auto_create)
             if renamed is None:
                 return planner.prepare()

@@ -66,7 +66,7 @@ class SparsePlanner(BasePlanner):
                 return PreparedBlock(None, True, (), kept, tuple(self._refusals))
             typed = typed.chosen(np.flatnonzero(self._is_kept), counts[kept])
             firsts = firsts[np.unique(new_series_of[self._is_kept[new_cells]])]
-        is_changed = typed is not self._cells
+        is_changed = typed is not self._cells or self._block.has_sparse_texts
         plan = BlockPlan(self._database, self._block_of(typed, kept) if is_changed else self._block)
         return PreparedBlock(plan, is_changed, self._creations_for(firsts), kept, tuple(self._refusals))
 

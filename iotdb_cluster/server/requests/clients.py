@@ -147,6 +147,10 @@ class Clients:
         """Tell whether the whole numbers in a session's rows of texts create DOUBLE series, as its INSERTs do."""
         return not session.rules.inserts_texts and supports(self.node.cluster.state.format, Feature.DOUBLE_ROWS)
 
+    def allows_sparse_texts(self, session: Session) -> bool:
+        """Tell whether a session's rows of texts may be arranged in sparse blocks, which have exact write rules."""
+        return not session.rules.rounds_integers and supports(self.node.cluster.state.format, Feature.SPARSE_TEXTS)
+
     async def insert_rows(self, rows: RowBlocks, session: Session) -> dict[int, RequestError]:
         """Write the rows that the user may write.
 

@@ -9,11 +9,13 @@ import pytest
 from iotdb_cluster.cluster.datagroup.block_planning import BlockPlanner
 from iotdb_cluster.cluster.datagroup.planning import Planner
 from iotdb_cluster.cluster.datagroup.sparse_planning import SparsePlanner
+from iotdb_cluster.cluster.datagroup.sparse_text_planning import SparseTextPlanner
 from iotdb_cluster.protocol.payloads.plans import decode_plan, encode_plan
+from iotdb_cluster.server.requests.ingest.layout import blocks_of_rows
 from iotdb_cluster.storage.timeseries.schema.tree import device_kinds
-from iotdb_cluster.types.plans import BlockListPlan
+from iotdb_cluster.types.plans import BlockListPlan, BlockPlan
 from iotdb_cluster.types.schema import DataType, Measurement
-from iotdb_cluster.types.write_rules import CURRENT_WRITES, V2020_WRITES
+from iotdb_cluster.types.write_rules import CURRENT_TEXT_WRITES, CURRENT_WRITES, EXACT_TEXT_WRITES, V2020_WRITES
 from tests.storage.timeseries.timeseries_model import block, rows_in, sparse_block
 
 B, I, L, F, D, T = DataType  # noqa: E741
@@ -54,6 +56,53 @@ def test_random_rows_get_the_same_values_series_and_refusals(rules, auto_create)
             for planner, plan in ((BlockPlanner, table), (SparsePlanner, sparse))
         ]
         assert expected == found, seed
+
+
+TEXTS = [
+    "1",
+    "-7",
+    "2.5",
+    "1e39",
+    "1e999",
+    str(2**53 + 1),
+    str(2**40),
+    "true",
+    "-Infinity",
+    "'on'",
+    "''",
+    "'é'",
+    "on",
+    "",
+]
+
+
+@pytest.mark.parametrize("auto_create", [True, False])
+@pytest.mark.parametrize("rules", [EXACT_TEXT_WRITES, CURRENT_TEXT_WRITES])
+def test_random_texts_get_the_same_values_series_and_refusals(rules, auto_create):
+    sparse_count = 0
+    for seed in range(200):
+        random = Random(seed)
+        names, texts = ["s", "t", "u", "v"], random.sample(TEXTS, 3)
+        lists = [random.sample(names, random.randint(1, 2)) for _ in range(random.randint(2, 8))]
+        values = [[random.choice(texts) for _ in own] for own in lists]
+        rows = [f"root.g.{random.choice('ab')}" for _ in lists], range(len(lists)), lists, values
+        (table,), (sparse,) = (blocks_of_rows(*rows, allows_sparse=allows).blocks for allows in (False, True))
+        sparse_count += sparse.block.has_sparse_texts
+        if not sparse.block.has_sparse_texts:
+            continue
+        stored = [random.sample(names, random.randint(0, 4)) for _ in table.block.devices]
+        known = device_kinds(
+            [{name: Measurement(name, random.choice(list(DataType))) for name in own} for own in stored]
+        )
+        (*expected, all_errors), (*found, errors) = [
+            meaning(planner(BlockPlan("root.g", replace(own, rules=rules)), known, auto_create=auto_create).prepare())
+            for planner, own in ((BlockPlanner, table.block), (SparseTextPlanner, sparse.block))
+        ]
+        assert expected == found, seed
+        # A table may give a second reason for a text that shows no type.
+        assert errors <= all_errors, seed
+        assert {row for row, *_ in all_errors} == {row for row, *_ in errors}, seed
+    assert sparse_count > 150
 
 
 def test_each_new_series_gets_the_properties_of_its_first_value():

@@ -14,7 +14,7 @@ from iotdb_cluster.protocol.wire.header import Protocol
 from iotdb_cluster.protocol.wire.limits import Limits
 from iotdb_cluster.server.requests.ingest.layout import RowBlocks
 from iotdb_cluster.server.services.convert import status
-from iotdb_cluster.server.services.v2020.row_batches import RowBatch, answer_to_rows, node_codec, rows_of_request
+from iotdb_cluster.server.services.v2020.row_batches import answer_to_rows, node_codec, rows_of_request
 from iotdb_cluster.storage.columns.texts import Texts
 
 PLAIN = Codec()
@@ -42,7 +42,7 @@ def frame(given: Any, protocol: Protocol = Protocol.BINARY) -> bytes:
 
 def read(data: bytes, codec: Codec = QUICK) -> RowBlocks:
     (found,) = codec.decode_call(data, SERVICE).args
-    return found.rows if isinstance(found, RowBatch) else rows_of_request(found)
+    return rows_of_request(found, allows_sparse=False)
 
 
 def meaning(rows: RowBlocks) -> tuple[dict[int, Any], dict[int, str]]:
@@ -102,7 +102,7 @@ def test_a_usual_request_is_read_from_its_bytes() -> None:
     codec = node_codec(Limits())
     rows = fleet(50, "22.25")
     (found,) = codec.decode_call(frame(request(rows, session=9)), SERVICE).args
-    assert (9, expected(rows)) == (found.sessionId, meaning(found.rows)[0])
+    assert (9, expected(rows)) == (found.sessionId, meaning(found.arrange(False))[0])
 
 
 def test_a_large_request_has_all_texts_though_devices_lack_some() -> None:

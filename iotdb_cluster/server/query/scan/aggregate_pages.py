@@ -300,7 +300,7 @@ class _PageAggregator:
         )
         for batch in batches:
             self._pages.check()
-            unfinished = [tables[key] for key in compress(keys, lacking.any(axis=1))]
+            unfinished = [tables[key] for key in compress(keys, np.count_nonzero(lacking, axis=1))]
             places = np.flatnonzero(lacking.any(axis=0))
             own, others = self._split_bands(batch)
             self._fill(self._parts(own, places), Grid(1), limits, unfinished)

@@ -191,10 +191,13 @@ class RowNames:
         return layout_of(self.devices, self.counts, shapes, shape_of, errors, rules, are_checked=self.are_checked)
 
 
-def layout_of_texts(names: RowNames) -> RowLayout:
-    """Arrange rows in blocks whose columns have no types yet, because the client has sent all values as strings."""
+def layout_of_texts(names: RowNames, *, allows_sparse: bool = False) -> RowLayout:
+    """Arrange rows in blocks whose columns have no types yet, because the client has sent all values as strings.
+
+    With `allows_sparse`, the blocks get `EXACT_TEXT_WRITES`, because only such rules can mark sparse texts.
+    """
     shapes, errors = _shapes_of_texts(names)
-    return names.layout(shapes, names.list_of, errors, V2020_WRITES)
+    return names.layout(shapes, names.list_of, errors, EXACT_TEXT_WRITES if allows_sparse else V2020_WRITES)
 
 
 def _shapes_of_texts(names: RowNames) -> tuple[Shapes[RowColumn], dict[int, RequestError]]:
@@ -240,7 +243,9 @@ def layout_of(
     if errors or not (are_checked and counts.all()):
         devices, rows, refusals = _checked_rows(devices, counts.tolist(), list(map(errors.get, shape_of.tolist())))
     shaped = ShapedRows(devices, shapes, shape_of, counts.cumsum() - counts)
-    return RowLayout(arranged(shaped, allows_sparse=True, only=rows), refusals, rules)
+    return RowLayout(
+        arranged(shaped, allows_sparse=True, allows_sparse_texts=not rules.rounds_texts, only=rows), refusals, rules
+    )
 
 
 def _checked_rows(
@@ -271,11 +276,16 @@ def check_lengths(**lists: Sequence[object]) -> None:
 
 
 def blocks_of_rows(
-    devices: Sequence[str], times: Sequence[int], measurements: Sequence[Sequence[str]], values: Sequence[Sequence[str]]
+    devices: Sequence[str],
+    times: Sequence[int],
+    measurements: Sequence[Sequence[str]],
+    values: Sequence[Sequence[str]],
+    *,
+    allows_sparse: bool = False,
 ) -> RowBlocks:
     """Convert rows with text values to blocks. A row with too many or too few values is refused.
 
-    The four lists must have the same length.
+    The four lists must have the same length. `allows_sparse` is as in `layout_of_texts`.
     """
     names = RowNames.of(devices, measurements)
     shapes, errors = _shapes_of_texts(names)
@@ -285,7 +295,7 @@ def blocks_of_rows(
         errors[len(shapes) + row] = MalformedInput(
             f"{len(measurements[row])} measurements and {len(values[row])} values"
         )
-    layout = layout_of(devices, counts, shapes, shape_of, errors, V2020_WRITES)
+    layout = layout_of(devices, counts, shapes, shape_of, errors, EXACT_TEXT_WRITES if allows_sparse else V2020_WRITES)
     return layout.filled_with(times, [text.encode() for row in values for text in row])
 
 
@@ -308,7 +318,7 @@ def with_exact_texts(rows: RowBlocks, rules: Rules, *, prefers_double: bool = Fa
     exact = CURRENT_TEXT_WRITES if prefers_double else EXACT_TEXT_WRITES
     blocks = [
         PlacedBlock(replace(each.block, rules=exact), each.rows)
-        if each.block.untyped and len(each.block.untyped) == len(each.block.table)
+        if each.block.has_sparse_texts or (each.block.untyped and len(each.block.untyped) == len(each.block.table))
         else each
         for each in rows.blocks
     ]

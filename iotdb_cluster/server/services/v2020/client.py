@@ -298,7 +298,7 @@ class ClientService(ClientCalls[structs.TSStatus]):
         self, request: structs.TSInsertInBatchReq | RowBatch, session: Session
     ) -> structs.TSExecuteInsertRowInBatchResp | EncodedResult:
         """Write rows of any devices, with a status for each. Rows of the same device take effect in their order."""
-        rows = request.rows if isinstance(request, RowBatch) else rows_of_request(request)
+        rows = rows_of_request(request, allows_sparse=self._clients.allows_sparse_texts(session))
         refused = await self._clients.insert_rows(rows, session)
         if refused:
             raise PartsRefused(refused.values(), answer_to_rows(rows.count, refused))

@@ -4,7 +4,7 @@ Unusual requests are left to the general Thrift codec, which gives the same rows
 """
 
 import struct
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from functools import partial
 
@@ -30,10 +30,11 @@ _LENGTH_BYTES = 4
 
 @dataclass(frozen=True, slots=True)
 class RowBatch:
-    """The arguments of `insertRowInBatch`, decoded directly to blocks."""
+    """The arguments of `insertRowInBatch`, decoded directly to arrays."""
 
     sessionId: int
-    rows: RowBlocks
+    arrange: Callable[[bool], RowBlocks]
+    """Returns the rows as blocks. The argument says whether these may be sparse, which depends on the session."""
 
 
 def _read_rows(reader: RowNamesReader, data: bytes, at: int, budget: Budget) -> tuple[tuple[RowBatch], int]:
@@ -77,9 +78,12 @@ def _read_rows(reader: RowNamesReader, data: bytes, at: int, budget: Budget) -> 
     budget.spend(4 * rows + 2 * values)
     is_text = ~is_list
     times = np.frombuffer(data, ">i8", rows, times_at).astype(TIME)
-    layout = reader.layout(head, None, partial(layout_of_texts, head.names))
-    found = layout.filled(times, content, starts[is_text], lengths[is_text])
-    return (RowBatch(head.session_id, found),), len(data)
+
+    def arrange(allows_sparse: bool) -> RowBlocks:
+        layout = reader.layout(head, allows_sparse, partial(layout_of_texts, head.names, allows_sparse=allows_sparse))
+        return layout.filled(times, content, starts[is_text], lengths[is_text])
+
+    return (RowBatch(head.session_id, arrange),), len(data)
 
 
 def node_codec(limits: Limits) -> Codec:
@@ -89,11 +93,13 @@ def node_codec(limits: Limits) -> Codec:
     return codec
 
 
-def rows_of_request(request: structs.TSInsertInBatchReq) -> RowBlocks:
-    """Convert a request that the general Thrift codec has decoded to blocks of rows.
+def rows_of_request(request: structs.TSInsertInBatchReq | RowBatch, *, allows_sparse: bool) -> RowBlocks:
+    """Convert a decoded request to blocks of rows.
 
     If its lists of devices, timestamps, measurements and values differ in length, all rows are refused.
     """
+    if isinstance(request, RowBatch):
+        return request.arrange(allows_sparse)
     devices, times = request.deviceIds, request.timestamps
     names, values = request.measurementsList, request.valuesList
     try:
@@ -101,7 +107,7 @@ def rows_of_request(request: structs.TSInsertInBatchReq) -> RowBlocks:
     except MalformedInput as refusal:
         count = max(len(devices), len(times), len(names), len(values))
         return RowBlocks(count, (), [(refusal, range(count))])
-    return blocks_of_rows(devices, times, names, values)
+    return blocks_of_rows(devices, times, names, values, allows_sparse=allows_sparse)
 
 
 def _encoded(row_status: structs.TSStatus) -> bytes:

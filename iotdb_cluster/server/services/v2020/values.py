@@ -41,6 +41,8 @@ def block_of_client(data: bytes) -> Block:
         raise MalformedInput("what should be a block is another plan")
     if plan.block.rules.passes_waiting_expiry:
         raise MalformedInput("a block has the rules of continuous queries, which are not for clients")
+    if plan.block.has_sparse_texts:
+        raise MalformedInput("a sparse block has the rules for texts, which are not for clients")
     if may_be_too_wide and isinstance(plan.block.columns, CellList):
         check_field_count(int(CellArrays.of(plan.block.columns).counts.max()))
     return plan.block
