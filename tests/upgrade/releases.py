@@ -3,17 +3,17 @@
 import json
 import os
 import signal
-import socket
 import subprocess
 import sys
 import tarfile
 import tomllib
-from contextlib import ExitStack
 from dataclasses import dataclass
 from io import BytesIO
+from itertools import islice
 from pathlib import Path
 
 from iotdb_cluster.client.admin.calls import ask_report
+from tests.ports import unused_ports
 from tests.process.conftest import wait_for
 from tests.state_home import use_temporary_state_home
 
@@ -108,11 +108,6 @@ class LastingDeletions(Release):
         return super().python(*arguments, **more)
 
 
-def free_ports(host, count):
-    with ExitStack() as stack:
-        return [stack.enter_context(socket.create_server((host, 0))).getsockname()[1] for _ in range(count)]
-
-
 class Machine:
     """The directory and the address of a node, on which any release can run."""
 
@@ -120,7 +115,7 @@ class Machine:
         self.directory = directory
         self.data = directory / "node"
         self.host = host
-        self.meta_port, self.data_port, self.client_port = ports or free_ports(host, 3)
+        self.meta_port, self.data_port, self.client_port = ports or islice(unused_ports(), 3)
         self.http_port = 0
         """If a test sets a port, each later start runs the gateway."""
         self.process = None
@@ -144,6 +139,8 @@ class Machine:
         }
         if release.format > 1:
             settings |= {"rpc_port": 0, "http_port": self.http_port}
+        if release.format >= 12:
+            settings.setdefault("pg_port", 0)
         if release.format > 12:
             settings.setdefault("time_zone", "+08:00")  # That is the default of the earlier releases.
         (self.directory / "iotdb-cluster.yaml").write_text(json.dumps(settings))

@@ -33,7 +33,7 @@ def test_old_and_new_nodes_work_together_until_the_secret_is_demanded(tmp_path, 
     with ExitStack() as stack:
         stack.callback(kill_all, machines)
         for machine in members:
-            machine.start(old, members, pg_port=0)
+            machine.start(old, members)
         wait_until_settled(members)
         with Session(first.address) as session:
             session.execute(f"ALTER USER root SET PASSWORD '{PASSWORD}'")
@@ -48,19 +48,19 @@ def test_old_and_new_nodes_work_together_until_the_secret_is_demanded(tmp_path, 
 
         def upgrade(machine):
             machine.stop()
-            machine.start(new, members, pg_port=0)
+            machine.start(new, members)
             wait_for_writes(members)
 
         wait_for_writes(members)
         upgrade(first)
-        added.start(old, members, joins=True, pg_port=0)
+        added.start(old, members, joins=True)
         wait_for_writes([*members, added])
         removal = ("-m", "iotdb_cluster", "-r", removed.host, removed.meta_port, "-c", first.directory)
         assert 0 == new.python(*removal).wait()
         wait_for_writes([first, last, added])
         identifier = added.report().node.identifier
         added.stop(signal.SIGKILL)
-        successor.start(new, members, joins=True, replaces=identifier, pg_port=0)
+        successor.start(new, members, joins=True, replaces=identifier)
         members = [first, last, successor]
         wait_for_writes(members)
         assert MINIMUM_FORMAT == first.report().cluster_format
@@ -84,14 +84,14 @@ def test_nodes_of_different_users_keep_their_format_until_they_have_a_common_sec
     with ExitStack() as stack:
         stack.callback(kill_all, machines)
         for machine in machines:
-            machine.start(old, machines, pg_port=0)
+            machine.start(old, machines)
         wait_until_settled(machines)
         with Session(machines[0].address) as session:
             session.execute(f"ALTER USER root SET PASSWORD '{PASSWORD}'")
         for machine in machines:
             machine.stop()
             monkeypatch.setenv("XDG_STATE_HOME", str(machine.directory / "state"))
-            machine.start(new, machines, pg_port=0)
+            machine.start(new, machines)
             wait_until_settled(machines)
         time.sleep(5)  # The leader would raise the format within this time.
         status = examine_cluster((machines[0].host, machines[0].meta_port))
@@ -104,7 +104,7 @@ def test_nodes_of_different_users_keep_their_format_until_they_have_a_common_sec
         monkeypatch.setenv("IOTDB_CLUSTER_SECRET", "known to all three nodes")
         monkeypatch.setattr(cluster_secrets, "_known", {})
         for machine in machines:
-            machine.start(new, machines, pg_port=0)
+            machine.start(new, machines)
         wait_until_settled(machines)
         wait_for(
             lambda: all(each.report().cluster_format == NEWEST_FORMAT for each in machines), "the format is raised"

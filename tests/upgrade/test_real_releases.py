@@ -19,6 +19,7 @@ from tests.apps.backup.conftest import Server
 from tests.apps.pipe.rig import SOURCE, TARGET, Site, pipe_line
 from tests.damage.faults import cut, flip
 from tests.nodes.rig import one_node
+from tests.ports import unused_ports
 from tests.process.clusters import GROUPS, Writer, all_written
 from tests.process.conftest import wait_for
 from tests.project.followers import Followers
@@ -29,7 +30,6 @@ from tests.upgrade.releases import (
     PROJECT,
     Machine,
     Release,
-    free_ports,
     kill_all,
     wait_until_changed,
     wait_until_settled,
@@ -180,7 +180,7 @@ def test_a_pipe_a_continuous_query_and_standard_sql_go_on_through_a_rolling_upgr
         sender = stack.enter_context(old.python("-m", "iotdb_cluster.cli.main", *words))
         stack.callback(sender.kill)
         series = [f"press.d{device}.v" for device in range(40)]
-        (pg_port,) = free_ports("127.0.0.1", 1)
+        pg_port = next(unused_ports())
 
         sparse_points = {}
 
@@ -429,7 +429,7 @@ def test_the_release_of_format_4_refuses_a_backup_with_generations_and_this_one_
     assert 0 == command("restore", tmp_path / "backup", "--with-ttl", "--node", empty.address).returncode
     points = content_at(empty, NEWEST_FORMAT)["points"]
     assert content_at(newer, NEWEST_FORMAT)["points"] == points
-    assert ("300=1 301=1", False) == (points["root.nested.line.d.v"], "root.reborn.m2.v" in points)
+    assert ("300=1.0 301=1.0", False) == (points["root.nested.line.d.v"], "root.reborn.m2.v" in points)
 
 
 def without_writers(found):
