@@ -21,7 +21,7 @@ AS_STRINGS = ("TEXT", "STRING", BLOB, DATE)
 """The types whose values are strings in JSON: a BLOB is `0xcafe`, and a DATE `2024-01-31`."""
 JSON_MAX_BYTES = 16 * 1024 * 1024
 JSON_STEP_SIZE = 20_000
-"""The most values that are encoded in one call, and the most characters or items that these may have together."""
+"""The most values that are encoded in one call, and the most characters that these may have together."""
 
 _dumps = json.JSONEncoder(ensure_ascii=False, separators=(",", ":")).encode
 
@@ -146,7 +146,11 @@ def _json_pieces(content: Any) -> Iterator[str]:
 
 
 def _item_pieces(values: list[Any]) -> Iterator[str]:
-    if len(values) <= JSON_STEP_SIZE and sum(map(length_hint, values)) <= JSON_STEP_SIZE:
+    if values and isinstance(values[0], list):
+        for position, inner in enumerate(values):
+            yield "," if position else ""
+            yield from _json_pieces(inner)
+    elif len(values) <= JSON_STEP_SIZE and sum(map(length_hint, values)) <= JSON_STEP_SIZE:
         yield _dumps(values)[1:-1]
     elif len(values) == 1:
         yield from _json_pieces(values[0])

@@ -14,4 +14,5 @@ def test_no_step_encodes_much_more_than_its_share(monkeypatch):
     content = {"names": ["a", "b", "c"], "times": None, "columns": columns, "is_cut": False, "none": {}}
     assert content == json.loads(LongJsonResponse(content).body)
     assert columns[2] == json.loads(f"[{result_formats.json_items(columns[2])}]")
+    assert [columns[2][:1]] == json.loads(LongJsonResponse([columns[2][:1]]).body)
     assert max(map(len, steps)) < 25
