@@ -92,7 +92,7 @@ class Admission:
         return getattr(self._of_thread, "ticket", None)
 
     def planning(self) -> AbstractContextManager[None]:
-        """Return a context that only one request at a time is in, to plan a large write or to create many series.
+        """Return a context that only one request at a time is in, to plan a large write or to change many series.
 
         The others wait in the order of their arrival, and are never refused. Otherwise they would take the interpreter
         lock from the event loop, and their entries would add up in one of its turns.

@@ -8,9 +8,9 @@ the 2020 dialect, whose only wildcard is `*`. From format 9 on, a logged delete 
 statement, with any wildcards (`NamedSeries`).
 """
 
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass
-from functools import lru_cache, partial
+from functools import lru_cache
 from itertools import chain, compress, product
 from typing import NamedTuple
 
@@ -19,6 +19,9 @@ from iotdb_cluster.types.paths import WILDCARD, check_pattern, name_of, nodes_of
 ANY_NODES = "**"
 WILDCARDS = frozenset({WILDCARD, ANY_NODES})
 BELOW = f".{ANY_NODES}"
+
+_Kind = tuple[bool, ...]
+"""For each of the `Places.telling_nodes`, whether a name agrees with it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -134,21 +137,21 @@ class Places(NamedTuple):
         """
         begin = len(parent) + 1
         if any(is_wildcard(name) or f"{parent}.{name}" in children for name in self.telling_nodes):
-            return self._after_names([child[begin:] for child in children])
+            kinds, states = self._states_by_kind([child[begin:] for child in children])
+            return list(map(states.__getitem__, kinds))
         return [self.after(child[begin:]) for child in children[:1]] * len(children)
 
     def matching_names(self, names: Collection[str]) -> list[str]:
         """Return the names of those children at which the whole pattern matches."""
-        states = self._after_names(names)
-        matches = {state for state in set(states) if state.is_match}
-        return list(compress(names, map(matches.__contains__, states)))
+        kinds, states = self._states_by_kind(names)
+        matching_kinds = {kind for kind, state in states.items() if state.is_match}
+        return list(compress(names, map(matching_kinds.__contains__, kinds)))
 
-    def _after_names(self, names: Collection[str]) -> "list[Places]":
-        """Return `after` for each name. It is computed once for all names that agree with the same telling nodes."""
-        agreements = [list(map(_agreement_with(node), names)) for node in self.telling_nodes]
+    def _states_by_kind(self, names: Collection[str]) -> "tuple[list[_Kind], dict[_Kind, Places]]":
+        """Return the kind of each name, and the result of `after` for each kind."""
+        agreements = [_agreements(node, names) for node in self.telling_nodes]
         kinds = list(zip(*agreements, strict=True)) if agreements else [()] * len(names)
-        states = {kind: self.after(name) for kind, name in dict(zip(kinds, names, strict=True)).items()}
-        return list(map(states.__getitem__, kinds))
+        return kinds, {kind: self.after(name) for kind, name in dict(zip(kinds, names, strict=True)).items()}
 
     @property
     def telling_nodes(self) -> set[str]:
@@ -235,8 +238,14 @@ def is_wildcard(node: str) -> bool:
     return "*" in node and node[:1] != "`"
 
 
-def _agreement_with(wanted: str) -> Callable[[str], bool]:
-    return partial(_agree, wanted) if is_wildcard(wanted) else wanted.__eq__
+def _agreements(wanted: str, names: Iterable[str]) -> list[bool]:
+    """Return `_agree` for each name. A wildcard such as `a*` needs no call for a name without quotes."""
+    prefix, _, rest = wanted.partition("*")
+    if not is_wildcard(wanted):
+        return [name == wanted for name in names]
+    if rest:
+        return [_agree(wanted, name) for name in names]
+    return [name.startswith(prefix) if name[:1] != "`" else _agree(wanted, name) for name in names]
 
 
 def _agree(wanted: str, node: str) -> bool:

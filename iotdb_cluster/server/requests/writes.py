@@ -1,6 +1,7 @@
 """Sends rows, new series and deletes to the data groups that own them."""
 
 from collections.abc import Container, Iterator, Sequence
+from contextlib import nullcontext
 from dataclasses import replace
 from functools import partial
 from typing import cast
@@ -183,7 +184,10 @@ class Writes:
             """
             return _narrowed(cast(_Delete, decode_plan(region_plan.plan)), newer, series)
 
-        outcomes = await self._to_regions(region_plans, deadline, PathNotFound, if_dropped=narrow_again)
+        # The replicas walk their schema for a wildcard such as `s1*`. Several walks must not add up in one turn.
+        needs_walk = any(plan.named and Pattern.of_statement(plan.named.pattern).has_newer_wildcard for plan in plans)
+        with self._context.admission.planning() if needs_walk else nullcontext():
+            outcomes = await self._to_regions(region_plans, deadline, PathNotFound, if_dropped=narrow_again)
         # A part without a match is no error as long as another one had a match.
         if None not in outcomes:
             raise next(filter(None, outcomes), PathNotFound(f"{plans[0].path} matches no database"))

@@ -72,6 +72,21 @@ def test_only_a_large_write_needs_the_permit_for_planning(node, client, new_name
     assert [False, True] == has_permit
 
 
+def test_only_a_deletion_that_walks_the_schema_needs_the_permit_for_planning(node, client, new_name, monkeypatch):
+    device, has_permit, propose = f"{new_name()}.d", [], DataGroupMember._propose_prepared
+
+    def noting(*arguments):
+        if node.admission.ticket is not None:
+            has_permit.append(not node.admission.planning_permit.has_room(""))
+        return propose(*arguments)
+
+    client.insert_row(device, T, ["a", "s1", "t"], [1.5] * 3)
+    monkeypatch.setattr(DataGroupMember, "_propose_prepared", noting)
+    for name in ("a", "s*"):
+        client.execute(f"DELETE TIMESERIES {device}.{name}")
+    assert [False, True] == has_permit
+
+
 def test_only_one_request_at_a_time_proposes_a_step_of_new_series(node, new_name, monkeypatch):
     monkeypatch.setattr(creation_steps, "STEP_WORK", 20_000)
     monkeypatch.setattr(admission, "PLANNING_WAIT_MAX_S", 60)
