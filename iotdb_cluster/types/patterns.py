@@ -150,7 +150,7 @@ class Places(NamedTuple):
     def _states_by_kind(self, names: Collection[str]) -> "tuple[list[_Kind], dict[_Kind, Places]]":
         """Return the kind of each name, and the result of `after` for each kind."""
         agreements = [_agreements(node, names) for node in self.telling_nodes]
-        kinds = list(zip(*agreements, strict=True)) if agreements else [()] * len(names)
+        kinds: list[_Kind] = list(zip(*agreements, strict=True)) if agreements else [()] * len(names)
         return kinds, {kind: self.after(name) for kind, name in dict(zip(kinds, names, strict=True)).items()}
 
     @property
