@@ -11,8 +11,10 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from iotdb_cluster.storage.columns import sparse
-from iotdb_cluster.storage.columns.blocks import MergedOrder
+from iotdb_cluster.storage.columns.blocks import DeviceRows, MergedOrder
 from iotdb_cluster.storage.timeseries.jobs import file_rows
+from iotdb_cluster.storage.timeseries.memory import visible_points
+from iotdb_cluster.storage.timeseries.memory.deletions import Deletion
 from iotdb_cluster.storage.timeseries.parquet import file_form, writer
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.types.plans import CreateSeriesPlan, DeletePlan, InsertPlan
@@ -201,6 +203,22 @@ def test_a_sparse_file_keeps_every_value_of_a_type(bench: Any, data_type: DataTy
     bench.reopen()
     assert {"sparse": 1} == layouts(bench.disk)
     assert comparable(list(enumerate(values, 70))) == comparable(read_all(bench.store, "root.sg.d.s7"))
+
+
+def test_a_proof_visits_only_the_values_of_each_deleted_column(monkeypatch: Any) -> None:
+    names, rows = [f"s{number:03}" for number in range(200)], 5
+    columns = np.tile(np.arange(len(names), dtype=np.int32), rows)
+    cells = sparse.Cells(names, np.arange(rows).repeat(len(names)), columns, np.zeros(len(columns)))
+    table = DeviceRows(
+        ("root.sg.d",), np.array([rows]), np.arange(rows), sparse.SparseColumns(rows, {DataType.DOUBLE: cells})
+    )
+    deletions = [Deletion(number, f"root.sg.d.{name}", 2) for number, name in enumerate(names[1:], 1)]
+    visits, are_deleted = [], visible_points._Blocks._are_deleted
+    monkeypatch.setattr(
+        visible_points._Blocks, "_are_deleted", lambda *given: visits.append(len(given[2])) or are_deleted(*given)
+    )
+    assert rows + 2 * len(deletions) == visible_points._Blocks([(table, 0)], deletions).checksum().points
+    assert sum(visits) <= 2 * len(columns)
 
 
 def test_the_deletion_of_a_column_visits_only_the_values_of_that_column() -> None:
