@@ -21,7 +21,6 @@ from iotdb_cluster.storage.timeseries.store_schema import StoreSchema
 from tests.apps.backup.conftest import Server
 from tests.apps.gateway.rig import gateway, metrics
 from tests.apps.mqtt.messages import message
-from tests.client.internal import internal
 from tests.nodes.rig import one_node, wait_for
 
 pytestmark = pytest.mark.slow
@@ -142,7 +141,7 @@ def test_a_subscriber_reports_the_new_series_and_goes_on_with_the_old_ones(small
     with SubscriberSession([small.client_address]) as session:
         messages = [message('{"t": 21.5}', "new"), message('{"t": 21.5}', "oven")]
         decoded = Decoder(Mapping("root.w"), session.precision).decode(messages)
-        stored = ClusterSink(internal(session), "root.w").store(messages, decoded)
+        stored = ClusterSink(session, "root.w").store(messages, decoded)
     assert 1 == stored.points
     assert "too many series" in stored.remarks.refused[0]
 
