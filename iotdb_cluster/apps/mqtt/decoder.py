@@ -40,7 +40,7 @@ class Decoded:
     marks: list[Point] = field(default_factory=list)
     """The strings such as `n/a` that are not among the rows. They are missing values, unless their series is TEXT."""
     with_units: list[tuple[Point, str]] = field(default_factory=list)
-    """The numbers in `records` that had a unit, each with that unit. These points have no timestamps."""
+    """The numbers in `records` that had a unit, each with that unit."""
     spellings: Spellings = field(default_factory=dict)
     remarks: Remarks = field(default_factory=Remarks)
 
@@ -81,7 +81,6 @@ class Decoder:
         )
         for position, message in enumerate(messages):
             reader.read(position, message)
-        decoded.with_units = reader.with_units
         if reader.records:
             self._add_records(messages, reader.records, reader.collector, decoded)
         for group in _parsed_together(reader.lines):
@@ -113,13 +112,16 @@ class Decoder:
         kept_positions, kept_times, kept_rows = [], [], []
         first_times = np.where(is_stated, times, arrivals).tolist()
         text_series = self._series_that_store_marks(records, first_times, is_stated)
-        for row, (position, device, values, packed, marks, _, _) in enumerate(records):
+        for row, (position, device, values, packed, marks, _, _, units) in enumerate(records):
             time = first_times[row]
             if not is_stated[row]:
                 if messages[position].is_retained:
                     decoded.remarks.note_retained(position)
                     continue
                 time = self._record_arrivals.next_time([(device, name) for name in (*values, *marks)], time)
+            for name, (text, unit) in units.items():
+                if name in values:  # Otherwise its name was refused.
+                    decoded.with_units.append((Point(position, device, node_of(name), time, values[name], text), unit))
             parts = [] if packed is None else [packed]
             for name, text in marks.items():
                 if (device, node_of(name)) in text_series:

@@ -87,10 +87,7 @@ class Placement:
                 self._tell(point, second, conflict)
         if not strings:
             return batch
-        points = [
-            strings.get(point._replace(time=0), point)._replace(time=point.time)
-            for point in points_of(batch.rows, batch.line_numbers)
-        ]
+        points = [strings.get(point, point) for point in points_of(batch.rows, batch.line_numbers)]
         return Batch(rows_of(points), [point.position for point in points], {}, len(points))
 
     def place(self, refused: Sequence[tuple[Point, RequestError]]) -> list[Point]:

@@ -11,7 +11,7 @@ from iotdb_cluster.apps.mqtt.message import BadMessage, Message
 from iotdb_cluster.apps.mqtt.objects import ObjectReader
 from iotdb_cluster.apps.mqtt.payloads import Bare, Lines, Objects, iotdb_records, is_of_iotdb, parse_payload
 from iotdb_cluster.apps.mqtt.remarks import Remarks
-from iotdb_cluster.apps.mqtt.strings import StringReader
+from iotdb_cluster.apps.mqtt.strings import DroppedUnits, StringReader
 from iotdb_cluster.apps.mqtt.times import form_of
 from iotdb_cluster.apps.mqtt.values import NUMBER_TYPES, RowCollector, Spellings
 from iotdb_cluster.client.tables.row_builder import PackedRow
@@ -34,6 +34,7 @@ class Record(NamedTuple):
     time: object
     """The timestamp as the message states it, or None if it states none."""
     time_form: str | None
+    units: DroppedUnits
 
 
 class Devices:
@@ -84,7 +85,6 @@ class RecordReader:
         self._spellings = spellings
         self._objects = ObjectReader(mapping, remarks, arrival_s)
         self._strings = StringReader(mapping, remarks, spellings)
-        self.with_units = self._strings.with_units
 
     def read(self, position: int, message: Message) -> None:
         if message.is_repeat or self._devices.is_skipped(message.topic):
@@ -152,8 +152,9 @@ class RecordReader:
 
     def _add(self, position: int, device: str, values: dict[str, Any], time: object, time_form: str | None) -> None:
         marks: dict[str, str] = {}
+        units: DroppedUnits = {}
         if not NUMBER_TYPES.issuperset(map(type, values.values())):
-            marks = self._strings.convert(position, device, values)
+            marks = self._strings.convert(position, device, values, units)
             marks = marks and self._without_bad(position, marks)
         try:
             row = self.collector.row_of(values) if values else None
@@ -161,7 +162,7 @@ class RecordReader:
             values = self._without_bad(position, values)
             row = self.collector.row_of(values) if values else None
         if values or marks:
-            self.records.append(Record(position, device, values, row, marks, time, time_form))
+            self.records.append(Record(position, device, values, row, marks, time, time_form, units))
 
     def _without_bad(self, position: int, values: dict[str, Any]) -> dict[str, Any]:
         """Report and leave out each value whose key is no legal name, or whose string is invalid Unicode."""

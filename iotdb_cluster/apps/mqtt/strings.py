@@ -7,8 +7,11 @@ from typing import Any
 from iotdb_cluster.apps.import_export.importer.layout import quoted, shown
 from iotdb_cluster.apps.mqtt.mapping import Mapping
 from iotdb_cluster.apps.mqtt.remarks import About, Remarks
-from iotdb_cluster.apps.mqtt.values import Point, Spellings, Untyped, Value, is_gap, parse_string, value_of_text
+from iotdb_cluster.apps.mqtt.values import Spellings, Untyped, Value, is_gap, parse_string, value_of_text
 from iotdb_cluster.types.paths import node_of, series_path
+
+DroppedUnits = dict[str, tuple[str, str]]
+"""For each number that had a unit, by its name: the whole string, and the unit."""
 
 _SWITCH_STATES = {"on": True, "off": False}
 """The booleans for "on" and "off".
@@ -28,13 +31,12 @@ class StringReader:
         self._remarks = remarks
         self._spellings = spellings
         self._checked_names: set[str] = set()
-        self.with_units: list[tuple[Point, str]] = []
-        """The numbers whose units were dropped, each with its unit. The points have no timestamps yet."""
 
-    def convert(self, position: int, device: str, values: dict[str, Any]) -> dict[str, str]:
+    def convert(self, position: int, device: str, values: dict[str, Any], units: DroppedUnits) -> dict[str, str]:
         """Convert in place the strings in `values` that stand for numbers or booleans.
 
         Strings that stand for a missing value, such as `n/a`, are removed from `values`, and returned by name.
+        The units that numbers lose are added to `units`.
         """
         marks = {}
         for name, text in [each for each in values.items() if isinstance(each[1], str)]:
@@ -43,13 +45,13 @@ class StringReader:
                 marks[name] = str(values.pop(name))
                 continue
             if isinstance(value, str):
-                value = self._value_of(position, device, name, str(text))
+                value = self._value_of(position, device, name, str(text), units)
             values[name] = value
             if not isinstance(value, str):
                 self._spellings[position, node_of(name), value] = str(text)
         return marks
 
-    def _value_of(self, position: int, device: str, name: str, text: str) -> Value:
+    def _value_of(self, position: int, device: str, name: str, text: str, units: DroppedUnits) -> Value:
         if self._numeric_names and any(fnmatchcase(name, pattern) for pattern in self._numeric_names):
             if (switch := _SWITCH_STATES.get(text.lower())) is not None:
                 return switch
@@ -57,7 +59,7 @@ class StringReader:
                 return text
             self._remarks.note_unit(position, name, parsed.unit)
             if parsed.unit:
-                self.with_units.append((Point(position, device, node_of(name), 0, parsed.value, text), parsed.unit))
+                units[name] = text, parsed.unit
             return parsed.value
         # Parsing is slow, and a hint needs only one example in a batch.
         if name not in self._checked_names:

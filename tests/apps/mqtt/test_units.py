@@ -8,7 +8,7 @@ from iotdb_cluster.apps.mqtt import units
 from iotdb_cluster.apps.mqtt.mapping import Mapping
 from iotdb_cluster.client.connections.statuses import node_too_old
 from tests.apps.mqtt.messages import message, printed
-from tests.apps.mqtt.plant import Plant
+from tests.apps.mqtt.plant import NOW_MS, Plant
 
 pytestmark = pytest.mark.slow
 
@@ -93,3 +93,23 @@ def test_a_node_of_the_last_release_still_takes_numbers_with_units(root, collect
 def test_a_dry_run_shows_where_another_unit_goes():
     lines = printed(message('{"t": "21 °C"}'), message('{"t": "70 °F"}'), numeric_names=("t",))
     assert any(".t__text " in line and line.endswith("70 °F") for line in lines)
+
+
+@pytest.mark.parametrize("key", [b"au\xdfen", b"k" * 100_000], ids=["Latin-1", "too long"])
+def test_a_bad_key_with_a_unit_costs_only_its_own_value(root, collector, key):
+    plant = Plant(root, collector, mapping=Mapping("root.p", numeric_names=("*",)))
+    remarks = plant.store(plant.arrived(("d", b'{"%b": "5 W", "t": "7 W"}' % key)))
+    assert ({"d.t": {0: 7}}, [0]) == (plant.points(), list(remarks.refused))
+
+
+def test_a_retained_message_that_is_skipped_claims_no_unit(root, collector):
+    plant = Plant(root, collector, mapping=NUMERIC)
+    plant.store([message("70 °F", "t", is_retained=True), *plant.arrived(("t", "21 °C"))])
+    assert ({"t": {0: 21}}, "°C") == (plant.points(), unit_of(root, f"{plant.prefix}.t"))
+
+
+def test_equal_numbers_of_one_message_keep_their_own_units(root, collector):
+    plant = Plant(root, collector, mapping=NUMERIC)
+    rows = [{"time": NOW_MS + at, "t": text} for at, text in enumerate(["2 W", "2 kW", "2 MW", 2])]
+    plant.store(plant.arrived(("d", json.dumps(rows))))
+    assert {"d.t": {0: 2, 3: 2}, "d.t__text": {1: "2 kW", 2: "2 MW"}} == plant.points()
