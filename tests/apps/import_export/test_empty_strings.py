@@ -105,3 +105,10 @@ def test_an_empty_string_is_a_gap_among_numbers_and_in_the_time(read, tmp_path):
 
 def test_an_existing_series_of_strings_takes_a_column_of_empty_strings(read):
     assert {"note": ["", ""]} == read(with_times("time,note", '""', '""'), store=Store({"note": "TEXT"})).values
+
+
+def test_a_date_without_quotes_says_nothing_if_strings_have_needless_quotes(read):
+    assert {"note": ["a"], "x": [1, 2]} == read(with_times("time,note,x", '"a",1', '"",2')).values
+    one_row_per_value = with_times("time,note,x", '"a",""') + f'{TIMES[0]},"","2"\n'
+    assert {"note": ["a"], "x": [2]} == read(one_row_per_value).values
+    assert {"note": ["a,b", ""], "x": [1, 2]} == read(with_times("time,note,x", '"a,b",1', '"",2')).values

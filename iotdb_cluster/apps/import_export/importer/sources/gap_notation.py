@@ -16,6 +16,7 @@ _JSON_EXPORT = re.compile(rf'\[\n\{{"Time": {_TIME}, (?:"Device": )?"root\.')
 _QUOTED = re.compile(r'(?:"[^"]*")+')
 _NO_STRING = re.compile(rf'"|{NUMBER.pattern}|true|false|nan|-?inf', re.IGNORECASE)
 """Matches the cells that say nothing about how a file quotes strings. A cell in quotes is reduced to one quote."""
+_NO_STRING_OR_DATE = re.compile(rf"{_NO_STRING.pattern}|\d.*", re.IGNORECASE)
 
 
 def is_own_export(head: Sequence[str]) -> bool:
@@ -31,12 +32,16 @@ def is_own_export(head: Sequence[str]) -> bool:
 def quotes_by_need(head: Sequence[str], header: Header) -> bool:
     """Tell whether one of the first rows of a CSV file has a gap, a date or a string without quotes.
 
-    The program that has written such a file needs no quotes for a gap, so it means an empty string by `""`.
+    The program that has written such a file needs no quotes for a gap, so it means an empty string by `""`. A date
+    does not count if a cell has needless quotes, because such a program may quote the gaps among its strings, too.
     """
+    text = "".join(head[header.data_line - 1 :])
+    plain_cell = re.compile(rf'"[^"\r\n{re.escape(header.separator)}]+"')
+    says_nothing = _NO_STRING_OR_DATE if any(map(plain_cell.fullmatch, _QUOTED.findall(text))) else _NO_STRING
     named = [place for place, heading in enumerate(header.headings) if heading]
-    for line in _QUOTED.sub('"', "".join(head[header.data_line - 1 :])).split("\n"):
+    for line in _QUOTED.sub('"', text).split("\n"):
         cells = [cell.strip() for cell in line.split(header.separator)]
         is_row = len(cells) == len(header.headings) and not COMMENT.match(line) and trimmed(cells) not in header.above
-        if is_row and any(cells) and not all(_NO_STRING.fullmatch(cells[place]) for place in named):
+        if is_row and any(cells) and not all(says_nothing.fullmatch(cells[place]) for place in named):
             return True
     return False
