@@ -35,15 +35,20 @@ def sheet_as_csv(file: Input, sheet: str, spool: Spool) -> tuple[Path, str]:
         except (*DAMAGE, SyntaxError, LookupError, TypeError, AttributeError, OSError) as error:
             if isinstance(error, OSError) and error.errno is not None:
                 raise
-            raise MalformedInput(
-                f"{file.name}: is a damaged workbook: {printable(str(error)[:200])}. Save it again, or as CSV"
-            ) from error
+            # openpyxl wraps some errors in one that only refers to its cause.
+            cause = printable(str(error.__cause__ or error)[:200])
+            raise MalformedInput(f"{file.name}: is a damaged workbook: {cause}. Save it again, or as CSV") from error
 
 
 def _chosen_sheet(sheets: dict[str, Any], name: str, file_name: str) -> str:
     def has_table(title: str) -> bool:
         return any(sum(map(bool, row)) > 1 for row in _rows_of(sheets[title]))
 
+    if not sheets:
+        raise ValueRefused(
+            f"{file_name}: has no sheet that can be read. If it is in Excel's format Strict Open XML, save it as an "
+            "ordinary .xlsx or as CSV"
+        )
     if name in sheets and has_table(name):
         return name
     with_table = list(filter(has_table, sheets))
