@@ -154,6 +154,13 @@ def test_units_become_attributes_and_a_conflict_is_named(tmp_path):
         assert 0 == run_import(",Deg C,inches,,", "21,1,5,idle", "--same-units").status
         assert stored == attributes("root.lab.d")
 
+        for device, series in (("aliased", "t1 DOUBLE ATTRIBUTES"), ("tagged", "temp DOUBLE TAGS")):
+            root.execute(f"CREATE TIMESERIES root.lab.{device}.{series}(unit='°C')")
+        root.execute("ALTER TIMESERIES root.lab.aliased.t1 UPSERT ALIAS=temp")
+        for series in ("root.lab.aliased.t1", "root.lab.tagged.temp"):
+            done = run_import(",°F,,,", "68,1,5,idle", prefix=series.rpartition(".")[0])
+            assert f"{series} is in '°F' here, but the series has '°C'" in " ".join(done.err.split())
+
         root.execute("CREATE USER logger 'secret'")
         root.execute("GRANT USER logger PRIVILEGES INSERT_TIMESERIES ON root.lab")
         done = run_import(",°C,,,", "20,1,5,idle", "--user", "logger", "--password", "secret", prefix="root.lab.e")

@@ -11,7 +11,7 @@ from iotdb_cluster.client.interactive.schema_lookup import SchemaLookup
 from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.errors import ValueRefused
 from iotdb_cluster.types.messages.wording import counted
-from iotdb_cluster.types.paths import is_prefix, series_path, split_series
+from iotdb_cluster.types.paths import is_prefix, split_series
 from iotdb_cluster.types.ttl_rules import rule_for
 
 
@@ -34,9 +34,7 @@ def check_effects(
     types, notes = job.accepted_plan().types, job.layouts[0].notes
     schema = SchemaLookup(current_session)
     # Privileges apply to the real name of a series, not to its alias.
-    real = {path: series_path(split_series(path)[0], name) for path, name in types.real_names.items()}
-    series = {real.get(path, path) for path in types.series}
-    existing = {real.get(path, path) for path in types.existing}
+    series, existing = set(map(types.real_path, types.series)), set(map(types.real_path, types.existing))
     if forbidden := _outside(series, granted_paths(current_session, user, WRITE_PRIVILEGES)):
         remedy = _advice(job, "ask an administrator for WRITE_DATA there")
         where = _described(forbidden, schema)

@@ -252,7 +252,7 @@ class _Planner:
                 )
         for line_survey in plan.line_surveys:
             check_line_times(line_survey, options)
-        self._job.units.check(plan.surveys, self._job.layouts)
+        self._job.units.check(plan.surveys, self._job.layouts, plan.types)
         check_tag_keys(plan.surveys, self._paths)
         check_results(plan.surveys)
         check_tags(plan.surveys, self._job.layouts, is_guessed=has_choice and not options.form)

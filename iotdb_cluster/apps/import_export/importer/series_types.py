@@ -114,6 +114,11 @@ class SeriesTypes:
             headings = listed(names or sorted({name_of(field.name) for field in fields}))
             self.problems.insert(0, f"--types: {layout.file} has no column '{shown(min(unknown))}'; it has {headings}")
 
+    def real_path(self, series: str) -> str:
+        """Return the path of a series with its real measurement, even if the files name it by its alias."""
+        name = self.real_names.get(series)
+        return series if name is None else series_path(split_series(series)[0], name)
+
     def _type_of_field(self, series: str, fields: Sequence[LineField], types: Mapping[str, str]) -> str:
         """Choose the type of a series that line protocol writes.
 

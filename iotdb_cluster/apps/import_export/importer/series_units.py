@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 from iotdb_cluster.apps.import_export.importer.cells.values import NO_UNIT
 from iotdb_cluster.apps.import_export.importer.layout import Layout, shown
-from iotdb_cluster.apps.import_export.importer.series_types import paths_to_list
+from iotdb_cluster.apps.import_export.importer.series_types import SeriesTypes, paths_to_list
 from iotdb_cluster.apps.import_export.importer.survey import ImportProfile
 from iotdb_cluster.apps.import_export.importer.unit_names import are_different, are_same, bare_unit
 from iotdb_cluster.client.internal_session import InternalSession
@@ -42,10 +42,10 @@ class SeriesUnits:
         self._new: dict[str, str] = {}
         """The units to store, for the series that have none in the cluster yet."""
 
-    def check(self, surveys: Sequence[ImportProfile], layouts: Sequence[Layout]) -> None:
+    def check(self, surveys: Sequence[ImportProfile], layouts: Sequence[Layout], types: SeriesTypes) -> None:
         """Compare the units of the files with each other, and with the stored ones. Raises `ValueRefused`."""
         stated = [
-            (series, _Statement(unit, layout))
+            (types.real_path(series), _Statement(unit, layout))
             for survey, layout in zip(surveys, layouts, strict=False)
             for series, unit in _units_of(survey)
         ]
@@ -95,9 +95,9 @@ class SeriesUnits:
             return found
         for above in paths_to_list(series):
             with self._session.query(f"SHOW TIMESERIES {current_path_text(above)}.**") as result:
-                path, attributes = result.columns.index("Timeseries"), result.columns.index("Attributes")
+                path, *labels = map(result.columns.index, ("Timeseries", "Attributes", "Tags"))
                 for row in result:
-                    if unit := json.loads(row[attributes] or "{}").get("unit"):
+                    if unit := next(filter(None, (json.loads(row[at] or "{}").get("unit") for at in labels)), None):
                         found[stored_path(row[path])] = unit
         return found
 
