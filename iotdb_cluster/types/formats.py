@@ -98,6 +98,8 @@ class Feature(Enum):
 
     LISTED_DELETES = FORMAT_13, "deletions with a condition on values"
 
+    RUN_INDEXES = FORMAT_13, "results of continuous queries that name the index at which their run began"
+
     def __init__(self, first_format: int, description: str) -> None:
         self.first_format = first_format
         self.description = description

@@ -81,6 +81,8 @@ class PlanKind(IntEnum):
     """Data group, format 13. `str database | str token | i32 n | n devices`, each with measurements and time ranges."""
     DELETE_WATCHED_TIMESERIES = 100
     """Data group, format 13. `str path | str token`: like DELETE_TIMESERIES, if the watch has seen no write."""
+    REFUSE_EARLIER_RUNS = 101
+    """Data group, format 13. `str database | i64 index`: refuses the results of runs that began before this index."""
 
 
 @value
@@ -365,6 +367,16 @@ class TakeChangesPlan:
     round: int
 
 
+@value
+class RefuseEarlierRunsPlan:
+    """Data group's log: from now on, the database `path` refuses the results of continuous queries whose run began
+    before the index `run_index` of the meta log. It has no effect after a plan with a higher index.
+    """
+
+    path: str
+    run_index: int
+
+
 def open_database_plan(database: str) -> CreateSeriesPlan:
     """Return a plan that tells a data group of a database, and creates no series.
 
@@ -401,4 +413,5 @@ Plan = (
     | ExpirePlan
     | TakeChangesPlan
     | CheckReportedPlan
+    | RefuseEarlierRunsPlan
 )

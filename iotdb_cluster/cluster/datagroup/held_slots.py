@@ -28,6 +28,7 @@ from iotdb_cluster.types.plans import (
     ExpirePlan,
     InsertPlan,
     Plan,
+    RefuseEarlierRunsPlan,
     SetStorageGroupPlan,
     TabletPlan,
     TakeChangesPlan,
@@ -107,7 +108,7 @@ class HeldSlots:
                         self._check_owner(block.devices[low], named)
             case BlockPlan() | BlockListPlan() | CreateSeriesPlan():
                 self.check_database(plan.database, named)
-            case SetStorageGroupPlan() | WatchPlan() | WatchedBlockPlan() | DeleteTimesPlan():
+            case SetStorageGroupPlan() | WatchPlan() | WatchedBlockPlan() | DeleteTimesPlan() | RefuseEarlierRunsPlan():
                 self.check_database(plan.path, named)
             case DeleteStorageGroupPlan() | ExpirePlan() | TakeChangesPlan() | CheckReportedPlan():
                 # They concern all that the group has of a database.

@@ -26,6 +26,7 @@ from iotdb_cluster.types.plans import (
     ExpirePlan,
     InsertPlan,
     Plan,
+    RefuseEarlierRunsPlan,
     SetStorageGroupPlan,
     SetTtlPlan,
     TabletPlan,
@@ -73,7 +74,13 @@ def _databases_of(plan: Plan, slots: HeldSlots) -> Iterable[str]:
             return slots.databases_met(plan.path)
         case CreateTimeseriesPlan() | ChangePropertiesPlan() | WidenPlan():
             return (slots.owner(plan.path) or "",)
-        case SetStorageGroupPlan() | DeleteStorageGroupPlan() | SetTtlPlan() | DeleteTimesPlan():
+        case (
+            SetStorageGroupPlan()
+            | DeleteStorageGroupPlan()
+            | SetTtlPlan()
+            | DeleteTimesPlan()
+            | RefuseEarlierRunsPlan()
+        ):
             return (plan.path,)
         case ExpirePlan() | TakeChangesPlan() | CheckReportedPlan() | WatchPlan() | WatchedBlockPlan():
             return (plan.path,)

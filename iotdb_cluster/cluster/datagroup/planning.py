@@ -58,6 +58,7 @@ from iotdb_cluster.types.plans import (
     NamedSeries,
     Plan,
     PlanKind,
+    RefuseEarlierRunsPlan,
     SetStorageGroupPlan,
     SetTtlPlan,
     TabletPlan,
@@ -98,6 +99,7 @@ _CHECKS: dict[PlanKind, Callable[[str], object]] = {
     PlanKind.EXPIRE_WITH_EXCEPTIONS: paths.check_database,
     PlanKind.TAKE_CHANGES: paths.check_database,
     PlanKind.CHECK_REPORTED: paths.check_database,
+    PlanKind.REFUSE_EARLIER_RUNS: paths.check_database,
     PlanKind.DELETE_TIMES: paths.check_database,
     PlanKind.WATCH: paths.check_database,
     PlanKind.WATCHED_BLOCK: paths.check_database,
@@ -214,6 +216,7 @@ _DELETES = (
     ExpirePlan,
     TakeChangesPlan,
     CheckReportedPlan,
+    RefuseEarlierRunsPlan,
     WatchPlan,
 )
 
@@ -434,6 +437,9 @@ class Planner:
             case ExpirePlan() | TakeChangesPlan() | CheckReportedPlan() | WatchPlan() | DeleteTimesPlan():
                 if not self.holds_database(plan.path):
                     raise StorageGroupUnknown(f"{plan.path} is not a database of this data group")
+            case RefuseEarlierRunsPlan():
+                # The late results may be the first rows of the database in this group.
+                self._open_database(plan.path, prepared, creates_series=False)
             case SetStorageGroupPlan() | SetTtlPlan():
                 raise Unsupported(f"{type(plan).__name__} goes to the meta group, not to a data group")
 
@@ -500,13 +506,17 @@ def _is_of_format_13(plan: Plan) -> bool:
         return plan.prefers_double
     if type(plan) is DeleteTimeseriesPlan:
         return bool(plan.watch)
-    return type(plan) in (WatchPlan, WatchedBlockPlan, DeleteTimesPlan)
+    if type(plan) is BlockPlan:
+        return plan.block.rules.run_index > 0
+    if type(plan) is BlockListPlan:
+        return any(block.rules.run_index for block in plan.blocks)
+    return type(plan) in (WatchPlan, WatchedBlockPlan, DeleteTimesPlan, RefuseEarlierRunsPlan)
 
 
 def _needs_room(plan: Plan) -> bool:
     """Return True if a plan needs disk space, so that a full disk refuses it.
 
-    Plans that free space do not. Nor do those that they depend on: watches, the bookkeeping of reported changes, and
+    Plans that free space do not. Nor do those that they depend on: watches, the bookkeeping of continuous queries, and
     the plan without series that creates an empty database in a group.
     """
     if isinstance(plan, CreateSeriesPlan):

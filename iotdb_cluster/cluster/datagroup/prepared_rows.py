@@ -102,6 +102,8 @@ class PreparedRows:
         if type(change) is InsertPlan:
             names, numbers = change.measurements, None
         elif type(change) is BlockPlan and (codes := number_codes(change.block)):
+            if change.block.rules.run_index:
+                return  # The database may refuse the next result of this run, although nothing in its form changes.
             names, numbers = tuple([name for name, _, _ in change.block.heads]), numbers_of_row(codes)
         else:
             return

@@ -111,6 +111,8 @@ class Writes:
             await self._delete([cast(_Delete, decode_plan(plan))], deadline)
         elif kind == PlanKind.WIDEN:
             raise Unsupported("a plan WIDEN skips the check of the stored points: use ALTER TIMESERIES")
+        elif kind == PlanKind.REFUSE_EARLIER_RUNS:
+            raise Unsupported("only a continuous query makes a plan REFUSE_EARLIER_RUNS")
         elif kind in _WATCH_KINDS:
             raise Unsupported(f"only a statement makes a plan {PlanKind(kind).name}")
         elif kind in _NAMED_KINDS:

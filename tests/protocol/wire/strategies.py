@@ -23,6 +23,7 @@ from iotdb_cluster.types.plans import (
     DeleteTimesPlan,
     ExpirePlan,
     InsertPlan,
+    RefuseEarlierRunsPlan,
     SetStorageGroupPlan,
     SetTtlPlan,
     TabletPlan,
@@ -153,6 +154,7 @@ plans = st.one_of(
     st.builds(ExpirePlan, texts, i64s),
     st.builds(ExpirePlan, texts, i64s, path_times, st.integers(1, 2**63 - 1), path_times),
     st.builds(CheckReportedPlan, texts, i64s),
+    st.builds(RefuseEarlierRunsPlan, texts, i64s),
 )
 
 entries = st.builds(Entry, i64s, i64s, st.sampled_from([int(kind) for kind in EntryKind]), blobs)

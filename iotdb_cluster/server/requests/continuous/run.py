@@ -31,16 +31,19 @@ from iotdb_cluster.server.requests.deleted_times import delete_times
 from iotdb_cluster.server.requests.into.select_into import SelectInto
 from iotdb_cluster.server.requests.into.targets import Copy
 from iotdb_cluster.server.requests.permissions import INSERT_TIMESERIES, READ_TIMESERIES, Permissions
+from iotdb_cluster.server.requests.regions import RegionPlan, to_regions
 from iotdb_cluster.server.requests.sessions import Login, Session
 from iotdb_cluster.server.requests.widening import TypeChange, Widening
 from iotdb_cluster.server.requests.writes import Writes
 from iotdb_cluster.sql.rules import CURRENT
+from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.paths import ROOT
-from iotdb_cluster.types.plans import ChangePropertiesPlan, PlanKind
+from iotdb_cluster.types.patterns import BELOW, overlap
+from iotdb_cluster.types.plans import ChangePropertiesPlan, PlanKind, RefuseEarlierRunsPlan
 from iotdb_cluster.types.precision import GREATEST_TIME
 from iotdb_cluster.types.schema import TAG
 from iotdb_cluster.types.spans import ALL_TIMES
-from iotdb_cluster.types.write_rules import RESULT_WRITES
+from iotdb_cluster.types.write_rules import RESULT_WRITES, writes_of_run
 
 log = structlog.get_logger()
 
@@ -74,9 +77,13 @@ class ContinuousQueryRun:
         context.rise_gap = query.reach.rise_gap or node.precision.per_day
         self._reader = WindowReader(node, context, self._statement)
         group_client = node.group_client.guarded(partial(_check_before_write, node, query))
+        self._group_client = group_client
         self._writes = Writes(node.context, node.cluster, group_client, limits_databases=False)
         self._delete_times = partial(delete_times, replace(node, group_client=group_client))
-        self._into = SelectInto(node, self._writes, context, RESULT_WRITES)
+        state = node.cluster.ready_state()
+        # Delete when the minimum format is 13: the rules without an index.
+        self._rules = writes_of_run(state.applied) if supports(state.format, Feature.RUN_INDEXES) else RESULT_WRITES
+        self._into = SelectInto(node, self._writes, context, self._rules)
 
     async def targets(self) -> RunTargets:
         catalog = await self._reader.catalog([*patterns_of(self._select), *self._query.writes])
@@ -95,6 +102,9 @@ class ContinuousQueryRun:
         The run starts again if the type of a source or target is widened meanwhile, and with fewer windows if their
         strings are too long.
         """
+        end = self._schedule.start_of(pending.stop)
+        if self._rules.run_index and any(span.deleted and span.first < end for span in self._query.backlog.taken):
+            await self._refuse_earlier_runs()
         self._window_count = len(pending)
         while True:
             try:
@@ -104,6 +114,22 @@ class ContinuousQueryRun:
             except TypeChanged:
                 # The local members must have applied the change before the series are looked up again.
                 self._reader = WindowReader(self._node, self._context, self._statement)
+
+    async def _refuse_earlier_runs(self) -> None:
+        """Make the databases of the targets refuse the results of all runs that began before this one.
+
+        Such a run may have read points that were deleted since, and its write may still be on its way. No later run
+        would remove that result, because its window is empty and the DELETE has left the backlog by then. So call this
+        before looking for targets and stored results: each late write is then either found or refused.
+        """
+        cluster, run_index = self._node.cluster, self._rules.run_index
+        state = cluster.ready_state()
+        plans = [
+            RegionPlan(path, state.incarnation_of(path), encode_plan(RefuseEarlierRunsPlan(path, run_index)))
+            for path in state.databases
+            if overlap(self._query.writes, [path + BELOW])
+        ]
+        await to_regions(cluster, self._group_client, plans, self._node.context.write_deadline())
 
     async def _compute(self, pending: range) -> RunResult:
         targets = await self.targets()

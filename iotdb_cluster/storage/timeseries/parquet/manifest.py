@@ -130,6 +130,7 @@ class DatabaseContent:
     incarnation: Incarnation = OLD_INCARNATION
     losses: tuple[FileLoss, ...] = ()
     watches: Watches = field(default_factory=Watches)
+    least_run_index: int = 0
 
     def lost_since(self, other: "DatabaseContent") -> list[MarkedSpan]:
         """Return the time ranges of the file losses that this content records, and `other` does not."""
@@ -335,6 +336,8 @@ def _database_json(database: DatabaseContent, version: int) -> dict[str, Any]:
         found["watches"] = list(map(_watch_json, database.watches.running))
     if database.watches.sealed_by:
         found["sealed_by"] = database.watches.sealed_by
+    if database.least_run_index:
+        found["least_run_index"] = database.least_run_index
     return found
 
 
@@ -380,7 +383,8 @@ def _database(found: dict[str, Any], version: int) -> DatabaseContent:
     incarnation = whole_number(found.get(_INCARNATION_KEY, OLD_INCARNATION))
     losses = tuple(_loss(*entry) for entry in found.get("lost", ()))
     watches = Watches(tuple(_watch(*entry) for entry in found.get("watches", ())), _text(found.get("sealed_by", "")))
-    return DatabaseContent(path, runs, files, expired, device_expiry, changes, incarnation, losses, watches)
+    run_index = whole_number(found.get("least_run_index", 0))
+    return DatabaseContent(path, runs, files, expired, device_expiry, changes, incarnation, losses, watches, run_index)
 
 
 def _watch(token: Any, paths: Any, first: Any, last: Any, written: Any) -> Watch:
