@@ -39,6 +39,7 @@ def fleet(sessions):
     session.execute("CREATE DATABASE root.fleet.plain")
     paths = [f"root.fleet.{random.choice(['spread', 'plain'])}.d{number}" for number in range(DEVICES)]
     paths += [f"{paths[0]}.inner", f"{paths[1]}.`x.y`"]
+    with_integers = set()
     for times in (range(0, 12, 2), range(3, 15, 3)):
         session.execute("FLUSH")
         written = []
@@ -48,6 +49,9 @@ def fleet(sessions):
                 row = {name: values[name] for name in random.sample("abc"[: 1 + number % 3], 1 + (number % 3 > 0))}
                 written.append((device, time, list(row), list(row.values())))
                 cells.setdefault((device, time), {}).update(row)
+                if "a" in row and device not in with_integers:
+                    session.execute(f"CREATE TIMESERIES {device}.a INT64")
+                    with_integers.add(device)
         session.insert_rows(written)
     return cells
 
