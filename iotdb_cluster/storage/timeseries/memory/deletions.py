@@ -182,10 +182,13 @@ def without_deleted(rows: DeviceRows, clean: int, deletions: Iterable[Deletion])
         return rows
     gone: list[tuple[str | None, int, Mask]] = []
     first, last = int(rows.times.min()), int(rows.times.max())
+    names = {WILDCARD, *(name for name, _ in rows.columns)}
     for deletion in later:
         if not deletion.hides_in(clean, first, last):
             continue
         for is_affected, measurement in affected_devices(rows.devices, deletion.target):
+            if measurement not in names:
+                continue
             (places,) = is_affected.nonzero()
             begin, end = int(places[0]), int(places[-1]) + 1
             low, high = rows.bounds(begin)[0], rows.bounds(end - 1)[1]

@@ -28,7 +28,10 @@ def affected_devices(devices: tuple[str, ...], target: Target) -> Iterator[tuple
 
     No mask is empty.
     """
-    for is_matching, measurement in _matching_devices(devices, Pattern.parse(target.path)):
+    for is_matching, measurement in _matching_devices(devices, target.path):
+        if target.buckets is None and not target.exceptions:
+            yield is_matching, measurement
+            continue
         is_affected = is_matching
         if target.buckets is not None:
             is_affected = is_affected & _are_in(devices, target.buckets)
@@ -43,16 +46,20 @@ def fixed_nodes(pattern: Pattern) -> tuple[str, ...]:
     return pattern.nodes[: pattern.nodes.index(WILDCARD)] if pattern.has_wildcard else pattern.nodes
 
 
-def _matching_devices(devices: tuple[str, ...], pattern: Pattern) -> Iterator[tuple[Mask, str]]:
-    """Yield masks of the sorted devices that match a pattern, each with the matching measurement or `WILDCARD`.
+def _matching_devices(devices: tuple[str, ...], path: str) -> Iterator[tuple[Mask, str]]:
+    """Yield masks of the sorted devices that match the pattern `path`, each with its measurement or `WILDCARD`.
 
     Only devices at and below the pattern's path before its first wildcard can match, and the parent of that path if the
     pattern has no wildcard, because it may then name a series. If nothing but one or two `*` follows that path, a
     binary search is enough, and no device is tested.
     """
-    fixed = fixed_nodes(pattern)
-    path, rest = ".".join(fixed), pattern.nodes[len(fixed) :]
-    below = _range_below(devices, path) if fixed else (0, len(devices))
+    rest: tuple[str, ...] = ()
+    # One statement may delete thousands of single series, whose paths need no parsing.
+    if WILDCARD in path:
+        pattern = Pattern.parse(path)
+        fixed = fixed_nodes(pattern)
+        path, rest = ".".join(fixed), pattern.nodes[len(fixed) :]
+    below = _range_below(devices, path) if path else (0, len(devices))
     if rest not in ((), (WILDCARD,), (WILDCARD, WILDCARD)):
         if below[0] < below[1]:
             yield from _tested_devices(devices, pattern, *below)

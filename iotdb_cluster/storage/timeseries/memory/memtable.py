@@ -54,6 +54,12 @@ _SINGLE_ROW_VALUES = 64
 With more values, the row's `RowShape` would cost more than the block, and no other row may ever share it.
 """
 
+_SPREAD_COLUMNS_MAX = 4_096
+"""The most columns into which single rows of different shapes are spread. More of them stay in sparse form.
+
+Each column takes about 10 microseconds, during which the node applies no other entry.
+"""
+
 _COPIED_BYTES = 16_384
 """The size from which a block with strings is copied when it is stored.
 
@@ -477,7 +483,7 @@ def _columns_of(rows: Sequence[Row]) -> Mapping[ColumnKey, Column]:
         by_column = zip(shape.keys, zip(*(row[3] for row in rows), strict=True), strict=True)
         return {key: Column(array_of(values, key[1])) for key, values in by_column}
     columns = SparseColumns.of(len(rows), _cells_by_type(rows))
-    if is_sparse(columns.points, len(rows), len(columns)):
+    if len(columns) > _SPREAD_COLUMNS_MAX or is_sparse(columns.points, len(rows), len(columns)):
         return columns
     return {key: Column(column.values, column.valid) for key, column in columns.items()}
 

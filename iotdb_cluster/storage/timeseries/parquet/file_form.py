@@ -43,11 +43,15 @@ def sparse_group_rows(parts: Sequence[DeviceRows], rows: int) -> int:
 
 
 def _sparse_pieces(rows: DeviceRows) -> Iterator[DeviceRows]:
-    """Convert dense rows all at once, because that visits each column, and then divide them into row groups."""
-    if isinstance(rows.columns, SparseColumns):
+    """Convert dense rows all at once, because that visits each column, and then divide them into row groups.
+
+    Sparse rows are divided only if they are far too many for one.
+    """
+    if not isinstance(rows.columns, SparseColumns):
+        rows = MergedOrder([rows]).sparse_rows()
+    elif rows.size_bytes <= 2 * SPARSE_GROUP_BYTES:
         yield rows
         return
-    rows = MergedOrder([rows]).sparse_rows()
     count = sparse_group_rows([rows], len(rows))
     for low in range(0, len(rows), count):
         yield rows.slice(low, min(low + count, len(rows)))
