@@ -12,6 +12,8 @@ from typing import NoReturn
 
 import pyarrow as pa
 
+from iotdb_cluster.system.machine_memory import read_memory
+
 _M_TRIM_THRESHOLD, _M_TOP_PAD, _M_MMAP_THRESHOLD, _M_ARENA_MAX = -1, -2, -3, -8
 
 KEPT_BYTES = 16 * 1024 * 1024
@@ -26,6 +28,8 @@ IDLE_CPU_SHARE = 0.25
 """A process is idle if it has used less than this share of one core between two checks."""
 RETURN_COUNT = 10
 RETURN_PAUSE_S = 0.5
+TIGHT_SPARE_MB = 768
+"""The spare memory of the machine below which the largest requests may no longer fit."""
 
 
 def keep_freed_memory() -> bool:
@@ -72,26 +76,37 @@ class Leftovers:
 
     A process may be idle while its request still holds the memory, and waits for another process. So it tries
     `RETURN_COUNT` times before it accepts its new size.
+
+    Work can also free memory without any growth, as when it drops a database. So while `is_tight` says that the machine
+    has little memory left, the process also tries once after each time that it was busy.
     """
 
-    def __init__(self, release: Callable[[], None], measure: Callable[[], int] = resident_bytes) -> None:
+    def __init__(
+        self, release: Callable[[], None], is_tight: Callable[[], bool], measure: Callable[[], int] = resident_bytes
+    ) -> None:
         self._release = release
+        self._is_tight = is_tight
         self._measure = measure
-        self._usual_bytes = measure()
+        self._usual_bytes = self._tried_bytes = measure()
         self._attempts = 0
+        self._was_busy = False
 
     def check(self, *, is_idle: bool) -> bool:
         """Call `release` if that is due, and tell whether it was."""
         size_bytes = self._measure()
-        if size_bytes <= self._usual_bytes + LEFTOVER_BYTES:
-            self._usual_bytes, self._attempts = min(self._usual_bytes, size_bytes), 0
-            return False
-        if not is_idle:
+        has_grown = size_bytes > self._usual_bytes + LEFTOVER_BYTES
+        if not has_grown:
+            self._usual_bytes = min(self._usual_bytes, size_bytes)
+        if not has_grown or size_bytes > self._tried_bytes + LEFTOVER_BYTES:
+            self._attempts = 0  # Each large request gets all attempts.
+        was_busy, self._was_busy = self._was_busy, not is_idle
+        if not is_idle or not (has_grown or (was_busy and self._is_tight())):
             return False
         self._release()
+        self._tried_bytes = self._measure()
         self._attempts += 1
         if self._attempts == RETURN_COUNT:
-            self._usual_bytes, self._attempts = self._measure(), 0
+            self._usual_bytes, self._attempts = self._tried_bytes, 0
         return True
 
     def watch(self) -> NoReturn:
@@ -115,4 +130,5 @@ def watch_leftovers(*, collects_garbage: bool) -> None:
         return_freed_memory()
 
     if sys.platform == "linux":
-        threading.Thread(target=Leftovers(release).watch, name="leftovers", daemon=True).start()
+        leftovers = Leftovers(release, lambda: read_memory().spare_mb < TIGHT_SPARE_MB)
+        threading.Thread(target=leftovers.watch, name="leftovers", daemon=True).start()

@@ -5,6 +5,7 @@ import platform
 from unittest.mock import Mock
 
 import pyarrow as pa
+import pytest
 
 from iotdb_cluster.system.allocators import (
     LEFTOVER_BYTES,
@@ -31,9 +32,10 @@ def test_both_allocators_are_told_to_return_freed_memory(monkeypatch):
 
 class Process:
     used_bytes = freed_bytes = release_count = 0
+    is_tight = False
 
     def __init__(self):
-        self.leftovers = Leftovers(self.release, lambda: self.used_bytes + self.freed_bytes)
+        self.leftovers = Leftovers(self.release, lambda: self.is_tight, lambda: self.used_bytes + self.freed_bytes)
 
     def release(self):
         self.freed_bytes = 0
@@ -74,3 +76,25 @@ def test_a_process_accepts_a_size_that_it_needs_until_it_has_shrunk():
     process.freed_bytes = 2 * LEFTOVER_BYTES
     process.run(is_idle=True)
     assert 0 == process.freed_bytes
+
+
+def test_earlier_requests_do_not_use_up_the_attempts():
+    process = Process()
+    process.used_bytes = 2 * LEFTOVER_BYTES
+    process.run(is_idle=True, checks=RETURN_COUNT - 1)
+    process.used_bytes = 4 * LEFTOVER_BYTES
+    process.run(is_idle=True, checks=3)
+    process.used_bytes = process.freed_bytes = 2 * LEFTOVER_BYTES
+    process.run(is_idle=True)
+    assert 0 == process.freed_bytes
+
+
+@pytest.mark.parametrize("is_tight", [False, True])
+def test_on_a_tight_machine_memory_is_returned_that_work_has_freed_without_growth(is_tight):
+    process = Process()
+    process.is_tight, process.used_bytes = is_tight, 2 * LEFTOVER_BYTES
+    process.run(is_idle=True)
+    process.used_bytes, process.freed_bytes = 0, process.used_bytes
+    process.run(is_idle=False, checks=1)
+    process.run(is_idle=True)
+    assert (RETURN_COUNT + is_tight, is_tight) == (process.release_count, process.freed_bytes == 0)
