@@ -4,9 +4,9 @@ In the current dialect, columns under a wildcard come in this order, so that SLI
 """
 
 from collections.abc import Collection, Sequence
-from functools import lru_cache
 from typing import Any, TypeVar
 
+from iotdb_cluster.types.helpers.name_caches import cache_of_names
 from iotdb_cluster.types.paths import split_series
 
 _LEAST_SIZE = 16
@@ -16,7 +16,7 @@ _UINT32 = 0xFFFF_FFFF
 Hashes = TypeVar("Hashes", bound=Any)
 
 
-@lru_cache(_NAMES_KEPT)
+@cache_of_names(_NAMES_KEPT)
 def _hash(name: str) -> int:
     value = 0
     for character in name:

@@ -7,7 +7,6 @@ series. Replicas have one for all devices, so their hashes cover the device, too
 
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
-from functools import lru_cache
 from hashlib import blake2b
 
 import numpy as np
@@ -18,6 +17,7 @@ from iotdb_cluster.storage.columns.frames import Column
 from iotdb_cluster.storage.columns.sparse import SparseColumns
 from iotdb_cluster.storage.columns.sparse_rows import series_of_points
 from iotdb_cluster.storage.columns.values import DECIMALS, Times, Values, native
+from iotdb_cluster.types.helpers.name_caches import cache_of_names
 from iotdb_cluster.types.periods import Checksum
 from iotdb_cluster.types.pipes import WHOLE_DEVICE, RangeDigest
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
@@ -182,7 +182,7 @@ def _mixed(numbers: Hashes) -> Hashes:
     return numbers
 
 
-@lru_cache(16_384)
+@cache_of_names(16_384)
 def _salt(key: ColumnKey) -> bytes:
     return _digest(bytes((key[1],)) + key[0].encode())
 

@@ -1,7 +1,5 @@
 """Checks a scan of devices that a client or another node has sent."""
 
-from functools import lru_cache
-
 from iotdb_cluster.errors import ValueRefused
 from iotdb_cluster.storage.columns.values import NUMBERS
 from iotdb_cluster.types.devices import (
@@ -14,6 +12,7 @@ from iotdb_cluster.types.devices import (
     PartialFunction,
     RowChoice,
 )
+from iotdb_cluster.types.helpers.name_caches import cache_of_names
 from iotdb_cluster.types.paths import check_device
 from iotdb_cluster.types.schema import DataType
 
@@ -50,7 +49,7 @@ def _row_choices_of(scan: DeviceScan) -> tuple[RowChoice, ...]:
     return (RowChoice.ALL,) if is_about_rows else (RowChoice.ALL, RowChoice.WITH_VALUES)
 
 
-@lru_cache(8)
+@cache_of_names(8)
 def _check_devices(devices: tuple[str, ...]) -> None:
     """Check the number and the paths of a scan's devices. This is cached, because dashboards repeat their devices."""
     if not 0 < len(devices) <= SCAN_MAX_DEVICES:

@@ -2,7 +2,6 @@
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterator, Sequence
-from functools import lru_cache
 from typing import NamedTuple
 
 import numpy as np
@@ -10,6 +9,7 @@ from numpy.typing import NDArray
 
 from iotdb_cluster.storage.columns.frames import Mask
 from iotdb_cluster.types.buckets import BUCKETS, Buckets, bucket_of
+from iotdb_cluster.types.helpers.name_caches import cache_of_names
 from iotdb_cluster.types.paths import WILDCARD, nodes_of, split_series
 from iotdb_cluster.types.patterns import BELOW, Pattern
 from iotdb_cluster.types.ttl_rules import rule_for
@@ -78,7 +78,7 @@ def _matching_devices(devices: tuple[str, ...], path: str) -> Iterator[tuple[Mas
             yield is_matching, measurement
 
 
-@lru_cache(64)
+@cache_of_names(64)
 def _tested_devices(devices: tuple[str, ...], pattern: Pattern, low: int, high: int) -> tuple[tuple[Mask, str], ...]:
     """Match each device from position `low` up to `high` against a pattern, and return a mask per measurement.
 
@@ -89,12 +89,12 @@ def _tested_devices(devices: tuple[str, ...], pattern: Pattern, low: int, high: 
     return tuple((found == name, name) for name in sorted({*found[low:high]} - {None}))
 
 
-@lru_cache(1 << 16)
+@cache_of_names(1 << 16)
 def _measurement_of(pattern: Pattern, device: str) -> str | None:
     return pattern.measurement_of(nodes_of(device))
 
 
-@lru_cache(64)
+@cache_of_names(64)
 def buckets_of(devices: tuple[str, ...]) -> NDArray[np.uint8]:
     """Return the bucket (hash partition) of each device.
 

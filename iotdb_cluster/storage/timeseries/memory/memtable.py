@@ -12,7 +12,6 @@ from bisect import bisect_left, bisect_right
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
-from functools import lru_cache
 from itertools import accumulate, chain, compress
 from operator import itemgetter
 from sys import intern
@@ -38,6 +37,7 @@ from iotdb_cluster.storage.columns.values import (
 from iotdb_cluster.storage.timeseries.memory.deletions import Deletion, spans_left, times_within
 from iotdb_cluster.storage.timeseries.memory.name_list import NameList
 from iotdb_cluster.types.helpers.cached import cached_property
+from iotdb_cluster.types.helpers.name_caches import cache_of_names
 from iotdb_cluster.types.schema import DataType
 
 ROWS_PER_BLOCK = 512
@@ -105,7 +105,7 @@ class RowShape(NamedTuple):
     """The last position of each measurement, so that readers need not search for it."""
 
 
-@lru_cache(1_024)
+@cache_of_names(1_024)
 def shape_of(keys: tuple[ColumnKey, ...]) -> RowShape:
     """The shape of rows with these columns. Rows with equal shapes share it."""
     converters = tuple(CONVERTERS[data_type] for _, data_type in keys)

@@ -49,6 +49,7 @@ from iotdb_cluster.storage.timeseries.memory.device_masks import buckets_of
 from iotdb_cluster.storage.timeseries.parquet.decimals import DECIMAL_TYPES, SCALING_CHARACTERS
 from iotdb_cluster.storage.timeseries.parquet.sized_cache import SizedCache
 from iotdb_cluster.types.buckets import BUCKETS
+from iotdb_cluster.types.helpers.name_caches import clear_with_names
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.paths import name_of
 from iotdb_cluster.types.precision import GREATEST_TIME, Precision
@@ -572,6 +573,7 @@ def _names_bytes(names: tuple[str, ...]) -> int:
 
 
 _first_equal = SizedCache(lambda names: names, _names_bytes, _SHARED_MAX_BYTES)
+clear_with_names(_first_equal.clear)
 
 
 @lru_cache(8)
@@ -600,3 +602,4 @@ def _columns_bytes(signature: Signature) -> int:
 
 
 _shared_columns = SizedCache(_columns_of, _columns_bytes, _SHARED_MAX_BYTES)
+clear_with_names(_shared_columns.clear)

@@ -2,10 +2,10 @@
 
 from bisect import bisect_left
 from collections.abc import Sequence
-from functools import lru_cache
 from typing import NamedTuple
 
 from iotdb_cluster.storage.timeseries.parquet.format import FileIndex
+from iotdb_cluster.types.helpers.name_caches import cache_of_names
 
 
 class SeriesRange(NamedTuple):
@@ -29,7 +29,7 @@ class SeriesRange(NamedTuple):
         return measurements is None or _has_any(measurements, self.first_measurement, self.last_measurement)
 
 
-@lru_cache(1_024)
+@cache_of_names(1_024)
 def series_range(*names: str) -> SeriesRange:
     """Return a `SeriesRange`. Raise `ValueError` for an impossible one.
 

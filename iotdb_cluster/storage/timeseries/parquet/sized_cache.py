@@ -18,7 +18,7 @@ class SizedCache(Generic[K, V]):
     def __init__(self, function: Callable[[K], V], size_of: Callable[[K], int], limit: int) -> None:
         self._function = function
         self._size_of = size_of
-        self._spare = limit
+        self._limit = self._spare = limit
         self._kept: OrderedDict[K, tuple[V, int]] = OrderedDict()
         self._lock = Lock()
 
@@ -32,3 +32,8 @@ class SizedCache(Generic[K, V]):
             while self._spare < 0 and len(self._kept) > 1:
                 self._spare += self._kept.popitem(last=False)[1][1]
             return result
+
+    def clear(self) -> None:
+        with self._lock:
+            self._kept.clear()
+            self._spare = self._limit

@@ -5,11 +5,11 @@ keeps the order in which its own series were created.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
-from functools import lru_cache
 from typing import NamedTuple
 
 from iotdb_cluster.storage.timeseries.schema.sizes import measurement_bytes, template_bytes
 from iotdb_cluster.types.helpers.cached import cached_property
+from iotdb_cluster.types.helpers.name_caches import cache_of_names
 from iotdb_cluster.types.schema import ALIAS, ALIGNED, DataType, Measurement, Properties
 from iotdb_cluster.types.widening import WIDENED_FROM
 
@@ -72,7 +72,7 @@ class Template:
         return any((ALIGNED, "true") in each.props for each in self.measurements.values())
 
 
-@lru_cache(256)
+@cache_of_names(256)
 def _plain(heads: tuple[tuple[str, DataType, Properties], ...]) -> Mapping[str, Measurement]:
     return {name: Measurement(name, data_type, props=props) for name, data_type, props in heads}
 
