@@ -39,18 +39,39 @@ async def blocks_of_texts(
         measurements, texts = list(measurements), list(texts)
         for _, (row,) in refusals:
             measurements[row] = texts[row] = ()
-    devices, names = list(map(stored_path, devices)), list(map(stored_nodes, measurements))
-    paths = [[series_path(device, name) for name in own] for device, own in zip(devices, names, strict=True)]
-    types = await _types_of(paths, texts, finder)
+    # Rows repeat their names and columns. With objects of their own, they would take several times the memory.
+    heads = _heads_of(devices, measurements)
+    types = await _types_of([head.paths for head in heads], texts, finder)
+    known_columns: dict[tuple[RowColumn, ...], tuple[RowColumn, ...]] = {}
     rows: list[TypedRow] = []
-    for row, (device, time) in enumerate(zip(devices, times, strict=True)):
-        kinds = [types.get(path) for path in paths[row]]
-        cells = _typed_cells(names[row], kinds, texts[row], is_aligned=is_aligned)
-        rows.append(TypedRow(device, time, tuple(cells.columns), cells.values))
+    for row, (head, time) in enumerate(zip(heads, times, strict=True)):
+        cells = _typed_cells(head.names, list(map(types.get, head.paths)), texts[row], is_aligned=is_aligned)
+        columns = tuple(cells.columns)
+        rows.append(TypedRow(head.device, time, known_columns.setdefault(columns, columns), tuple(cells.values)))
         if cells.error is not None:
             refusals.append((cells.error, [row]))
     found = blocks_of_typed_rows(rows)
     return RowBlocks(found.count, found.blocks, [*refusals, *found.refusals])
+
+
+class _Head(NamedTuple):
+    """The device, the measurements and the series of a row, in stored form."""
+
+    device: str
+    names: tuple[str, ...]
+    paths: tuple[str, ...]
+
+
+def _heads_of(devices: Sequence[str], measurements: Sequence[Sequence[str]]) -> list[_Head]:
+    """Return the head of each row. Rows with the same device and measurements share one."""
+    known: dict[tuple[str, ...], _Head] = {}
+    heads = []
+    for written_device, written_names in zip(devices, measurements, strict=True):
+        if (head := known.get(key := (written_device, *written_names))) is None:
+            device, names = stored_path(written_device), stored_nodes(written_names)
+            head = known[key] = _Head(device, names, tuple([series_path(device, name) for name in names]))
+        heads.append(head)
+    return heads
 
 
 class _Cells(NamedTuple):
