@@ -5,7 +5,7 @@ import select
 import socket
 import threading
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
@@ -33,6 +33,7 @@ from iotdb_cluster.errors import Unreachable
 from iotdb_cluster.protocol.rpc.stream import Stream
 from iotdb_cluster.server.node.certificates import node_certificates
 from iotdb_cluster.settings import Settings
+from iotdb_cluster.system.machine_memory import Memory, read_memory
 from iotdb_cluster.tls import Tls
 from iotdb_cluster.types.dialect import REMOTE_CLIENT
 from iotdb_cluster.types.helpers.sizes import MIB
@@ -51,6 +52,15 @@ LAST_WORDS_S = 0.05
 """How long idle connections get to send their fatal error before the process exits. Memory may still be growing."""
 FAILED_LOGINS_MAX_COUNT = 3
 IDLE_S = 300.0
+IDLE_CHECK_S = 1.0
+SHORT_IDLE_S = 5.0
+SHORT_SPARE_MB = 512
+"""With less spare memory on the machine, the process exits after `SHORT_IDLE_S`. The node may need its 200 MB."""
+
+
+def has_idled_enough(idle_s: float, read_memory: Callable[[], Memory]) -> bool:
+    """Tell whether a process that has had no connection for so long should exit."""
+    return idle_s >= IDLE_S or (idle_s >= SHORT_IDLE_S and read_memory().spare_mb < SHORT_SPARE_MB)
 
 
 class SqlServer:
@@ -92,7 +102,7 @@ class SqlServer:
         self._is_closed = False
 
     def run(self) -> None:
-        """Accept connections until `close`, or until there has been none for `IDLE_S`."""
+        """Accept connections until `close`, or until there has been none for `IDLE_S` or `SHORT_IDLE_S`."""
         threading.Thread(target=self._watchdog.run, name="watchdog", daemon=True).start()
         while self._wait_for_connection():
             try:
@@ -135,14 +145,12 @@ class SqlServer:
 
         The accepting thread makes this decision, so no accepted connection is lost.
         """
-        idle_s = IDLE_S
         poll = select.poll()
         poll.register(self._listener, select.POLLIN)
         while not self._is_closed:
-            left_s = idle_s if self._streams else self._used_at_s + idle_s - time.monotonic()
-            if poll.poll(max(0.0, left_s) * 1000 if idle_s else None):
+            if poll.poll(IDLE_CHECK_S * 1000 if IDLE_S else None):
                 return not self._is_closed
-            if left_s <= 0:
+            if not self._streams and has_idled_enough(time.monotonic() - self._used_at_s, read_memory):
                 break
         return False
 
