@@ -25,6 +25,7 @@ OVERDRAFT_BYTES = 4 * MIB
 So a node that refuses ordinary devices has really reached its limit, and `status` says so.
 """
 
+_CHARACTER_WORK = 4
 _PLAN_WORK = 3_000
 _LEVEL_WORK = 60
 _SERIES_WORK = 8
@@ -124,6 +125,8 @@ class SeriesBudget:
     def _refused_devices(self, plan: CreateSeriesPlan) -> tuple[str, ...]:
         refused: list[str] = []
         plan_work = _PLAN_WORK
+        # The names are checked and logged even if they take no memory, because another device has the same ones.
+        names_work = _CHARACTER_WORK * sum([len(each.name) for each in plan.measurements])
         for device in plan.devices:
             if self._left_bytes <= 0:
                 if self._growth.lacks_series(device, plan.measurements):
@@ -135,9 +138,10 @@ class SeriesBudget:
             if not self._admit(change):
                 refused.append(device)
                 continue
-            work = max(0, change.size_bytes) + _LEVEL_WORK * device.count(".") + _SERIES_WORK * change.after.length
+            work = max(names_work, change.size_bytes)
+            work += _LEVEL_WORK * device.count(".") + _SERIES_WORK * change.after.length
             self.work[device] = self.work.get(device, 0) + work + plan_work
-            plan_work = 0
+            plan_work = names_work = 0
         return tuple(refused)
 
     def _admit(self, change: DeviceChange) -> bool:

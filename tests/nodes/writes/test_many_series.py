@@ -118,3 +118,18 @@ def test_a_request_for_too_many_databases_creates_none_and_writes_its_other_rows
         assert "too many databases" in str(old.set_storage_group("root.more"))
         assert 200 == code(old.set_storage_group("root.d1"))
     assert 4 == len(column(small_node, "SHOW DATABASES"))
+
+
+def test_long_names_are_created_in_steps_although_another_device_has_them(node, new_name, monkeypatch):
+    names, database = [f"v{number}".ljust(1_000, "x") for number in range(STEP_BYTES // 1_000)], new_name()
+    assert {} == refusals(node, [(f"{database}.first", T, names, [1.5] * len(names))])
+    steps, create = [], DataGroupMember._create_series
+
+    def counted(member, step, deadline):
+        steps.append(step)
+        return create(member, step, deadline)
+
+    monkeypatch.setattr(DataGroupMember, "_create_series", counted)
+    assert {} == refusals(node, [(f"{database}.first.second", T, names, [1.5] * len(names))])
+    assert len(steps) >= 4
+    assert [2 * len(names)] == column(node, f"COUNT TIMESERIES {database}.**")
