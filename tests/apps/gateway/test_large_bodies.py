@@ -34,6 +34,14 @@ def test_small_bodies_and_ordinary_batches_do_not_wait_behind_the_largest():
             running.enter_context(conversions.permit(BATCH_MAX_BYTES + 1))
 
 
+def test_the_largest_bodies_wait_before_they_are_decompressed(monkeypatch):
+    monkeypatch.setattr(requests, "decompressed", decompressed := MagicMock())
+    call = requests.Call(MagicMock(), bytes(BATCH_MAX_BYTES + 1), MagicMock(conversions=Conversions(0)), MagicMock())
+    with call.converting(), call.converting(), pytest.raises(Busy), call.converting():
+        pass
+    decompressed.assert_not_called()
+
+
 @pytest.mark.parametrize("path", ["/write", "/rest/v2/insertTablet", "/rest/v2/insertRecords", "/rest/v2/query"])
 def test_a_body_waits_by_its_size_after_decompression(node, database, monkeypatch, path):
     begun, may_end, write = Semaphore(0), Event(), LineWriter.write
