@@ -6,6 +6,7 @@ import struct
 import sys
 import zipfile
 from datetime import datetime, timedelta
+from unittest.mock import Mock
 
 import openpyxl
 import pyarrow as pa
@@ -15,6 +16,7 @@ from openpyxl.utils.datetime import MAC_EPOCH
 from openpyxl.xml.constants import SHEET_MAIN_NS
 
 from iotdb_cluster.apps.import_export.importer.sources import containers, memory_limit, parquet_batches
+from iotdb_cluster.apps.import_export.importer.sources.parquet_table import ParquetTable
 from iotdb_cluster.errors import MalformedInput, ValueRefused
 from tests.apps.import_export.containers import changed, workbook, zipped
 from tests.apps.import_export.rig import imported, ms, steps
@@ -179,6 +181,14 @@ def test_parquet_may_have_empty_row_groups_but_needs_a_plain_column(tmp_path):
     pq.write_table(pa.table({"a": [[1]], "b": [[2]]}), tmp_path / "file")
     with pytest.raises(MalformedInput, match="no columns besides lists and structs"):
         imported(tmp_path / "file")
+
+
+def test_the_footer_of_a_single_parquet_file_is_parsed_once(tmp_path, monkeypatch):
+    pq.write_table(pa.table({"time": [1], "v": [0.5]}), path := tmp_path / "wide.parquet")
+    monkeypatch.setattr(pq, "ParquetFile", opened := Mock(wraps=pq.ParquetFile))
+    table = ParquetTable(Mock(path=path))
+    assert [1, 1] == [len(list(table.batches(Mock()))) for _ in range(2)]
+    assert [True, False, False] == [call.kwargs["metadata"] is None for call in opened.call_args_list]
 
 
 def test_a_skipped_list_of_parquet_is_not_read(tmp_path):

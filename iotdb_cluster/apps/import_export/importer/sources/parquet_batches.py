@@ -6,6 +6,7 @@ row has the longest string of its dictionary. Then the steps are joined to batch
 """
 
 from collections.abc import Iterator
+from contextlib import AbstractContextManager, nullcontext
 from pathlib import Path
 from typing import Any
 
@@ -51,9 +52,7 @@ def batches_of(source: Path, file: Any) -> Iterator[pa.RecordBatch]:
     strings = [at for at in leaves if file.schema.column(at).physical_type == "BYTE_ARRAY"]
     steps: list[pa.RecordBatch] = []
     rows = size = 0
-    with pa.parquet.ParquetFile(
-        source, metadata=file.metadata, read_dictionary=strings, buffer_size=READ_BYTES, pre_buffer=False
-    ) as with_dictionaries:
+    with _with_dictionaries(source, file, strings) as with_dictionaries:
         for number in range(file.metadata.num_row_groups):
             _check_metadata(file, number, leaves)
             _check_unpacked_size(file.metadata.row_group(number), leaves, source.stat().st_size)
@@ -71,6 +70,16 @@ def batches_of(source: Path, file: Any) -> Iterator[pa.RecordBatch]:
                     rows = size = 0
     if steps:
         yield _take_all(steps)
+
+
+def _with_dictionaries(source: Path, file: Any, strings: list[int]) -> AbstractContextManager[Any]:
+    """Open a file again, to read the columns `strings` as dictionaries. Each reader has several copies of all names."""
+    if not strings:
+        return nullcontext(file)
+    again: AbstractContextManager[Any] = pa.parquet.ParquetFile(
+        source, metadata=file.metadata, read_dictionary=strings, buffer_size=READ_BYTES, pre_buffer=False
+    )
+    return again
 
 
 def _take_all(steps: list[pa.RecordBatch]) -> pa.RecordBatch:

@@ -47,6 +47,8 @@ class ParquetTable:
         self._paths = _files_in(source) if source.path.is_dir() else [source.path]
         self.size = 0
         self.footer = SeriesFooter()
+        self._metadata: Any = None
+        """The parsed footer, if there is only one file. With thousands of columns, each copy takes much memory."""
         schemas = []
         for path in self._paths:
             with self._opened(path) as file:
@@ -85,8 +87,12 @@ class ParquetTable:
 
     @contextmanager
     def _opened(self, path: Path) -> Iterator[Any]:
-        opening = partial(pa.parquet.ParquetFile, path, buffer_size=READ_BYTES, pre_buffer=False)
+        opening = partial(
+            pa.parquet.ParquetFile, path, metadata=self._metadata, buffer_size=READ_BYTES, pre_buffer=False
+        )
         with self._refusing(path), self._within_limit(path, opening) as file:
+            if len(self._paths) == 1:
+                self._metadata = file.metadata
             yield file
 
     def _within_limit(self, path: Path, read: Callable[[], T]) -> T:
