@@ -5,11 +5,8 @@ InfluxDB, such a backslash is mostly an ordinary character. So before the lines 
 three escapes is replaced by a *stand-in*: a surrogate that means nothing to the parser, and that decoding never yields.
 """
 
-import re
-
 STAND_INS = "\ud800\ud801\ud802"
 _ESCAPED_CHARACTERS = "\\\n\r"
-_STAND_IN = re.compile(f"[{STAND_INS}]")
 _RESTORED = str.maketrans(STAND_INS, _ESCAPED_CHARACTERS)
 
 
@@ -22,7 +19,7 @@ def with_stand_ins(text: str) -> str:
 
 
 def has_stand_ins(text: str) -> bool:
-    return not text.isascii() and _STAND_IN.search(text) is not None
+    return not text.isascii() and any(map(text.__contains__, STAND_INS))
 
 
 def restored(text: str) -> str:

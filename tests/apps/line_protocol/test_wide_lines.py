@@ -1,7 +1,10 @@
 """The limit on the fields and tags of a line."""
 
+from unittest.mock import Mock
+
 import pytest
 
+from iotdb_cluster.apps.line_protocol import parser
 from iotdb_cluster.apps.line_protocol.parser import parse
 from iotdb_cluster.types.write_limits import ROW_FIELDS_MAX
 
@@ -25,6 +28,12 @@ def test_a_line_with_too_many_fields_is_refused_alone(form):
     widths, refused = widths_and_refusals(form.format(pairs(ROW_FIELDS_MAX + 1)))
     assert widths == {1: 1, 3: 1}
     assert "has more than 100000 fields" in refused[2]
+
+
+def test_no_regular_expression_reads_a_long_string_without_escapes(monkeypatch):
+    for name in ("_REST_OF_STRING", "_NOT_UTF8"):
+        monkeypatch.setattr(parser, name, Mock(spec=[]))
+    assert ({1: 1, 2: 2, 3: 1}, {}) == widths_and_refusals(f'm s="{"ä" * ROW_FIELDS_MAX}",v=1 2')
 
 
 def test_line_breaks_in_strings_do_not_hide_fields():
