@@ -110,7 +110,8 @@ def test_a_catalog_keeps_its_listed_deletions():
     disk = Opened("format13-one-files-killed").nodes[0].disk
     manifest = load_manifest(disk, directory_of(disk))
     listed = {(each.path, *each.listed) for each in manifest.deletions if each.listed is not None}
-    assert ("root.listed.one.v", *((time, time) for time in (102, 122, 142, 202, 222, 242))) in listed
+    times = (103, 123, 143, 203, 223, 243, 303, 323, 343)
+    assert ("root.listed.one.v", *((time, time) for time in times)) in listed
     (piped,) = [database for database in manifest.databases if database.path == "root.piped"]
     spans = [*piped.changes.backlog.taken, *piped.changes.backlog.waiting]
     assert any(span.listed_in("root.piped.listed.w", 0, 1_000) for span in spans if span.deleted.startswith("+"))
@@ -130,6 +131,13 @@ def test_interrupted_renames_keep_their_watches_and_seals(kept):
         (watch.series.paths, watch.first, watch.last, watch.written) for watch in watches["root.renamed"].running
     ]
     assert ["killed"] * 3 == [watches[f"root.sealed{turn}"].sealed_by for turn in devices]
+
+
+def test_a_catalog_keeps_the_index_that_refuses_late_results():
+    """No statement shows it."""
+    disk = Opened("format13-one-files-killed").nodes[0].disk
+    databases = load_manifest(disk, directory_of(disk)).databases
+    assert "root.db6" in [database.path for database in databases if database.least_run_index > 0]
 
 
 def test_the_seals_of_a_half_done_move_are_read():

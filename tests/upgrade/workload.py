@@ -365,6 +365,30 @@ def deletes_of_format_13(session, turn):
         session.execute(f"DELETE FROM {series} WHERE v = {turn + 0.5}")
 
 
+def results_of_format_13(session, turn):
+    """Each round empties a window of a continuous query, whose target then refuses the results of earlier runs."""
+
+    def wait_for_results(count):
+        for _ in range(600):
+            if count == len(list(session.query("SELECT v FROM root.db6.counted"))):
+                return
+            sleep(0.1)
+        raise AssertionError(f"the query has not left {count} results")
+
+    if turn == 1:
+        session.insert_row("root.feed_in.thinned", 1_000, ["v"], [0.5])
+        session.execute("CREATE TIMESERIES root.db6.counted.v INT64")
+        session.execute(
+            "CREATE CQ counted RESAMPLE EVERY 18000d BOUNDARY 0 "
+            "BEGIN SELECT count(v) INTO root.db6.counted(v) FROM root.feed_in.thinned GROUP BY(24h) END"
+        )
+    next_day = 86_400_000 + turn
+    session.insert_row("root.feed_in.thinned", next_day, ["v"], [0.5])
+    wait_for_results(2)
+    session.execute(f"DELETE FROM root.feed_in.thinned.v WHERE time = {next_day}")
+    wait_for_results(1)
+
+
 def renames_of_format_13(session, turn, address):
     """A database with a sparse device is copied by a scan, and then renamed, which seals and drops it."""
     old, new = f"root.misspelt{turn}", f"root.renamed.r{turn}"
@@ -469,6 +493,7 @@ if __name__ == "__main__":
             if number >= 13:
                 rows_of_format_13(session, turn)
                 deletes_of_format_13(session, turn)
+                results_of_format_13(session, turn)
                 renames_of_format_13(session, turn, address)
                 interrupted_renames_of_format_13(session, turn, address)
     if number >= 13:
