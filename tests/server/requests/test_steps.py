@@ -70,6 +70,7 @@ def written_with(*errors):
     clock, left = MonotonicClock(), list(errors)
     router = Router.__new__(Router)
     router._context = SimpleNamespace(clock=clock, admission=Admission())
+    router._group_client = SimpleNamespace(note_progress=lambda: None)
 
     async def insert_step(blocks, *_):
         error = left.pop(0)

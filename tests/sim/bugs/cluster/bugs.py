@@ -307,8 +307,8 @@ def deletions_during_a_flush_are_lost(original: Any) -> Any:
 def flushed_spans_are_deleted_from_the_beginning(original: Any) -> Any:
     """Of a span that was deleted, files remember the end only."""
 
-    def add(self: DeletionList, deletion: Deletion) -> None:
-        original(self, replace(deletion, since=LEAST_TIME))
+    def add(self: DeletionList, deletion: Deletion, pattern: Any = None) -> None:
+        original(self, replace(deletion, since=LEAST_TIME), pattern)
 
     return add
 
