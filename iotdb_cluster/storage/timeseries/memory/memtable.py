@@ -107,7 +107,7 @@ class RowShape(NamedTuple):
 
 @cache_of_names(1_024)
 def shape_of(keys: tuple[ColumnKey, ...]) -> RowShape:
-    """The shape of rows with these columns. Rows with equal shapes share it."""
+    """The shape of rows with these columns. Rows with equal shapes share it, unless the cache has dropped it since."""
     converters = tuple(CONVERTERS[data_type] for _, data_type in keys)
     return RowShape(keys, converters, {name: place for place, (name, _) in enumerate(keys)})
 
@@ -479,7 +479,7 @@ def arrays_of_rows(rows: Sequence[Row]) -> DeviceRows:
 
 def _columns_of(rows: Sequence[Row]) -> Mapping[ColumnKey, Column]:
     shape = rows[0][2]
-    if all(row[2] is shape for row in rows):
+    if all(row[2] == shape for row in rows):
         by_column = zip(shape.keys, zip(*(row[3] for row in rows), strict=True), strict=True)
         return {key: Column(array_of(values, key[1])) for key, values in by_column}
     columns = SparseColumns.of(len(rows), _cells_by_type(rows))
