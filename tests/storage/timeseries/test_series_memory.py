@@ -1,5 +1,6 @@
 """The schema knows the memory of its series, says where they are, and deletes them without a list."""
 
+import json
 import tracemalloc
 from contextlib import nullcontext
 from random import Random
@@ -8,6 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from iotdb_cluster.storage.timeseries.schema import file
 from iotdb_cluster.storage.timeseries.schema.crowds import crowds
 from iotdb_cluster.storage.timeseries.schema.file import decode_schema, encode_changes, frozen_schema
 from iotdb_cluster.storage.timeseries.schema.listing import Kind, Listing, listed
@@ -148,3 +150,11 @@ def test_devices_that_share_a_template_are_listed_in_their_own_order(is_one_by_o
             of_run = [series_path(device, one.name) for device in (row.path, *row.more_devices) for one in row.run]
             paths += of_run or [row.path]
         assert expected == paths
+
+
+@pytest.mark.parametrize(("series", "devices"), [(0, 0), (1, 1), (4, 1_000), (50, 2_500)])
+def test_a_long_run_of_series_is_encoded_in_small_pieces_that_make_one_line_of_json(series, devices):
+    measurements = fields(*[f"s{number}" for number in range(series)], props=(("note", "ü" * 1_000),))
+    change = file.series_change(DATABASE, 7, measurements, [f"{DATABASE}.d{number}" for number in range(devices)])
+    assert json.dumps(change, separators=(",", ":")).encode() + b"\n" == encode_changes([change])
+    assert max(map(len, file._line_pieces(change))) < 30_000

@@ -36,6 +36,9 @@ _REWRITE_BYTES = 4 * 1024 * 1024
 """The slack of the schema file: it is rewritten when it exceeds twice its compact size by more than this."""
 
 _ENCODER = json.JSONEncoder(separators=(",", ":"))
+_MEASUREMENTS_AT_ONCE = 4
+"""Few, because each can have an attribute of several MB."""
+_DEVICES_AT_ONCE = 1_000
 
 _SERIES_OF = attrgetter("path", "created", "template")
 """Returns a device's path, creation numbers and template. These values are never changed in place."""
@@ -295,7 +298,25 @@ def whole_schema(series: Mapping[str, Iterable[SeriesRun]]) -> Iterator[Change]:
 
 def encode_changes(changes: Iterable[Change]) -> bytes:
     # Other threads wait during a join of strings, but not during a large join of bytes.
-    return b"".join([f"{_ENCODER.encode(change)}\n".encode("ascii") for change in changes])
+    return b"".join([piece.encode("ascii") for change in changes for piece in _line_pieces(change)])
+
+
+def _line_pieces(change: Change) -> Iterator[str]:
+    """Yield the line of a change in pieces, between which other threads can run.
+
+    A run of series may have 100 MB of names and attributes, and one call of the encoder holds the interpreter lock.
+    """
+    if change[0] != "series":
+        yield f"{_ENCODER.encode(change)}\n"
+        return
+    *head, measurements, devices = change
+    yield _ENCODER.encode(head)[:-1]
+    for items, count in ((measurements, _MEASUREMENTS_AT_ONCE), (devices, _DEVICES_AT_ONCE)):
+        yield ",["
+        for low in range(0, len(items), count):
+            yield ("," if low else "") + _ENCODER.encode(items[low : low + count])[1:-1]
+        yield "]"
+    yield "]\n"
 
 
 def decoded_runs(database: str, changes: Any) -> tuple[SeriesRun, ...]:
