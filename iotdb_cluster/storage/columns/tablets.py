@@ -2,7 +2,7 @@
 
 import struct
 from array import array
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from itertools import repeat
 from typing import NamedTuple, cast
 
@@ -112,13 +112,17 @@ def names_of(plan: InsertPlan | TabletPlan) -> tuple[str, tuple[str, ...]]:
     return plan.device, cast(tuple[str, ...], plan.measurements)
 
 
-def first_row_of(plan: TabletPlan) -> TabletPlan:
-    """Return a tablet with only the first row of another one, which must have rows."""
+def first_row_of(plan: TabletPlan, most_columns: int) -> Iterator[TabletPlan]:
+    """Yield the first row of a tablet, which must have rows, as tablets with at most so many columns."""
     columns = [
         column[: WIDTH_BYTES.get(data_type) or _LENGTH.size + _LENGTH.unpack_from(column)[0]]
         for data_type, column in zip(plan.data_types, plan.columns, strict=True)
     ]
-    return TabletPlan(plan.device, plan.measurements, plan.data_types, 1, plan.times[:8], tuple(columns))
+    for low in range(0, len(columns), most_columns):
+        own = slice(low, low + most_columns)
+        yield TabletPlan(
+            plan.device, plan.measurements[own], plan.data_types[own], 1, plan.times[:8], tuple(columns[own])
+        )
 
 
 def block_of_tablet(plan: TabletPlan) -> Block:

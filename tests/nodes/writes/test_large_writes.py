@@ -100,6 +100,27 @@ def test_an_old_tablet_of_many_strings_is_still_refused_whole_for_a_wrong_type(n
     assert [(1,)] == rows_of(node, f"SELECT count(*) FROM {device}")
 
 
+@pytest.mark.parametrize("row_count", [1, 3])
+def test_a_very_wide_old_tablet_takes_several_entries(node, session, new_name, small_steps, row_count):
+    device, names, times = f"{new_name()}.d", [f"s{number:03}" for number in range(100)], range(T, T + row_count)
+    columns = b"".join(packed(DOUBLE, number) * row_count for number in range(100))
+    for _ in ("creates the series", "only writes"):
+        before = entries(node)
+        assert 200 == code(insert_batch(session, device, names, [DOUBLE] * 100, times, columns).status)
+    assert entries(node) >= before + 100 // steps.most_columns()
+    assert [(time, *range(100)) for time in times] == rows_of(node, f"SELECT {', '.join(names)} FROM {device}")
+
+
+def test_a_wrong_type_in_a_late_column_of_a_very_wide_old_tablet_tells_that_a_part_is_written(
+    session, new_name, small_steps
+):
+    device, names = f"{new_name()}.d", [f"s{number}" for number in range(100)]
+    assert 200 == code(session.insert(device, 1, s99="'text'"))
+    message = said(insert_batch(session, device, names, [DOUBLE] * 100, [T], packed(DOUBLE, 1) * 100).status)[1]
+    assert "may be written in part" in message
+    assert "the tablet has DOUBLE values" in message
+
+
 def test_parts_for_many_databases_travel_in_several_calls(node, new_name, monkeypatch):
     monkeypatch.setattr(router, "_PARTS_AT_ONCE", 2)
     rows = [(f"{new_name()}.d", T, ["v"], [float(number)]) for number in range(5)]

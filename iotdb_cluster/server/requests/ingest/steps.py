@@ -18,12 +18,17 @@ from iotdb_cluster.types.schema import WIDTH_BYTES
 
 STEP_COST = 400_000
 _DEVICE_COST = 20
-_COLUMN_COST = 20
+_COLUMN_COST = 32
 _BLOCK_COST = 400
 
 
 def is_one_step(blocks: Sequence[PlacedBlock]) -> bool:
     return sum([_cost_of(each.block) for each in blocks]) <= STEP_COST
+
+
+def most_columns() -> int:
+    """Return the number of columns that a table may have in one step."""
+    return max(1, STEP_COST // _COLUMN_COST)
 
 
 def steps_of(blocks: Sequence[PlacedBlock]) -> Iterator[list[PlacedBlock]]:
@@ -62,7 +67,7 @@ def _count_text_columns(block: Block) -> int:
 
 def _by_columns(given: PlacedBlock) -> Iterator[PlacedBlock]:
     """Divide a very wide table into tables with fewer columns. Each has the rows with a value in its columns."""
-    columns, most = given.block.columns, max(1, STEP_COST // _COLUMN_COST)
+    columns, most = given.block.columns, most_columns()
     if isinstance(columns, CellList) or len(columns) <= most:
         yield given
         return

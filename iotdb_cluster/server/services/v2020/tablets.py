@@ -4,32 +4,52 @@ from iotdb_cluster.clock import Deadline
 from iotdb_cluster.errors import NO_EFFECT_CODES, OutcomeUnknown, RequestError, RowsNotWritten
 from iotdb_cluster.protocol.payloads.plans import encode_plan
 from iotdb_cluster.server.requests.ingest.layout import PlacedBlock, RowBlocks
-from iotdb_cluster.server.requests.ingest.steps import STEP_COST
+from iotdb_cluster.server.requests.ingest.steps import STEP_COST, most_columns
 from iotdb_cluster.server.requests.writes import Writes
 from iotdb_cluster.storage.columns.block_rows import row_ranges
 from iotdb_cluster.storage.columns.tablets import block_of_tablet, first_row_of
 from iotdb_cluster.types.plans import PlanKind, TabletPlan
 from iotdb_cluster.types.schema import DataType
 
+_IN_PART = "this large request may be written in part: "
+
 
 async def write_tablet(writes: Writes, device: str, plan: TabletPlan, deadline: Deadline) -> None:
     """Write a tablet that has rows. Raises `RowsNotWritten` if only some were refused.
 
-    With too many strings for one step, only its first row travels as a tablet. That checks the types and creates the
+    If it is too large for one step, only its first row travels as a tablet. That checks the types and creates the
     series, so the other rows can follow in steps, as the rows of any request do.
     """
-    if plan.rows * plan.data_types.count(DataType.TEXT) <= STEP_COST:
+    if len(plan.columns) <= most_columns() and plan.rows * plan.data_types.count(DataType.TEXT) <= STEP_COST:
         await writes.execute(PlanKind.BATCHINSERT, device, encode_plan(plan), deadline)
         return
-    _, others = row_ranges(block_of_tablet(plan), [1, plan.rows])
-    refused: dict[RequestError, list[int]] = {}
-    try:
-        await writes.execute(PlanKind.BATCHINSERT, device, encode_plan(first_row_of(plan)), deadline)
-    except RowsNotWritten as first:
-        refused[first.refusals[0][0]] = [0]
-    for row, error in (await writes.insert_rows(RowBlocks(plan.rows, [PlacedBlock(*others)], []), deadline)).items():
-        if error.code in NO_EFFECT_CODES:
-            raise OutcomeUnknown(f"this large request may be written in part: {error.message}")
-        refused.setdefault(error, []).append(row)
+    block = block_of_tablet(plan)
+    refused = await _write_first_row(writes, device, plan, deadline)
+    if plan.rows > 1:
+        _, others = row_ranges(block, [1, plan.rows])
+        errors = await writes.insert_rows(RowBlocks(plan.rows, [PlacedBlock(*others)], []), deadline)
+        for row, error in errors.items():
+            if error.code in NO_EFFECT_CODES:
+                raise OutcomeUnknown(_IN_PART + error.message)
+            refused.setdefault(error, []).append(row)
     if refused:
         raise RowsNotWritten(list(refused.items()))
+
+
+async def _write_first_row(
+    writes: Writes, device: str, plan: TabletPlan, deadline: Deadline
+) -> dict[RequestError, list[int]]:
+    """Write the first row of a tablet, in several steps if it is very wide. Return its error if only it was refused."""
+    refused: dict[RequestError, list[int]] = {}
+    for number, piece in enumerate(first_row_of(plan, most_columns())):
+        try:
+            await writes.execute(PlanKind.BATCHINSERT, device, encode_plan(piece), deadline)
+        except RowsNotWritten as first:
+            refused = {first.refusals[0][0]: [0]}
+        except RequestError as error:
+            if number and error.code in NO_EFFECT_CODES:
+                raise OutcomeUnknown(_IN_PART + error.message) from error
+            if number:
+                error.message = _IN_PART + error.message
+            raise
+    return refused
