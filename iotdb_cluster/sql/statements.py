@@ -77,6 +77,8 @@ class DeleteData(Statement):
     uses_now: bool = field(default=False, repr=False, compare=False)
     numeric_bounds: tuple[int, ...] | None = field(default=None, repr=False, compare=False)
     """The bounds that were written as numbers, and not as dates. It is None for a call without SQL."""
+    has_inner_bounds: bool = field(default=False, repr=False, compare=False)
+    """True if a condition on values has bounds that `first` and `last` do not show, as in `bar < 0 OR time > 5`."""
     time_doubt: str = field(default="", repr=False, compare=False)
     """A message if one of the statement's local times is repeated or skipped by a change of the clocks."""
 

@@ -2,13 +2,14 @@
 
 from operator import add, mul, sub
 
-from iotdb_cluster.sql.expressions import MIRRORED, OPPOSITE, Call, Constant, Expression, Time
+from iotdb_cluster.sql.expressions import COMPARISONS, MIRRORED, OPPOSITE, Call, Constant, Expression, Time, parts_of
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 
 TIME_SPAN_ONLY = "can only bound the time, as in time >= 2024-03-05 AND time < 2024-03-06"
 
 _OPPOSITE = {**OPPOSITE, "and": "or", "or": "and"}
 _ARITHMETIC = {"+": add, "-": sub, "*": mul}
+_TESTS = COMPARISONS | {"between", "not between", "in", "not in"}
 
 
 def time_span(condition: Expression, *, negated: bool = False) -> tuple[int, int] | None:
@@ -42,6 +43,20 @@ def enclosing_span(condition: Expression) -> tuple[int, int]:
         firsts, lasts = zip(*map(enclosing_span, condition.arguments), strict=True)
         return max(firsts), min(lasts)
     return time_span(condition) or (LEAST_TIME, GREATEST_TIME)
+
+
+def inner_bounds(condition: Expression) -> list[int]:
+    """Return the timestamps with which a condition compares the time where `enclosing_span` cannot use them.
+
+    For example, `bar < 0 OR time > 5` may hold at any time, but the bound 5 still decides which rows fulfil it.
+    """
+    if isinstance(condition, Call) and condition.name == "and":
+        return [bound for term in condition.arguments for bound in inner_bounds(term)]
+    if time_span(condition) is not None:
+        return []
+    tests = [part for part in parts_of(condition) if isinstance(part, Call) and part.name in _TESTS]
+    operands = [operand for test in tests if Time() in test.arguments for operand in test.arguments]
+    return [bound for bound in map(_integer, operands) if bound is not None]
 
 
 def _bounded(operator: str, time: int | None) -> tuple[int, int] | None:

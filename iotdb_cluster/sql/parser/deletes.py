@@ -5,7 +5,7 @@ from iotdb_cluster.sql.parser.month_or_minute import check_durations
 from iotdb_cluster.sql.parser.reader import Reader
 from iotdb_cluster.sql.parser.select import condition
 from iotdb_cluster.sql.statements import DeleteByValue, DeleteData
-from iotdb_cluster.sql.time_spans import TIME_SPAN_ONLY, enclosing_span, time_span
+from iotdb_cluster.sql.time_spans import TIME_SPAN_ONLY, enclosing_span, inner_bounds, time_span
 from iotdb_cluster.types.paths import nodes_of
 from iotdb_cluster.types.patterns import is_wildcard
 
@@ -21,13 +21,15 @@ def delete(reader: Reader) -> DeleteData | DeleteByValue:
         return DeleteData(patterns)
     start, where = reader.position, condition(reader)
     check_durations(reader, start)
+    inner = inner_bounds(where)
 
     def points_in(span: tuple[int, int]) -> DeleteData:
         return DeleteData(
             patterns,
             *span,
             uses_now=reader.has_read_now,
-            numeric_bounds=_numeric_bounds(reader, *span),
+            numeric_bounds=_numeric_bounds(reader, *span, inner),
+            has_inner_bounds=bool(inner),
             time_doubt=reader.doubt_about_dates(are_bounds=True),
         )
 
@@ -51,11 +53,11 @@ def delete(reader: Reader) -> DeleteData | DeleteByValue:
     reader.invalid(token, problem, is_literal=True)
 
 
-def _numeric_bounds(reader: Reader, first: int, last: int) -> tuple[int, ...]:
-    """Return the ends of a time range as the statement gives them, except those that it gives as a date.
+def _numeric_bounds(reader: Reader, first: int, last: int, inner: list[int]) -> tuple[int, ...]:
+    """Return the ends of a time range as the statement gives them, and its `inner` bounds, except for the dates.
 
     The range includes its ends, so `time > 5` begins at 6, but its bound is 5.
     """
     written = reader.dates | {int(token.text) for token in reader.tokens if token.kind == "integer"}
     bounds = [beyond if beyond in written else end for end, beyond in ((first, first - 1), (last, last + 1))]
-    return tuple(bound for bound in bounds if bound not in reader.dates)
+    return tuple(bound for bound in (*bounds, *inner) if bound not in reader.dates)

@@ -99,6 +99,7 @@ def check_now_for_delete(node: NodeParts, statement: DeleteData) -> None:
     base = base_at(node.context, node.cluster, node.context.clock.wall_ns())
     # A clock that is ahead widens a range only at its end, and one that is behind only at its start.
     may_delete_more = statement.last != GREATEST_TIME if base.ahead_ms > 0 else statement.first != LEAST_TIME
+    may_delete_more |= statement.has_inner_bounds
     # A jump of days is usual for a station. But a range that ends within it would leave no point from before it.
     trusted = base.trusted_ms * node.cluster.state.precision.per_ms
     leaves_nothing = base.has_new_jump_of_days and statement.first <= trusted <= statement.last

@@ -155,6 +155,17 @@ def test_a_delete_with_now_is_refused_while_the_clock_is_in_doubt(years, conditi
     assert DAYS - 1 == scene.count
 
 
+@pytest.mark.parametrize(("years", "condition"), [(10, "time < now() - 1y"), (-50, "time > now()")])
+def test_a_delete_by_value_with_now_behind_or_is_refused_while_the_clock_is_in_doubt(years, condition):
+    scene = ClockScene(has_ttl=False)
+    scene.set_error(years * YEAR_MS)
+    statement = f"DELETE FROM root.raw.d.s WHERE s = -9999 OR {condition}"
+    assert "now() may be wrong" in scene.refusal_of(statement)
+    scene.set_error(0)
+    scene.sql(statement)
+    assert DAYS == scene.count
+
+
 def test_after_a_jump_of_days_a_nightly_delete_cannot_take_all_points():
     """Such a jump may be a weekend asleep. So a DELETE that keeps the newest points goes on."""
     scene = ClockScene(has_ttl=False)
