@@ -629,7 +629,8 @@ def _common_devices(parts: Sequence[DeviceRows], starts: Positions) -> tuple[tup
         devices = parts[0].devices
         codes = np.tile(np.arange(len(devices), dtype=ENDS), len(parts))
     else:
-        devices = tuple(sorted(set[str]().union(*different)))
+        # Unlike a set, a dictionary keeps the sorted runs of the parts. Other threads wait during the sort.
+        devices = tuple(sorted(dict.fromkeys(chain.from_iterable(different))))
         place_of = dict(zip(devices, range(len(devices)), strict=True)).__getitem__
         codes = np.fromiter(map(place_of, chain.from_iterable(different)), ENDS)
         if len(different) < len(parts):
