@@ -51,7 +51,7 @@ def main() -> None:
     spill_directory.mkdir(mode=0o700, exist_ok=True)
 
     node, version = NodeAddress.look_up(settings), landlock_version()
-    readable = (*library_paths(), Path("/proc/self/statm"), Path("/proc/meminfo"), *_certificate_directories(settings))
+    readable = (*library_paths(), Path("/proc/self/statm"), *_certificate_directories(settings))
     pin(readable)
     confine(Rights(readable, (spill_directory,), node.port), version)
 

@@ -16,11 +16,12 @@ import structlog
 from iotdb_cluster.apps.standard_sql.engine.memory import DuckMemory
 from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState, StatementTimedOut
 from iotdb_cluster.apps.standard_sql.protocol.exits import Exit, ExitProcess, FailureRun, exit_process
-from iotdb_cluster.apps.standard_sql.protocol.shared_memory import SharedMemory, pool_mb
+from iotdb_cluster.apps.standard_sql.protocol.shared_memory import PROCESS_MB, SharedMemory, pool_mb
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.system.allocators import resident_bytes
 from iotdb_cluster.system.ballast import free_bytes_of_node
 from iotdb_cluster.system.fair_semaphore import FairSemaphore, Permit
+from iotdb_cluster.system.machine_memory import Memory, read_memory
 from iotdb_cluster.types.disk_floors import DiskFloors
 from iotdb_cluster.types.helpers.sizes import MIB
 
@@ -70,6 +71,7 @@ class Watchdog:
         *,
         used_bytes: Callable[[], int] = resident_bytes,
         free_bytes: Callable[[Settings], int] = _free_disk_bytes,
+        machine_memory: Callable[[], Memory] = read_memory,
         exit_process: ExitProcess = exit_process,
     ) -> None:
         self.settings = settings
@@ -78,6 +80,7 @@ class Watchdog:
         self._shared_memory = SharedMemory(pool_mb(settings), settings.query_memory_limit_mb)
         self._used_bytes = used_bytes
         self._free_bytes = free_bytes
+        self._machine_memory = machine_memory
         self._exit_process = exit_process
         self._failed_checks = FailureRun(Exit.WATCHDOG_FAILS, FAILED_CHECKS_MAX_COUNT, exit_process)
         self._changed = threading.Condition()
@@ -141,6 +144,7 @@ class Watchdog:
     def _check_resources(self, guards: Sequence["QueryGuard"], now_s: float) -> None:
         is_over_limit = self._check_memory(now_s)
         borrowers = self._divide_memory(guards)
+        self._check_machine(guards)
         # Each connection has a limit for its files, but together they could take the room that writes need.
         # Measuring the free space visits each file of the ballast, so it is done only if a query has such files.
         low_bytes = DiskFloors.of_mb(self.settings.disk_reserve_mb).low_bytes
@@ -158,6 +162,20 @@ class Watchdog:
                     f"({self.settings.disk_reserve_mb}) free: make room, or select less"
                 )
                 guard.stop_if_spilled(PgError(SqlState.DISK_FULL, text))
+
+    def _check_machine(self, guards: Sequence["QueryGuard"]) -> None:
+        """Stop the queries if, by growing by another half, they would need the memory that the node keeps for writes.
+
+        The limit of this process does not tell how much the node and its gateway have taken.
+        """
+        held_mb = self._used_bytes() // MIB - PROCESS_MB
+        if guards and held_mb > 0 and (memory := self._machine_memory()).spare_mb < held_mb // 2:
+            text = (
+                f"the queries on this port hold {held_mb:,} MB, and the node has only {memory.available_mb:,} of its "
+                f"{memory.total_mb:,} MB of memory left: try again when fewer queries run, or select less at once"
+            )
+            for guard in guards:
+                guard.stop(PgError(SqlState.OUT_OF_MEMORY, text))
 
     def _divide_memory(self, guards: Sequence["QueryGuard"]) -> list[DuckMemory]:
         """Redistribute the shared memory, and return the `DuckMemory` of each query that must stop."""

@@ -18,7 +18,7 @@ uses.
 This keeps a small query from taking half of the pool. However, no share is smaller than a connection's own memory
 limit."""
 
-_PROCESS_MB = 256
+PROCESS_MB = 256
 """The approximate memory that the process needs for its libraries and connections."""
 
 
@@ -27,7 +27,7 @@ def pool_mb(settings: Settings) -> int:
 
     A quarter is left for what DuckDB does not count: rows in transit, lists of devices, and small queries.
     """
-    return (settings.pg_memory_limit_mb - _PROCESS_MB) * 3 // 4
+    return (settings.pg_memory_limit_mb - PROCESS_MB) * 3 // 4
 
 
 class SharedMemory:

@@ -20,6 +20,7 @@ from iotdb_cluster.apps.standard_sql.protocol.limits import (
 from iotdb_cluster.apps.standard_sql.protocol.server import FAILED_LOGINS_MAX_COUNT
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.system.fair_semaphore import FairSemaphore
+from iotdb_cluster.system.machine_memory import PLENTY, Memory
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.processes.sql_process import SPILL_DIRECTORY
 from tests.apps.standard_sql.port.rig import ENDLESS, Wire, sql_port
@@ -117,11 +118,13 @@ class Rig:
 
     def __init__(self, **settings):
         self.used_mb = 0
+        self.memory = PLENTY
         self.events = []
         self.watchdog = Watchdog(
             Settings(pg_memory_limit_mb=1_000, **settings),
             used_bytes=lambda: self.used_mb * MIB,
             free_bytes=lambda _: 0,
+            machine_memory=lambda: self.memory,
             exit_process=self.events.append,
         )
 
@@ -178,6 +181,22 @@ def test_too_much_memory_stops_the_queries_and_then_the_process():
     assert ["interrupt"] == rig.events
     rig.watchdog.check(MEMORY_PATIENCE_S + 1)
     assert ["interrupt", Exit.OUT_OF_MEMORY] == rig.events
+
+
+def test_large_queries_stop_before_they_need_the_memory_that_the_node_keeps_for_writes():
+    rig = Rig()
+    rig.used_mb, rig.memory = 456, Memory(2_048, 612)
+    rig.run_and_check(now_s=0)
+    rig.memory = Memory(2_048, 611)
+    with pytest.raises(PgError, match="hold 200 MB, and the node has only 611 of its 2,048 MB"):
+        rig.run_and_check(now_s=0)
+
+
+def test_small_queries_run_on_a_machine_that_is_short_of_memory():
+    rig = Rig()
+    rig.used_mb, rig.memory = 250, Memory(2_048, 100)
+    rig.run_and_check(now_s=0)
+    assert [] == rig.events
 
 
 def test_far_too_much_memory_ends_the_process_at_once():
