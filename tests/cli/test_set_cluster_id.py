@@ -126,7 +126,7 @@ def test_a_full_disk_leaves_the_file_whole(monkeypatch):
 
 
 def init(*arguments):
-    CliRunner().invoke(app, ["init", "--time-zone", "UTC", *arguments], catch_exceptions=False)
+    return CliRunner().invoke(app, ["init", "--time-zone", "UTC", *arguments], catch_exceptions=False).output
 
 
 def permit_in(directory):
@@ -139,6 +139,28 @@ def test_init_gives_all_nodes_one_id_and_a_permit_for_it():
     (cluster_id,) = {load(Path(host, "conf")).settings.cluster_id for host in hosts}
     assert 16 == len(cluster_id)
     assert {cluster_id} == {permit_in(f"{host}/data") for host in hosts}
+
+
+@pytest.mark.parametrize(
+    ("arguments", "conf", "data"),
+    [
+        ([], "conf", "data"),
+        (["10.0.0.1"], "conf", "data"),
+        (["--install"], "machine/etc/iotdb-cluster", "machine/var/lib/iotdb-cluster"),
+    ],
+)
+def test_init_of_a_single_node_keeps_the_cluster_of_its_data_directory(arguments, conf, data, monkeypatch):
+    monkeypatch.setenv(ROOT_VARIABLE, str(Path("machine").absolute()))
+    stopped_node(file=Path("lost/node.yaml"))
+    Path(data).parent.mkdir(parents=True, exist_ok=True)
+    Path("data").rename(data)
+
+    output = init(*arguments)
+
+    assert ID == load(Path(conf)).settings.cluster_id
+    assert [] == list(Path().rglob(PERMIT_FILE))
+    assert "keeps its data, users and passwords" in output
+    assert "the password of root is" not in output
 
 
 def test_install_moves_the_permit_to_the_data_directory_so_a_second_installation_has_none(monkeypatch):

@@ -3,7 +3,7 @@
 from dataclasses import replace
 from pathlib import Path
 
-from iotdb_cluster.cli.local.permit import new_cluster_id, write_permit
+from iotdb_cluster.cli.local.permit import identity_in, new_cluster_id, write_permit
 from iotdb_cluster.cli.local.wanted_states import UNCHANGED
 from iotdb_cluster.cluster.controllers.startup.named_cluster import check_named_cluster
 from iotdb_cluster.errors import CommandRefused
@@ -11,7 +11,6 @@ from iotdb_cluster.server.node.configuration.config import Configuration, load
 from iotdb_cluster.server.node.configuration.config_text import with_settings
 from iotdb_cluster.server.node.configuration.variables import variable_of
 from iotdb_cluster.storage.logstore.disk import LOCK_FILE, is_in_use
-from iotdb_cluster.storage.logstore.identity import IDENTITY_FILE, Identity, decode_identity
 from iotdb_cluster.system.new_files import rewrite_file
 
 _VARIABLE = variable_of("cluster_id")
@@ -24,7 +23,7 @@ def record_cluster_id(conf: Path) -> str:
     """
     configuration = load(conf, to_start=False)
     settings = configuration.settings
-    identity = _identity_in(Path(settings.data_dir))
+    identity = identity_in(Path(settings.data_dir))
     if identity is None or identity.cluster_id is None:
         raise CommandRefused(
             f"{settings.data_dir} belongs to no cluster yet: check that its volume is mounted. "
@@ -49,7 +48,7 @@ def permit_new_cluster(conf: Path, given_id: str | None) -> list[str]:
     directory = Path(settings.data_dir)
     if is_in_use(directory / LOCK_FILE):
         raise CommandRefused(f"a node runs in {directory}: stop it first")
-    identity = _identity_in(directory)
+    identity = identity_in(directory)
     if identity is not None and (identity.cluster_id is not None or identity.joins):
         raise CommandRefused(
             f"{directory} holds a node that belongs to a cluster, or joins one. To begin a new cluster all the same, "
@@ -75,11 +74,3 @@ def _set_id(configuration: Configuration, id_text: str) -> str:
     except OSError as error:
         raise CommandRefused(f"{file}: cannot set cluster_id to {id_text} there: {error.strerror}") from error
     return f"cluster_id is now {id_text} in {file}"
-
-
-def _identity_in(directory: Path) -> Identity | None:
-    file = directory / IDENTITY_FILE
-    try:
-        return decode_identity(file.read_bytes(), str(file))
-    except FileNotFoundError:
-        return None

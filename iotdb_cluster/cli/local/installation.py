@@ -10,6 +10,7 @@ from pathlib import Path
 from iotdb_cluster.cli.local.permit import write_permit
 from iotdb_cluster.cli.local.systemd_units import (
     SERVICE_CONF,
+    SERVICE_DATA_DIR,
     SERVICE_USER,
     UNITS,
     runs_from_package,
@@ -42,6 +43,7 @@ class Installation:
         self._root = Path(os.environ.get(ROOT_VARIABLE) or "/")
         self._is_real = self._root == Path("/")
         self.conf = self._placed(SERVICE_CONF)
+        self.default_data_dir = self._placed(Path(SERVICE_DATA_DIR))
         if self._is_real and os.geteuid() != 0:
             raise CommandRefused(f"only root can install a service in {SERVICE_CONF}: run this command with sudo")
 

@@ -2,15 +2,16 @@
 
 import secrets
 from collections.abc import Iterable, Mapping, Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from iotdb_cluster.cli.local.installation import START_COMMAND, Installation
-from iotdb_cluster.cli.local.permit import new_cluster_id, write_permit
+from iotdb_cluster.cli.local.permit import identity_in, new_cluster_id, write_permit
 from iotdb_cluster.cli.local.systemd_units import SERVICE_DATA_DIR, write_units
 from iotdb_cluster.cli.local.time_unit import precision_setting
 from iotdb_cluster.client.admin.health.zone_verdict import ZonePlan
-from iotdb_cluster.errors import CommandRefused
+from iotdb_cluster.errors import ClusterError, CommandRefused
 from iotdb_cluster.machine_zones import NO_ZONE, machine_zone
 from iotdb_cluster.server.node.configuration.config import YAML_NAME, files_in
 from iotdb_cluster.server.node.configuration.config_text import as_yaml
@@ -42,6 +43,7 @@ def write_configurations(
     """Write `conf/` into `directory`, or into a subdirectory for each of several hosts. Returns what to tell the user.
 
     Each node also gets the permit for one bootstrap. For a service, it lies beside `conf/` until `install` moves it.
+    A single node whose data directory belongs to a cluster already gets the id of that cluster instead.
 
     Without hosts, the node listens on loopback. With an `installation`, the first node goes there instead.
     Invalid arguments raise `CommandRefused` or `StartRefused` before anything is written. The installation can still
@@ -51,6 +53,10 @@ def write_configurations(
     shared = _shared_settings(hosts, password, time_zone or _zone_of_machine(), systemd=systemd)
     shared |= precision_setting(precision)
     Settings(**shared).check_for_new_cluster()
+    data_dir = installation.default_data_dir if installation else directory / shared["data_dir"]
+    # Without an installation, the directory of a service may be meant for another machine.
+    kept_id = _cluster_id_in(data_dir) if len(hosts) <= 1 and (installation or not systemd) else None
+    shared |= {"cluster_id": kept_id} if kept_id else {}
     shared |= REQUIRE_TLS if authority_directory else {}
     if len(hosts) > 1:
         nodes = {directory / host: address_settings(host, zones[host]) | shared for host in hosts}
@@ -69,14 +75,20 @@ def write_configurations(
     lines = [authority.advice] if authority else []
     for home, values in nodes.items():
         # The configuration comes last, so an interrupted command can be repeated.
-        write_permit(home if systemd else home / values["data_dir"], shared["cluster_id"])
+        if not kept_id:
+            write_permit(home if systemd else home / values["data_dir"], shared["cluster_id"])
         lines += write_directory(home, values, authority, systemd=systemd)
     if installation is not None:
         with temporary_directory("iotdb-cluster-") as staging:
             write_permit(Path(staging), shared["cluster_id"])
             write_directory(Path(staging), own, authority, systemd=False)
             lines += installation.add_node(Path(staging))
-    if hosts and password is None:
+    if kept_id:
+        lines.append(
+            f"note: {data_dir} holds a node already, which keeps its data, users and passwords. To begin a new cluster "
+            "instead, move the content of that directory and the new configuration elsewhere, and repeat this command"
+        )
+    elif hosts and password is None:
         lines.append(f"the password of root is {shared['password']}")
     if hosts and not authority:
         lines.append(PLAIN_TEXT_WARNING)
@@ -93,6 +105,15 @@ def write_configurations(
         where = "copy each directory to its machine, and there" if len(hosts) > 1 else f"in {directory.resolve()},"
         lines.append(f"next: {where} {step}")
     return lines
+
+
+def _cluster_id_in(data_dir: Path) -> str | None:
+    """Return the id of the cluster to which a data directory belongs, if any. The start reports a damaged one."""
+    with suppress(OSError, ClusterError):
+        identity = identity_in(data_dir)
+        if identity is not None and identity.cluster_id is not None:
+            return identity.cluster_id.hex()
+    return None
 
 
 def split_zones(arguments: Sequence[str]) -> tuple[list[str], dict[str, str]]:

@@ -4,7 +4,7 @@ import os
 import secrets
 from pathlib import Path
 
-from iotdb_cluster.storage.logstore.identity import PERMIT_FILE
+from iotdb_cluster.storage.logstore.identity import IDENTITY_FILE, PERMIT_FILE, Identity, decode_identity
 from iotdb_cluster.system.new_files import make_private_directory, write_file
 
 
@@ -23,3 +23,12 @@ def write_permit(directory: Path, cluster_id: str) -> str:
         owner = directory.stat()
         os.chown(file, owner.st_uid, owner.st_gid)
     return line
+
+
+def identity_in(directory: Path) -> Identity | None:
+    """Return the identity of the node in a data directory, or None if it has none yet. Raises `Corruption`."""
+    file = directory / IDENTITY_FILE
+    try:
+        return decode_identity(file.read_bytes(), str(file))
+    except FileNotFoundError:
+        return None
