@@ -98,10 +98,10 @@ def remove(
     target = None if identifier is None else NodeId(identifier)
     with explain_interruption():
         asked = meta_node(meta)
-        address = member_address(asked, node)
-        if if_needed and (done := already_removed(asked, address, target)):
+        if if_needed and (done := already_removed(asked, node, target)):
             say(done)
             return
+        address = member_address(asked, node)
         cluster = ask_cluster(asked)
         warn_without_quorum(asked)
     removal = Removal(address, cluster.live_addresses, say, target)

@@ -205,9 +205,14 @@ def member_address(asked: Address, text: str) -> Address:
     """Parse `HOST:META_PORT`, or find the cluster's only node on `HOST`. Raises `CommandRefused`."""
     from iotdb_cluster.client.admin.status import only_node_on
 
+    host = host_without_port(text)
+    return address_of(text) if host is None else only_node_on(asked, host)
+
+
+def host_without_port(text: str) -> str | None:
+    """Return the host that `text` names, or None if `text` also has a port."""
     host = text.strip().removeprefix("[").removesuffix("]")
-    has_port = host.count(":") == 1 or "]" in host
-    return address_of(text) if has_port else only_node_on(asked, host)
+    return None if host.count(":") == 1 or "]" in host else host
 
 
 def addresses_of(texts: Sequence[str]) -> list[Address]:

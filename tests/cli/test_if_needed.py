@@ -1,6 +1,6 @@
 """`--if-needed`: a repeated command succeeds and changes nothing, but one with other arguments still fails."""
 
-from dataclasses import fields
+from dataclasses import fields, replace
 from pathlib import Path
 
 import pytest
@@ -12,8 +12,10 @@ from iotdb_cluster.errors import ClusterError
 from iotdb_cluster.server.node.configuration.config_text import as_yaml
 from iotdb_cluster.server.node.seen_members import SEEN_FILE, SeenMembers
 from iotdb_cluster.settings import Settings
+from iotdb_cluster.storage.logstore.identity import IDENTITY_FILE, Identity, LocalAddress, Tombstone, encode_identity
 from tests.client.reports import NODES
 from tests.nodes.rig import new_nodes, one_node, running, wait_for
+from tests.ports import unused_ports
 
 THREE = "127.0.0.1 127.0.0.3 127.0.0.2"
 
@@ -141,6 +143,25 @@ def test_a_removed_node_is_told_from_a_mistyped_one(tmp_path):
         wait_for(lambda: leaving.exit_status is not None, "the removed node has exited")
         configure(leaving)
         assert not is_needed(f"remove {gone}")
+
+
+def test_the_machine_of_a_removed_node_needs_no_port_after_that_node_has_exited():
+    port = next(unused_ports())
+    Path("conf").mkdir()
+    Path("conf/iotdb-cluster.yaml").write_text(as_yaml({"local_meta_port": port, "data_dir": "data"}))
+    Path("data").mkdir()
+    member = Identity(1, LocalAddress("127.0.0.1", port, 40010, 55560), bytes(16))
+
+    def is_removal_needed(identity, host):
+        Path("data", IDENTITY_FILE).write_bytes(encode_identity(identity))
+        return is_needed(f"remove {host} --meta 127.0.0.1:{port}")
+
+    removed = replace(member, tombstone=Tombstone("removed", 1, 1))
+    assert not is_removal_needed(removed, f"127.0.0.1:{port}")
+    assert not is_removal_needed(removed, "127.0.0.1")
+    for identity, host in [(member, "127.0.0.1"), (removed, "127.0.0.2")]:
+        with pytest.raises(ClusterError):
+            is_removal_needed(identity, host)
 
 
 @pytest.mark.parametrize("damage", [b"", b"\xff\x00", b"{}", b"[1]", b'[["a", 1e999, 2, 3]]'])

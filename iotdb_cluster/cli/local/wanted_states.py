@@ -14,7 +14,7 @@ from iotdb_cluster.cli.local.background_node import POLL_S, START_TIMEOUT_S, Bac
 from iotdb_cluster.cli.local.installation import Installation
 from iotdb_cluster.cli.local.new_configuration import REQUIRE_TLS, directory_settings, seeds_of, split_zones
 from iotdb_cluster.cli.local.systemd_units import UNITS
-from iotdb_cluster.cli.target import configured_node
+from iotdb_cluster.cli.target import configured_node, host_without_port, member_address
 from iotdb_cluster.client.admin.calls import ask_report
 from iotdb_cluster.client.admin.changes.start_progress import start_progress
 from iotdb_cluster.client.admin.status import is_removed
@@ -141,11 +141,14 @@ def already_stopped(confs: Sequence[Path]) -> str | None:
     return f"{UNCHANGED}: no node runs in {' or '.join(map(str, directories))}"
 
 
-def already_removed(asked: Address, target: Address, identifier: NodeId | None) -> str | None:
-    """Return the line to print if `remove` finds the node at `target` removed already, or else None.
+def already_removed(asked: Address, node: str, identifier: NodeId | None) -> str | None:
+    """Return the line to print if `remove` finds `node`, which is `HOST[:META_PORT]`, removed already, or else None.
 
     This asks the node at `asked`. An address that never had a member does not count as removed.
     """
+    # A removed node that has exited cannot list the nodes of its host.
+    means_silent_node = host_without_port(node) == asked[0] and ask_report(asked, timeout_ms=2_000) is None
+    target = asked if means_silent_node else member_address(asked, node)
     if (asked == target and _is_removed_here(target, identifier)) or is_removed(asked, target, identifier):
         return f"{UNCHANGED}: the node at {address_text(target)} was removed"
     return None
