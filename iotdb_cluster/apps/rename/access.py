@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator, Sequence
 
-from iotdb_cluster.apps.rename.stages import SeriesPair, paths_down_to
+from iotdb_cluster.apps.rename.stages import SeriesPair, Stage, paths_down_to
 from iotdb_cluster.cluster.metagroup.accounts import Account, Accounts
 from iotdb_cluster.cluster.metagroup.derived.pipes import Pipes
 from iotdb_cluster.cluster.metagroup.privileges import (
@@ -20,9 +20,10 @@ from iotdb_cluster.types.paths import ROOT, is_prefix
 class Access:
     """The grants and pipes that concern some renamed series: `notes` to show, and `refusals` with their remedies."""
 
-    def __init__(self, accounts: Accounts, pipes: Pipes, pairs: Sequence[SeriesPair]) -> None:
+    def __init__(self, accounts: Accounts, pipes: Pipes, stages: Sequence[Stage]) -> None:
         self._accounts = accounts
-        self._pairs = pairs
+        self._pairs = [pair for stage in stages for pair in stage.pairs]
+        self._roots = {root for stage in stages for root in stage.roots}
         self.notes: list[str] = []
         self.refusals: list[str] = []
         self._check_grants()
@@ -60,11 +61,14 @@ class Access:
             return (each for each in grants if place_of(each[1][0]) in places and not own_rights(each[1][1]) <= given)
 
         name = self._name_of(account)
-        for holder, (_, privilege) in unmatched(old_places, new_places):
-            remedy = self._grant(privilege, _differing_part(pair.new_path, pair.old_path), holder)
+        levels = next(
+            (count for count, path in enumerate(reversed(paths_down_to(pair.old_path))) if path in self._roots), 0
+        )
+        for holder, (path, privilege) in unmatched(old_places, new_places):
+            remedy = self._grant(privilege, _counterpart(path, pair.old_path, pair.new_path, levels), holder)
             yield f"{name} would lose {privilege}. First run {remedy}, or revoke the grant on the old path"
         for holder, (path, privilege) in unmatched(new_places, old_places):
-            remedy = self._grant(privilege, _differing_part(pair.old_path, pair.new_path), holder)
+            remedy = self._grant(privilege, _counterpart(path, pair.new_path, pair.old_path, levels), holder)
             yield (
                 f"{name} would gain {privilege} on the renamed points, by the grant on {current_path_text(path)}. "
                 f"If that is intended, first run {remedy}. Otherwise revoke that grant"
@@ -115,9 +119,15 @@ class Access:
         return [found.get(sides) for sides in ((True, True), (True, False), (False, True))]
 
 
-def _differing_part(path: str, other: str) -> str:
-    """Return a pattern for `path` without the last levels that it shares with `other`: the part that is renamed."""
-    own, others = paths_down_to(path), paths_down_to(other)
-    while min(len(own), len(others)) > 1 and own[-1].removeprefix(own[-2]) == others[-1].removeprefix(others[-2]):
+def _counterpart(granted: str, series: str, other: str, most_levels: int) -> str:
+    """Return the pattern that is to the series `other` what the path of a grant, `granted`, is to `series`.
+
+    The pattern begins at most `most_levels` above `other`, where everything is renamed. So a grant on it covers neither
+    series that the first grant leaves out, nor neighbours that are not renamed.
+    """
+    own, others = paths_down_to(series), paths_down_to(other)
+    for _ in range(min(most_levels, len(own) - 1, len(others) - 1)):
+        if own[-1] == place_of(granted) or own[-1].removeprefix(own[-2]) != others[-1].removeprefix(others[-2]):
+            break
         del own[-1], others[-1]
-    return path if own[-1] == path else f"{own[-1]}.**"
+    return other if others[-1] == other else f"{others[-1]}.**"

@@ -72,7 +72,7 @@ class RenamePlan:
         ttls = TtlPlan(calls, state, self.stages, {*state.databases, *self.new_databases}, self._moved_ttls())
         self.new_ttls = ttls.new_rules
         moved = [pair for stage in self.stages for pair in stage.pairs]
-        access = Access(state.accounts, state.pipes, moved)
+        access = Access(state.accounts, state.pipes, self.stages)
         self.notes += [*self._notes_on_queries(), *access.notes, *_notes_on_labels(raw)]
         self.refusals += [*self._refusals_of_series(moved), *ttls.refusals, *results.refusals, *access.refusals]
         for writer in results.writers_of(old):

@@ -100,8 +100,8 @@ def _ttl_of(device: str, rules: Mapping[str, int]) -> int:
 
 
 def ttl_text(ttl_ms: int) -> str:
-    """Write a TTL as SET TTL takes it, in the longest unit that divides it."""
-    units = ((unit, UNITS_NS[unit] // UNITS_NS["ms"]) for unit in ("d", "h", "m", "s", "ms"))
+    """Write a TTL as SET TTL takes it, in the longest unit that divides it. The prompt would refuse minutes."""
+    units = ((unit, UNITS_NS[unit] // UNITS_NS["ms"]) for unit in ("d", "h", "s", "ms"))
     return "INF" if ttl_ms == FOR_EVER else next(f"{ttl_ms // ms}{unit}" for unit, ms in units if not ttl_ms % ms)
 
 

@@ -211,6 +211,12 @@ def test_a_merge_needs_equal_ttls(scene):
     assert {NEW: 5 * DAY_MS} == scene.ttls()
 
 
+def test_the_remedy_for_different_ttls_has_no_minutes_because_the_prompt_refuses_them(scene):
+    scene.sql(f"SET TTL TO {OLD} 90m")
+    insert(scene, NEW, 9, 1)
+    assert f"SET TTL TO {NEW} 5400s" in scene.refusal(OLD, NEW)
+
+
 def claim_tag_keys(scene, path, *keys):
     node, over = scene.nodes[0], []
     claim = node.node.parts().writes.databases.claim_tag_keys([(path, keys)], node.node.context.write_deadline())
@@ -276,6 +282,35 @@ def test_nobody_gains_or_loses_access(scene):
     assert "user carl would" not in output
     follow_remedy(scene, output.replace(". Otherwise", ", or"), "GRANT ", ", or")
     scene.rename(OLD, NEW)
+
+
+@pytest.mark.parametrize("rest", [".pmup.**", ".pmup.motor.**", ".pmup.bar"])
+def test_the_remedy_for_a_grant_below_the_renamed_path_gives_no_more_than_that_grant(scene, rest):
+    scene.run(
+        "CREATE USER anna 'secret-123456'",
+        "CREATE USER bert 'secret-123456'",
+        f"GRANT READ_DATA ON root.plant{rest} TO USER anna",
+        f"GRANT WRITE_DATA ON root.works{rest} TO USER bert",
+    )
+    output = scene.refusal("root.plant", "root.works")
+    assert f"GRANT READ_DATA ON root.works{rest} TO USER anna" in output
+    assert f"GRANT WRITE_DATA ON root.plant{rest} TO USER bert" in output
+    follow_remedy(scene, output.replace(". Otherwise", ", or"), "GRANT ", ", or")
+    scene.rename("root.plant", "root.works")
+
+
+def test_the_remedy_for_a_grant_above_the_renamed_path_covers_no_other_series(scene):
+    scene.run(
+        "CREATE USER anna 'secret-123456'",
+        "CREATE USER bert 'secret-123456'",
+        "GRANT READ_DATA ON root.plant.** TO USER anna",
+        "GRANT READ_DATA ON root.public.** TO USER bert",
+    )
+    output = scene.refusal(OLD, "root.public.pmup")
+    assert "GRANT READ_DATA ON root.public.pmup.** TO USER anna" in output
+    assert f"GRANT READ_DATA ON {OLD}.** TO USER bert" in output
+    follow_remedy(scene, output.replace(". Otherwise", ", or"), "GRANT ", ", or")
+    scene.rename(OLD, "root.public.pmup")
 
 
 # -- what happens meanwhile
