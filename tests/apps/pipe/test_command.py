@@ -211,7 +211,7 @@ class TestOnNodes:
         def tables(side, schema):
             with InternalSession(side.addresses, dialect="current") as session, closing(Engine(session)) as engine:
                 found = {}
-                for name in engine.tables(schema).keys() - {"all_devices"}:  # That one has whole paths.
+                for name in engine.tables(schema).keys() - {"all_devices", "all_series"}:  # These have whole paths.
                     result = engine.execute(parse(f'SELECT * FROM {schema}."{name}" ORDER BY time'))
                     found[name] = result.schema, [row for batch in result for row in batch.to_pylist()]
                 return found
