@@ -122,8 +122,7 @@ class _Watch:
     def writer(self, request: Request, target: Target, *, uses_gateway: bool) -> Callable[[], None]:
         """Return a function that makes one small write, and notes its wait."""
         node, *children = self._trees[self._node_pids[0]]
-        gateways = [each.pid for each in children if uses_gateway and "iotdb_cluster.apps.gateway" in each.cmdline()]
-        pids = [node.pid, *gateways]
+        pids = [node.pid, *[each.pid for each in children if uses_gateway and _is_gateway(each)]]
 
         def write() -> None:
             try:
@@ -138,6 +137,13 @@ class _Watch:
                 self.seen.problem = self.seen.problem or f"a small write has failed: {outcome.message}"
 
         return write
+
+
+def _is_gateway(process: psutil.Process) -> bool:
+    try:
+        return "iotdb_cluster.apps.gateway" in process.cmdline()
+    except psutil.NoSuchProcess:  # The process for standard SQL exits when it is idle.
+        return False
 
 
 def small_writes() -> tuple[Request, Request]:
