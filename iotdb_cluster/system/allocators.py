@@ -8,11 +8,12 @@ import threading
 import time
 from collections.abc import Callable
 from pathlib import Path
-from typing import NoReturn
+from typing import NoReturn, Protocol
 
 import pyarrow as pa
 
-from iotdb_cluster.system.machine_memory import read_memory
+from iotdb_cluster.system.machine_memory import SHORT_SPARE_MB, read_memory
+from iotdb_cluster.types.helpers.name_caches import forget_names
 
 _M_TRIM_THRESHOLD, _M_TOP_PAD, _M_MMAP_THRESHOLD, _M_ARENA_MAX = -1, -2, -3, -8
 
@@ -68,6 +69,12 @@ def resident_bytes() -> int:
     return int(Path("/proc/self/statm").read_bytes().split()[1]) * mmap.PAGESIZE
 
 
+class Release(Protocol):
+    """Returns the memory that a process does not need. `is_urgent` tells that the machine is short of memory."""
+
+    def __call__(self, *, is_idle: bool, is_urgent: bool) -> None: ...
+
+
 class Leftovers:
     """Returns the memory that large requests have left behind, as soon as the process is idle.
 
@@ -77,19 +84,22 @@ class Leftovers:
     A process may be idle while its request still holds the memory, and waits for another process. So it tries
     `RETURN_COUNT` times before it accepts its new size.
 
-    Work can also free memory without any growth, as when it drops a database. So while `is_tight` says that the machine
-    has little memory left, the process also tries once after each time that it was busy.
+    Work can also free memory without any growth, as when it drops a database. So while the machine has less than
+    `TIGHT_SPARE_MB` to spare, the process also tries once after each time that it was busy.
+
+    With less than `SHORT_SPARE_MB`, a process does not wait until it is idle, and it also empties its caches of names.
+    It does so once when the shortage begins, because another process may be the one that grows.
     """
 
     def __init__(
-        self, release: Callable[[], None], is_tight: Callable[[], bool], measure: Callable[[], int] = resident_bytes
+        self, release: Release, spare_mb: Callable[[], int], measure: Callable[[], int] = resident_bytes
     ) -> None:
         self._release = release
-        self._is_tight = is_tight
+        self._spare_mb = spare_mb
         self._measure = measure
-        self._usual_bytes = self._tried_bytes = measure()
+        self._first_bytes = self._usual_bytes = self._tried_bytes = measure()
         self._attempts = 0
-        self._was_busy = False
+        self._was_busy = self._was_short = False
 
     def check(self, *, is_idle: bool) -> bool:
         """Call `release` if that is due, and tell whether it was."""
@@ -100,9 +110,12 @@ class Leftovers:
         if not has_grown or size_bytes > self._tried_bytes + LEFTOVER_BYTES:
             self._attempts = 0  # Each large request gets all attempts.
         was_busy, self._was_busy = self._was_busy, not is_idle
-        if not is_idle or not (has_grown or (was_busy and self._is_tight())):
+        is_short = size_bytes > self._first_bytes + LEFTOVER_BYTES and self._spare_mb() < SHORT_SPARE_MB
+        was_short, self._was_short = self._was_short, is_short
+        is_urgent = is_short and (has_grown or not was_short)
+        if not is_urgent and not (is_idle and (has_grown or (was_busy and self._spare_mb() < TIGHT_SPARE_MB))):
             return False
-        self._release()
+        self._release(is_idle=is_idle, is_urgent=is_urgent)
         self._tried_bytes = self._measure()
         self._attempts += 1
         if self._attempts == RETURN_COUNT:
@@ -120,15 +133,18 @@ class Leftovers:
 def watch_leftovers(*, collects_garbage: bool) -> None:
     """Run `Leftovers` in a thread, for the rest of the process's life. Does nothing on other systems than Linux.
 
-    With `collects_garbage`, it first frees the objects that only reference cycles hold. Python does that after a number
-    of new objects, however large they are. A collection stops all threads, so it is not for a process with a schema.
+    With `collects_garbage`, an idle process first frees the objects that only reference cycles hold. Python does that
+    after a number of new objects, however large they are. A collection stops all threads, so it is not for a process
+    with a schema.
     """
 
-    def release() -> None:
-        if collects_garbage:
+    def release(*, is_idle: bool, is_urgent: bool) -> None:
+        if is_urgent:
+            forget_names()
+        if collects_garbage and is_idle:
             gc.collect()
         return_freed_memory()
 
     if sys.platform == "linux":
-        leftovers = Leftovers(release, lambda: read_memory().spare_mb < TIGHT_SPARE_MB)
+        leftovers = Leftovers(release, lambda: read_memory().spare_mb)
         threading.Thread(target=leftovers.watch, name="leftovers", daemon=True).start()

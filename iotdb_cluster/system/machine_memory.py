@@ -13,6 +13,8 @@ from typing import NamedTuple
 _MIB = 1024 * 1024
 _NOMINAL_STEP_MB = 512
 RESERVE_MAX_MB = 512
+SHORT_SPARE_MB = 512
+"""With less spare memory, the machine is *short* of it, and each process gives up what it keeps only to be faster."""
 
 
 class Memory(NamedTuple):

@@ -2,6 +2,7 @@
 
 import ctypes
 import platform
+import weakref
 from unittest.mock import Mock
 
 import pyarrow as pa
@@ -10,10 +11,14 @@ import pytest
 from iotdb_cluster.system.allocators import (
     LEFTOVER_BYTES,
     RETURN_COUNT,
+    TIGHT_SPARE_MB,
     Leftovers,
     keep_freed_memory,
     return_freed_memory,
 )
+from iotdb_cluster.system.machine_memory import SHORT_SPARE_MB
+from iotdb_cluster.types.helpers.bounded_cache import BoundedCache
+from iotdb_cluster.types.helpers.name_caches import forget_names, with_names
 
 
 def test_the_c_library_takes_the_settings():
@@ -31,13 +36,14 @@ def test_both_allocators_are_told_to_return_freed_memory(monkeypatch):
 
 
 class Process:
-    used_bytes = freed_bytes = release_count = 0
-    is_tight = False
+    used_bytes = freed_bytes = release_count = urgent_count = 0
+    spare_mb = 10_000
 
     def __init__(self):
-        self.leftovers = Leftovers(self.release, lambda: self.is_tight, lambda: self.used_bytes + self.freed_bytes)
+        self.leftovers = Leftovers(self.release, lambda: self.spare_mb, lambda: self.used_bytes + self.freed_bytes)
 
-    def release(self):
+    def release(self, *, is_idle, is_urgent):
+        self.urgent_count += is_urgent
         self.freed_bytes = 0
         self.release_count += 1
 
@@ -92,9 +98,35 @@ def test_earlier_requests_do_not_use_up_the_attempts():
 @pytest.mark.parametrize("is_tight", [False, True])
 def test_on_a_tight_machine_memory_is_returned_that_work_has_freed_without_growth(is_tight):
     process = Process()
-    process.is_tight, process.used_bytes = is_tight, 2 * LEFTOVER_BYTES
+    process.spare_mb, process.used_bytes = TIGHT_SPARE_MB - is_tight, 2 * LEFTOVER_BYTES
     process.run(is_idle=True)
     process.used_bytes, process.freed_bytes = 0, process.used_bytes
     process.run(is_idle=False, checks=1)
     process.run(is_idle=True)
     assert (RETURN_COUNT + is_tight, is_tight) == (process.release_count, process.freed_bytes == 0)
+
+
+def test_on_a_machine_that_is_short_of_memory_a_busy_process_returns_what_it_has_freed():
+    process = Process()
+    process.spare_mb, process.freed_bytes = SHORT_SPARE_MB - 1, 2 * LEFTOVER_BYTES
+    process.run(is_idle=False)
+    assert (1, 0) == (process.urgent_count, process.freed_bytes)
+
+
+def test_a_process_that_has_accepted_its_size_gives_up_its_caches_once_when_memory_becomes_short():
+    process = Process()
+    process.used_bytes = 2 * LEFTOVER_BYTES
+    process.run(is_idle=True)
+    process.spare_mb = SHORT_SPARE_MB - 1
+    process.run(is_idle=False)
+    assert (RETURN_COUNT + 1, 1) == (process.release_count, process.urgent_count)
+
+
+def test_a_cache_of_names_is_emptied_with_the_others_and_not_kept_alive_by_them():
+    cache = with_names(BoundedCache(10))
+    cache.put("name", 1)
+    forget_names()
+    assert cache.get("name") is None
+    reference = weakref.ref(cache)
+    del cache
+    assert reference() is None

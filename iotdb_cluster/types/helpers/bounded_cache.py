@@ -15,7 +15,7 @@ class BoundedCache(Generic[K, V]):
     Python may switch threads at any call. So no call may stand between reading `_size` and writing it.
     """
 
-    __slots__ = ("_limit", "_size", "_sizes", "_values", "get")
+    __slots__ = ("__weakref__", "_limit", "_size", "_sizes", "_values", "get")
 
     def __init__(self, limit: int) -> None:
         self._limit = limit

@@ -33,7 +33,7 @@ from iotdb_cluster.errors import Unreachable
 from iotdb_cluster.protocol.rpc.stream import Stream
 from iotdb_cluster.server.node.certificates import node_certificates
 from iotdb_cluster.settings import Settings
-from iotdb_cluster.system.machine_memory import Memory, read_memory
+from iotdb_cluster.system.machine_memory import SHORT_SPARE_MB, Memory, read_memory
 from iotdb_cluster.tls import Tls
 from iotdb_cluster.types.dialect import REMOTE_CLIENT
 from iotdb_cluster.types.helpers.sizes import MIB
@@ -54,8 +54,7 @@ FAILED_LOGINS_MAX_COUNT = 3
 IDLE_S = 300.0
 IDLE_CHECK_S = 1.0
 SHORT_IDLE_S = 5.0
-SHORT_SPARE_MB = 512
-"""With less spare memory on the machine, the process exits after `SHORT_IDLE_S`. The node may need its 200 MB."""
+"""The idle time after which the process exits if the machine is short of memory. The node may need its 200 MB."""
 
 
 def has_idled_enough(idle_s: float, read_memory: Callable[[], Memory]) -> bool:

@@ -18,6 +18,7 @@ from iotdb_cluster.server.query.selection import BOUND_MATCHES, Catalog, KnownSe
 from iotdb_cluster.sql.rules import CURRENT, Rules
 from iotdb_cluster.types.hash_order import tree_order
 from iotdb_cluster.types.helpers.bounded_cache import BoundedCache
+from iotdb_cluster.types.helpers.name_caches import with_names
 from iotdb_cluster.types.identity import GroupId
 from iotdb_cluster.types.messages.old_wording import below_series
 from iotdb_cluster.types.paths import WILDCARD, nodes_of, split_series
@@ -45,9 +46,9 @@ class MatchCache:
     """A cache of the latest matches of patterns. A repeated statement gets the same objects, which compare quickly."""
 
     def __init__(self) -> None:
-        self._of_groups = BoundedCache[tuple[str, GroupId], _GroupMatches](4 * BOUND_MATCHES)
-        self._exact = BoundedCache[tuple[str, Rules], _ExactMatches](16 * BOUND_MATCHES)
-        self._wide = BoundedCache[str, str](BOUND_MATCHES)
+        self._of_groups = with_names(BoundedCache[tuple[str, GroupId], _GroupMatches](4 * BOUND_MATCHES))
+        self._exact = with_names(BoundedCache[tuple[str, Rules], _ExactMatches](16 * BOUND_MATCHES))
+        self._wide = with_names(BoundedCache[str, str](BOUND_MATCHES))
 
     def wide(self, pattern: str) -> str:
         """Return a pattern that stores support, and that matches at least the same paths as `pattern`."""
