@@ -19,6 +19,9 @@ from iotdb_cluster.system.statement_cost import LONG_CPU_S, StatementCost
 SMALL_REQUEST_BYTES = 256 * 1024
 """The size up to which a request needs no share of the memory budget. A compressed tablet also counts unpacked."""
 
+HUGE_REQUEST_BYTES = 8 * 1024 * 1024
+"""The size above which a write waits for the permit for writing, even if it is not divided into steps."""
+
 LIGHT_CPU_S = 0.02
 """The CPU time in one request after which a statement counts as heavy."""
 
@@ -47,6 +50,8 @@ PLANNING_WAIT_MAX_S = 3.0
 RECENT_S = 600.0
 """The time without a refused request after which an overload counts as over."""
 
+_NO_PERMIT = nullcontext()
+
 
 class Admission:
     """The limits that all connections of a node share. `timeout_ms` is the longest timeout of a request.
@@ -66,6 +71,8 @@ class Admission:
         """
         self.long_permits = FairSemaphore(permit_count)
         self.planning_permit = FairSemaphore(1)
+        self.writing_permit = FairSemaphore(1)
+        """A request keeps it while a leader plans for it. With one permit for both, two nodes could deadlock."""
         self.timeout_ms = timeout_ms
         self.is_flush_behind: Callable[[], bool] = lambda: False
         """A callback that tells whether new points have filled their memory again before the running flush has ended.
@@ -97,7 +104,18 @@ class Admission:
         The others wait in the order of their arrival, and are never refused. Otherwise they would take the interpreter
         lock from the event loop, and their entries would add up in one of its turns.
         """
-        return nullcontext() if self.ticket is None else self.ticket.planning()
+        return nullcontext() if self.ticket is None else self.ticket.holding(self.planning_permit)
+
+    def writing(self, *, is_step: bool) -> AbstractContextManager[None]:
+        """Return a context that only one request at a time is in, to send a step of a large write and await its result.
+
+        A write that is not divided counts as a step if its request is huge. The others wait as for `planning`. So a
+        small write finds at most one such step before it.
+        """
+        ticket = self.ticket
+        if ticket is None or not (is_step or ticket.held_bytes > HUGE_REQUEST_BYTES):
+            return _NO_PERMIT
+        return ticket.holding(self.writing_permit)
 
     @property
     def waiting_count(self) -> int:
@@ -142,7 +160,7 @@ class Ticket:
         """The CPU time of the thread at which the request needs a permit. None until its first check."""
         self._waited_s = 0.0
         self._ends_at_s = inf
-        self._is_planning = False
+        self._entered: set[FairSemaphore] = set()
 
     def limit_time(self, left_ms: int) -> None:
         """Note when the client of the running request gives up. Only our own client tells that."""
@@ -158,6 +176,10 @@ class Ticket:
         self._ends_at_s = inf
 
     # -- memory
+
+    @property
+    def held_bytes(self) -> int:
+        return 0 if self._share is None else self._share.held_bytes
 
     def reserve(self, size_bytes: int) -> None:
         """Wait until the request may take `size_bytes` more memory. Raises `Overloaded`."""
@@ -206,19 +228,21 @@ class Ticket:
     # -- CPU time
 
     @contextmanager
-    def planning(self) -> Iterator[None]:
-        """See `Admission.planning`. A request may enter the context again while it is inside."""
-        if self._is_planning:
+    def holding(self, permits: FairSemaphore) -> Iterator[None]:
+        """Hold the permit for planning or for writing, or go on without it if it stays taken.
+
+        A request may enter the context again while it is inside.
+        """
+        if permits in self._entered:
             yield
             return
-        permits = self._admission.planning_permit
         ends_at_s = time.monotonic() + min(PLANNING_WAIT_MAX_S, self._wait_limit_s())
         permit = permits.take("", lambda: time.monotonic() >= ends_at_s)
-        self._is_planning = True
+        self._entered.add(permits)
         try:
             yield
         finally:
-            self._is_planning = False
+            self._entered.remove(permits)
             if permit is not None:
                 permits.free(permit)
 

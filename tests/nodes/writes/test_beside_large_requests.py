@@ -13,8 +13,13 @@ from iotdb_cluster.cluster.datagroup.planning import Planner
 from iotdb_cluster.cluster.replication.group_client import GroupClient
 from iotdb_cluster.protocol.rpc import connection
 from iotdb_cluster.server.requests import databases, regions
+from iotdb_cluster.server.requests.ingest import steps as ingest_steps
+from iotdb_cluster.server.services.v2020 import tablets
 from iotdb_cluster.system import admission
 from tests.client.internal import internal
+from tests.nodes.current_client import TEXT, current_session, packed
+from tests.nodes.rig import code
+from tests.nodes.writes.test_large_writes import insert_batch
 
 T = 1_700_000_000_000
 LARGE_TEXT = "x" * admission.SMALL_REQUEST_BYTES
@@ -109,6 +114,28 @@ def test_only_one_request_at_a_time_proposes_a_step_of_new_series(node, new_name
     with ThreadPoolExecutor(4) as clients:
         list(clients.map(write, [new_name() for _ in range(4)]))
     assert (True, {1}) == (len(counts) > 8, set(counts))
+
+
+@pytest.mark.parametrize("is_old", [False, True])
+@pytest.mark.parametrize(("rows", "length", "needs_permit"), [(10, 1, False), (3_000, 1, True), (1, 300_000, True)])
+def test_only_steps_and_huge_writes_need_the_permit_for_writing(
+    node, session, new_name, monkeypatch, is_old, rows, length, needs_permit
+):
+    monkeypatch.setattr(admission, "HUGE_REQUEST_BYTES", admission.SMALL_REQUEST_BYTES)
+    for module in (ingest_steps, tablets) if length == 1 else ():
+        monkeypatch.setattr(module, "STEP_COST", 1_000)
+    has_permit, propose = set(), DataGroupMember._propose_prepared
+
+    def noting(*arguments):
+        if node.admission.ticket is not None:
+            has_permit.add(not node.admission.writing_permit.has_room(""))
+        return propose(*arguments)
+
+    monkeypatch.setattr(DataGroupMember, "_propose_prepared", noting)
+    tablet = f"{new_name()}.d", ["s"], [TEXT], list(range(T, T + rows)), packed(TEXT, b"x" * length) * rows
+    with current_session(node) as current:
+        assert 200 == (code(insert_batch(session, *tablet).status) if is_old else current.insert_tablet(*tablet).code)
+    assert {needs_permit} == has_permit
 
 
 def test_a_large_write_goes_on_if_the_permit_stays_taken(node, client, new_name, monkeypatch):

@@ -91,6 +91,15 @@ def test_a_tablet_of_many_strings_takes_several_entries(node, session, new_name,
     assert list(latest.values()) == rows_of(node, f"SELECT s, n FROM {device}")
 
 
+def test_an_old_tablet_of_few_long_strings_takes_several_entries(node, session, new_name, small_steps):
+    device, times = f"{new_name()}.d", range(T, T + 5)
+    assert 200 == code(session.insert(device, 1, s="'first'"))
+    before = entries(node)
+    assert 200 == code(insert_batch(session, device, ["s"], [TEXT], times, packed(TEXT, b"x" * 10_000) * 5).status)
+    assert entries(node) >= before + 5
+    assert [(time, "x" * 10_000) for time in times] == rows_of(node, f"SELECT s FROM {device} WHERE time > 1")
+
+
 def test_an_old_tablet_of_many_strings_is_still_refused_whole_for_a_wrong_type(node, session, new_name, small_steps):
     device = f"{new_name()}.d"
     assert 200 == code(session.insert(device, 1, n="1.5"))

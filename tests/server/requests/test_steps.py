@@ -65,6 +65,15 @@ def test_numbers_of_one_device_are_one_step_however_many_they_are():
     assert steps.is_one_step([placed(block("root.sg", rows))])
 
 
+@pytest.mark.parametrize("block_of", [block, sparse_block])
+def test_long_strings_count_by_their_bytes(block_of):
+    whole = placed(block_of("root.sg", [("root.sg.d", row, {("s", DataType.TEXT): b"x" * 700}) for row in range(10)]))
+    pieces = [piece for step in steps.steps_of([whole]) for piece in step]
+    assert not steps.is_one_step([whole])
+    assert [2] * 5 == [piece.block.rows for piece in pieces]
+    assert cells_of([whole]) == cells_of(pieces)
+
+
 def written_with(*errors):
     """Write 300 strings in three steps, which end with these errors. Return the errors of each step's first row."""
     clock, left = MonotonicClock(), list(errors)
@@ -77,7 +86,7 @@ def written_with(*errors):
         return {} if error is None else dict.fromkeys(blocks[0].rows.tolist(), error)
 
     router._insert_step = insert_step
-    whole = placed(block("root.sg", [("root.sg.d", row, {("s", DataType.TEXT): b"x"}) for row in range(300)]))
+    whole = placed(block("root.sg", [("root.sg.d", row, {("s", DataType.TEXT): b""}) for row in range(300)]))
     refused = drive(router.insert(RowBlocks(300, [whole], []), Deadline.after(clock, 1_000)), clock)
     assert not left
     return [type(refused[row]) if row in refused else None for row in (0, 100, 200)]

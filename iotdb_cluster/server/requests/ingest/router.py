@@ -172,14 +172,16 @@ class Router:
         """
         refused = {row: error for error, positions in rows.refusals for row in positions}
         if is_one_step(rows.blocks):
-            return refused | await self._insert_step(rows.blocks, rows, deadline)
+            with self._context.admission.writing(is_step=False):
+                return refused | await self._insert_step(rows.blocks, rows, deadline)
         failure: RequestError | None = None
         for number, step in enumerate(steps_of(rows.blocks)):
             if failure is not None:
                 refused |= dict.fromkeys(_rows_in(step), failure)
                 continue
             await self._wait_for_flush()
-            errors = await self._insert_step(step, rows, deadline)
+            with self._context.admission.writing(is_step=True):
+                errors = await self._insert_step(step, rows, deadline)
             failure = next(filter(_is_interruption, errors.values()), None)
             if failure is None:
                 self._group_client.note_progress()

@@ -2,7 +2,8 @@
 
 A node applies a log entry in one piece, and does nothing else for any of its groups meanwhile. Numbers in a table cost
 almost nothing there, however many they are. But each string, device and column becomes a Python object. So the cost of
-a block is counted in strings, and a step has about as many as a node applies in 50 ms.
+a block is counted in strings, and a step has about as many as a node applies in 50 ms. A long string counts as several,
+because its bytes are copied several times.
 """
 
 from collections.abc import Iterator, Sequence
@@ -13,13 +14,14 @@ import numpy as np
 from iotdb_cluster.server.requests.ingest.layout import PlacedBlock
 from iotdb_cluster.storage.columns.block_rows import chosen_rows, row_ranges, rows_with_values
 from iotdb_cluster.storage.columns.blocks import ENDS
-from iotdb_cluster.types.block import Block, CellList, NumberColumns
+from iotdb_cluster.types.block import Block, CellList, NumberColumns, Packed
 from iotdb_cluster.types.schema import WIDTH_BYTES
 
 STEP_COST = 400_000
 _DEVICE_COST = 20
 _COLUMN_COST = 32
 _BLOCK_COST = 400
+_BYTES_PER_COST = 16
 
 
 def is_one_step(blocks: Sequence[PlacedBlock]) -> bool:
@@ -55,14 +57,20 @@ def _cost_of(block: Block) -> int:
     if type(columns) is NumberColumns:
         return cost + _COLUMN_COST * len(columns.heads)
     if isinstance(columns, CellList):
-        return cost + len(columns.kind_of)
-    return cost + _COLUMN_COST * len(columns) + block.rows * _count_text_columns(block)
+        return cost + len(columns.kind_of) + len(columns.texts) // _BYTES_PER_COST
+    return cost + _COLUMN_COST * len(columns) + _cost_of_table_strings(block)
 
 
-def _count_text_columns(block: Block) -> int:
+def cost_of_strings(rows: int, columns: Sequence[Packed]) -> int:
+    """Return the cost of the string columns of a table or a tablet. Both need 4 bytes to delimit each string."""
+    count = rows * len(columns)
+    return count + (sum(map(len, columns)) - 4 * count) // _BYTES_PER_COST
+
+
+def _cost_of_table_strings(block: Block) -> int:
     if type(block.columns) is NumberColumns:
         return 0
-    return len([column for column in block.table if column.data_type not in WIDTH_BYTES])
+    return cost_of_strings(block.rows, [each.values for each in block.table if each.data_type not in WIDTH_BYTES])
 
 
 def _by_columns(given: PlacedBlock) -> Iterator[PlacedBlock]:
@@ -87,8 +95,11 @@ def _by_rows(given: PlacedBlock) -> Iterator[PlacedBlock]:
     if isinstance(block.columns, CellList):
         full = np.arange(STEP_COST, len(block.columns.kind_of), STEP_COST)
         ends.update((np.frombuffer(block.columns.ends, ENDS).searchsorted(full) + 1).tolist())
-    elif count := _count_text_columns(block):
-        most_rows = max(1, STEP_COST // count)
+        string_cost = len(block.columns.texts) // _BYTES_PER_COST
+    else:
+        string_cost = _cost_of_table_strings(block)
+    if string_cost:
+        most_rows = max(1, STEP_COST * block.rows // string_cost)
         ends.update(range(most_rows, block.rows, most_rows))
     if len(ends) == 1:
         yield given

@@ -4,11 +4,11 @@ from iotdb_cluster.clock import Deadline
 from iotdb_cluster.errors import NO_EFFECT_CODES, OutcomeUnknown, RequestError, RowsNotWritten
 from iotdb_cluster.protocol.payloads.plans import encode_plan
 from iotdb_cluster.server.requests.ingest.layout import PlacedBlock, RowBlocks
-from iotdb_cluster.server.requests.ingest.steps import STEP_COST, most_columns
+from iotdb_cluster.server.requests.ingest.steps import STEP_COST, cost_of_strings, most_columns
 from iotdb_cluster.server.requests.writes import Writes
 from iotdb_cluster.storage.columns.block_rows import row_ranges
 from iotdb_cluster.storage.columns.tablets import block_of_tablet, first_row_of
-from iotdb_cluster.types.plans import PlanKind, TabletPlan
+from iotdb_cluster.types.plans import TabletPlan
 from iotdb_cluster.types.schema import DataType
 
 _IN_PART = "this large request may be written in part: "
@@ -20,8 +20,8 @@ async def write_tablet(writes: Writes, device: str, plan: TabletPlan, deadline: 
     If it is too large for one step, only its first row travels as a tablet. That checks the types and creates the
     series, so the other rows can follow in steps, as the rows of any request do.
     """
-    if len(plan.columns) <= most_columns() and plan.rows * plan.data_types.count(DataType.TEXT) <= STEP_COST:
-        await writes.execute(PlanKind.BATCHINSERT, device, encode_plan(plan), deadline)
+    if _is_one_step(plan):
+        await writes.insert_tablet(device, encode_plan(plan), deadline, is_step=False)
         return
     block = block_of_tablet(plan)
     refused = await _write_first_row(writes, device, plan, deadline)
@@ -36,6 +36,15 @@ async def write_tablet(writes: Writes, device: str, plan: TabletPlan, deadline: 
         raise RowsNotWritten(list(refused.items()))
 
 
+def _is_one_step(plan: TabletPlan) -> bool:
+    if len(plan.columns) > most_columns():
+        return False
+    if DataType.TEXT not in plan.data_types:
+        return True
+    strings = [column for column, kind in zip(plan.columns, plan.data_types, strict=True) if kind is DataType.TEXT]
+    return cost_of_strings(plan.rows, strings) <= STEP_COST
+
+
 async def _write_first_row(
     writes: Writes, device: str, plan: TabletPlan, deadline: Deadline
 ) -> dict[RequestError, list[int]]:
@@ -43,7 +52,7 @@ async def _write_first_row(
     refused: dict[RequestError, list[int]] = {}
     for number, piece in enumerate(first_row_of(plan, most_columns())):
         try:
-            await writes.execute(PlanKind.BATCHINSERT, device, encode_plan(piece), deadline)
+            await writes.insert_tablet(device, encode_plan(piece), deadline, is_step=True)
         except RowsNotWritten as first:
             refused = {first.refusals[0][0]: [0]}
         except RequestError as error:
