@@ -123,6 +123,16 @@ def test_single_rows_of_a_wide_device_soon_become_a_smaller_block(monkeypatch):
     assert sum(grown) < 70 * grown[0] / 2
 
 
+@pytest.mark.parametrize(("width", "shape_count", "rows_of_blocks"), [(4, 4, [3, 3]), (4, 2, []), (3, 4, [])])
+def test_few_huge_rows_with_different_columns_wait_together(monkeypatch, width, shape_count, rows_of_blocks):
+    monkeypatch.setattr(memtable, "_HUGE_ROW_VALUES", 3)
+    table = memtable.MemoryTable()
+    for time in range(8):
+        shape = memtable.shape_of(tuple((f"{name}_{time % shape_count}", D) for name in NAMES[:width]))
+        table.add_row((DEVICE, time, shape, (0.5,) * width), 0)
+    assert rows_of_blocks == [len(each.rows) for each in table.blocks]
+
+
 def test_a_sparse_file_is_merged_with_a_wide_one(bench_over):
     names = [f"s{number:03}" for number in range(260)]
     bench = bench_over(**WIDE | {"piece_cells": 800})

@@ -60,6 +60,13 @@ _SPREAD_COLUMNS_MAX = 4_096
 Each column takes about 10 microseconds, during which the node applies no other entry.
 """
 
+_HUGE_ROW_VALUES = 10_000
+_HUGE_SHAPES_MAX = 3
+"""The number of different shapes at which the buffered rows are turned into a block, if the newest row is huge.
+
+Each of their names takes a few microseconds, during which the node applies no other entry.
+"""
+
 _COPIED_BYTES = 16_384
 """The size from which a block with strings is copied when it is stored.
 
@@ -313,6 +320,8 @@ class MemoryTable:
                 grown += len(value)
         self._row_bytes += grown
         is_full = len(self.rows) >= ROWS_PER_BLOCK or self._row_bytes >= WAITING_BYTES
+        if len(row[3]) > _HUGE_ROW_VALUES:
+            is_full |= len({id(each[2]) for each in self.rows}) >= _HUGE_SHAPES_MAX
         return grown + self.settle() if is_full else grown
 
     def add(self, rows: DeviceRows, clean: int) -> int:
