@@ -70,7 +70,8 @@ def test_what_goes_wrong_is_one_line(cluster_of, run_command, tmp_path):
 
 
 @pytest.mark.long
-def test_status_shows_a_lost_node_and_the_groups_that_go_on(cluster_of, run_command):
+def test_status_shows_a_lost_node_and_the_groups_that_go_on(cluster_of, run_command, monkeypatch):
+    monkeypatch.setenv("COLUMNS", "120")  # A narrow table wraps the state.
     cluster = cluster_of(3)
     lost, asked = cluster.nodes[0], cluster.nodes[1]
     cluster.kill(lost)
