@@ -213,7 +213,10 @@ class TestOnNodes:
                 found = {}
                 for name in engine.tables(schema).keys() - {"all_devices", "all_series"}:  # These have whole paths.
                     result = engine.execute(parse(f'SELECT * FROM {schema}."{name}" ORDER BY time'))
-                    found[name] = result.schema, [row for batch in result for row in batch.to_pylist()]
+                    rows = [row for batch in result for row in batch.to_pylist()]
+                    for row in rows:
+                        row["device"] = row["device"].removeprefix(f"root.{schema}.")
+                    found[name] = result.schema, rows
                 return found
 
         at_edge = tables(edge, "plant")
