@@ -16,6 +16,8 @@ from tests.extremes.clients import FINISHED, TIMEOUT_S, Outcome, Request, Target
 from tests.ports import unused_ports
 
 _POLL_S = 0.2
+_MESSAGES_AT_ONCE = 10_000
+"""MQTT numbers the unacknowledged messages of a client with 16 bits."""
 _LAST_TOPIC = "finish"
 
 
@@ -45,7 +47,9 @@ def _outcome(broker: Mosquitto, target: Target, prefix: str, messages: list[tupl
         with subprocess.Popen(command, stderr=errors) as subscriber:
             try:
                 _wait(subscriber, lambda: "broker_subscribed" in log.read_text())
-                broker.publish(*messages, (_LAST_TOPIC, '{"v": 1}'))
+                for low in range(0, len(messages), _MESSAGES_AT_ONCE):
+                    broker.publish(*messages[low : low + _MESSAGES_AT_ONCE])
+                broker.publish((_LAST_TOPIC, '{"v": 1}'))
                 _wait(subscriber, lambda: "mqtt_bad_message" in log.read_text() or has_last_message())
             finally:
                 subscriber.terminate()
