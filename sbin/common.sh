@@ -16,10 +16,10 @@ fail() {
   exit 1
 }
 
-# Python 3.11 or later with this project's libraries, or a line that says what is missing. Nothing is imported for it.
+# Python 3.14 or later with this project's libraries, or a line that says what is missing. Nothing is imported for it.
 check_python() {
-  "$PYTHON" -c 'import sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null ||
-    fail "$PYTHON: is not Python 3.11 or later; IOTDB_PYTHON names another"
+  "$PYTHON" -c 'import sys; sys.exit(sys.version_info < (3, 14))' 2>/dev/null ||
+    fail "$PYTHON: is not Python 3.14 or later; IOTDB_PYTHON names another"
   "$PYTHON" -P -c 'import sys
 from importlib.util import find_spec
 sys.exit(not all(map(find_spec, ("numpy", "pyarrow", "structlog", "thriftpy2", "yaml", "zlib_ng"))))' ||

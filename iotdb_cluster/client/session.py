@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Sequence
 from datetime import datetime
+from functools import cached_property
 
 import numpy as np
 
@@ -24,7 +25,6 @@ from iotdb_cluster.client.tables.write_checks import (
 )
 from iotdb_cluster.storage.columns.sent_values import RowWrite
 from iotdb_cluster.types.dialect import SqlDialect
-from iotdb_cluster.types.helpers.cached import cached_property
 from iotdb_cluster.types.paths import stored_nodes
 
 

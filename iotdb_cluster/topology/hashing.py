@@ -7,10 +7,9 @@ The hash is MurmurHash3 x64 128 with three differences. The last bytes are signe
 import struct
 from collections.abc import Iterable
 from dataclasses import dataclass
-from functools import lru_cache
+from functools import cached_property, lru_cache
 
 from iotdb_cluster.types.buckets import BUCKETS, Buckets, bucket_of
-from iotdb_cluster.types.helpers.cached import cached_property
 from iotdb_cluster.types.identity import Slot
 
 SLOT_COUNT = 10_000

@@ -18,11 +18,11 @@ of move 7 has the rank (7, 2), so a delayed FENCE of that move, with the rank (7
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field, replace
 from enum import Enum
+from functools import cached_property
 from operator import attrgetter
 
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.topology.hashing import SlotMap
-from iotdb_cluster.types.helpers.cached import cached_property
 from iotdb_cluster.types.identity import GroupId, NodeId, Slot
 
 

@@ -5,11 +5,11 @@ changes its members.
 """
 
 from dataclasses import dataclass, replace
+from functools import cached_property
 
 from iotdb_cluster.errors import ChangeRunning, MetadataRefused
 from iotdb_cluster.topology.ring import identifiers_from
 from iotdb_cluster.topology.table import PartitionTable
-from iotdb_cluster.types.helpers.cached import cached_property
 from iotdb_cluster.types.identity import LogIndex, Node, NodeId
 from iotdb_cluster.types.membership import Membership
 from iotdb_cluster.types.messages.wording import counted

@@ -8,6 +8,7 @@ from bisect import bisect_left
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from functools import cached_property
 from itertools import groupby, islice
 from typing import NamedTuple
 
@@ -15,7 +16,6 @@ from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.topology.hashing import SLOT_COUNT, SlotMap
 from iotdb_cluster.topology.ring import replicas_from, ring_order
 from iotdb_cluster.types.buckets import BUCKETS
-from iotdb_cluster.types.helpers.cached import cached_property
 from iotdb_cluster.types.identity import GroupId, LogIndex, Node, NodeId, Slot
 
 PreviousHolders = tuple[tuple[NodeId, tuple[tuple[Slot, NodeId], ...]], ...]

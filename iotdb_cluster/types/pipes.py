@@ -8,10 +8,10 @@ with a dot.
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
+from functools import cached_property
 from typing import NamedTuple
 
 from iotdb_cluster.errors import MetadataRefused, ValueRefused
-from iotdb_cluster.types.helpers.cached import cached_property
 from iotdb_cluster.types.paths import ROOT
 from iotdb_cluster.types.precision import LEAST_TIME
 from iotdb_cluster.types.schema import Measurement

@@ -15,7 +15,7 @@ from tests.project.pages import PROJECT
 @pytest.fixture
 def make(tmp_path):
     """Runs the Makefile in a directory without a virtual environment. Modules in there hide those of Python."""
-    for name in ("Makefile", "pyproject.toml", "constraints.txt", "tests"):
+    for name in ("Makefile", "pyproject.toml", "constraints.txt", ".python-version", "tests"):
         (tmp_path / name).symlink_to(PROJECT / name)
     environment = {"PATH": os.environ["PATH"], "PYTHON": sys.executable}
 
@@ -43,7 +43,16 @@ def test_a_missing_python_is_named(make, python):
     done = make("run", f"PYTHON={python}")
 
     assert 2 == done.returncode
-    assert done.stderr.startswith("Python 3.11 or later is needed")
+    assert done.stderr.startswith("Python 3.14 or later is needed")
+
+
+def test_an_environment_of_an_older_python_is_named_with_its_remedy(make, tmp_path):
+    (tmp_path / ".venv/bin").mkdir(parents=True)
+    for name in ("python", "pip"):
+        (tmp_path / ".venv/bin" / name).write_text("#!/bin/sh\nexit 1\n")
+        (tmp_path / ".venv/bin" / name).chmod(0o755)
+
+    assert make("run").stderr.startswith(".venv was made with a Python older than 3.14. Stop the nodes")
 
 
 def test_another_system_is_told_in_one_line_that_it_needs_linux(tmp_path):

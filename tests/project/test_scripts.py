@@ -41,7 +41,7 @@ def test_an_old_python_or_none_is_named(tmp_path: Path, script: str) -> None:
     old = stand_in(tmp_path / "old", "exit 1")
     for python in (old, tmp_path / "none"):
         line = complaint(script, python, *arguments_of(script, str(tmp_path)))
-        assert f"{script}: {python}: is not Python 3.11 or later; IOTDB_PYTHON names another" == line
+        assert f"{script}: {python}: is not Python 3.14 or later; IOTDB_PYTHON names another" == line
 
 
 def test_a_python_without_the_libraries_is_told_how_to_get_them(tmp_path: Path) -> None:

@@ -8,7 +8,7 @@ import sys
 from collections import Counter
 from pathlib import Path
 
-PYTHON = "CPython 3.11"
+PYTHON = "CPython 3.14"
 """Each version of Python compiles to other bytecodes. CI uses this one."""
 
 TOLERANCE = 0.02

@@ -7,13 +7,13 @@ tags.
 """
 
 from collections.abc import Callable, Iterable, Sequence
+from functools import cached_property
 from typing import NamedTuple
 
 import numpy as np
 
 from iotdb_cluster.storage.columns.mistaken_units import is_early, recent_ranges
 from iotdb_cluster.storage.columns.values import Times
-from iotdb_cluster.types.helpers.cached import cached_property
 
 Lines = tuple[Sequence[str], Times]
 """The measurement and tags of some lines as text, and their timestamps in the unit in which they were sent."""

@@ -2,9 +2,9 @@
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
+from functools import cached_property
 
 from iotdb_cluster.sql.names import current_path_text
-from iotdb_cluster.types.helpers.cached import cached_property
 from iotdb_cluster.types.paths import is_prefix, name_of, nodes_of, path_above, split_series
 from iotdb_cluster.types.patterns import BELOW
 from iotdb_cluster.types.schema import (

@@ -4,7 +4,7 @@ The memory gets only the latest row of each series, and a copy of it, because ca
 """
 
 from collections.abc import Callable, Collection, Mapping, Sequence
-from functools import partial
+from functools import cached_property, partial
 from typing import Any, Protocol
 
 import numpy as np
@@ -19,7 +19,6 @@ from iotdb_cluster.client.tables.typed_columns import TypedColumns
 from iotdb_cluster.client.tables.write_checks import CheckedRows, Rows
 from iotdb_cluster.storage.columns.numbering import hashes_of
 from iotdb_cluster.storage.columns.sent_values import RowsWrite, RowWrite, Write
-from iotdb_cluster.types.helpers.cached import cached_property
 from iotdb_cluster.types.paths import stored_nodes, stored_path
 
 _VIEWS = frozenset({pa.string_view(), pa.binary_view()})

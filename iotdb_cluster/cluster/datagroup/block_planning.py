@@ -6,6 +6,7 @@ gets another type before the entry is applied, the replicas refuse its rows.
 """
 
 from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Sequence
+from functools import cached_property
 from itertools import product
 from typing import cast
 
@@ -29,7 +30,6 @@ from iotdb_cluster.storage.columns.values import DECIMALS, NUMBERS, WIDER, Value
 from iotdb_cluster.storage.timeseries.schema.shapes import wrong_type
 from iotdb_cluster.storage.timeseries.schema.tree import DeviceKinds
 from iotdb_cluster.types.block import Block
-from iotdb_cluster.types.helpers.cached import cached_property
 from iotdb_cluster.types.helpers.frozen import value
 from iotdb_cluster.types.paths import check_device, check_measurement, nodes_of, series_path, split_series
 from iotdb_cluster.types.plans import BlockPlan, CreateSeriesPlan

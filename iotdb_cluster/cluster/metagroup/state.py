@@ -6,7 +6,7 @@ every node gets the same error as its outcome.
 
 from bisect import bisect_left
 from dataclasses import dataclass, field, replace
-from functools import reduce
+from functools import cached_property, reduce
 from hashlib import blake2b
 
 from iotdb_cluster.cluster.metagroup.accounts import AccountChange, Accounts
@@ -104,7 +104,6 @@ from iotdb_cluster.types.formats import (
     release_too_old,
     supports,
 )
-from iotdb_cluster.types.helpers.cached import cached_property
 from iotdb_cluster.types.identity import GroupId, LogIndex, Node, NodeId, Slot, Start
 from iotdb_cluster.types.incarnations import (
     OLD_INCARNATION,

@@ -8,7 +8,7 @@ copy.
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from dataclasses import replace
-from functools import partial
+from functools import cached_property, partial
 
 import structlog
 
@@ -23,7 +23,6 @@ from iotdb_cluster.storage.timeseries.parquet.manifest import MANIFEST_VERSION, 
 from iotdb_cluster.storage.timeseries.parquet.usable import check_whole
 from iotdb_cluster.storage.timeseries.store_history import StoreHistory
 from iotdb_cluster.types.disk import Disk
-from iotdb_cluster.types.helpers.cached import cached_property
 from iotdb_cluster.types.periods import Checksum
 
 log = structlog.get_logger()

@@ -3,7 +3,7 @@
 from collections.abc import Container, Iterator, Sequence
 from contextlib import nullcontext
 from dataclasses import replace
-from functools import partial
+from functools import cached_property, partial
 from typing import cast
 
 from iotdb_cluster.clock import Deadline
@@ -26,7 +26,6 @@ from iotdb_cluster.server.requests.ingest.router import Router
 from iotdb_cluster.server.requests.regions import RegionPlan, to_regions
 from iotdb_cluster.server.requests.sessions import Session
 from iotdb_cluster.types import paths
-from iotdb_cluster.types.helpers.cached import cached_property
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.patterns import ANY_NODES, Pattern
 from iotdb_cluster.types.plans import (

@@ -9,6 +9,7 @@ part. A *head* is the name, type and properties of a column.
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
+from functools import cached_property
 from itertools import chain, pairwise
 from operator import attrgetter, itemgetter
 
@@ -20,7 +21,6 @@ from iotdb_cluster.storage.columns.frames import COLUMN_BYTES, Column, Mask
 from iotdb_cluster.storage.columns.sparse import SparseColumns, cells_of, is_sparse, keys_of
 from iotdb_cluster.storage.columns.values import NATIVE, NUMBERS, TIME, Times, Values, blank, native, object_array
 from iotdb_cluster.types.block import Block, BlockColumn, CellList, NumberColumns, Packed
-from iotdb_cluster.types.helpers.cached import cached_property
 from iotdb_cluster.types.helpers.frozen import value
 from iotdb_cluster.types.schema import DataType, Properties
 from iotdb_cluster.types.write_rules import V2020_WRITES, WriteRules

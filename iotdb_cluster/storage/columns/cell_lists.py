@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
+from functools import cached_property
 from itertools import chain
 
 import numpy as np
@@ -11,7 +12,6 @@ from iotdb_cluster.storage.columns.buffer_parts import joined_parts
 from iotdb_cluster.storage.columns.runs import Positions
 from iotdb_cluster.storage.columns.values import Values
 from iotdb_cluster.types.block import PLAIN_KINDS, CellKind, CellList, Packed
-from iotdb_cluster.types.helpers.cached import cached_property
 from iotdb_cluster.types.schema import DataType
 
 Bits = NDArray[np.int64]

@@ -6,6 +6,7 @@ To *widen* a series is to change its type to a larger one, such as INT32 to INT6
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
+from functools import cached_property
 from itertools import repeat
 
 import numpy as np
@@ -15,7 +16,6 @@ from iotdb_cluster.storage.columns.blocks import ColumnKey, DeviceRows
 from iotdb_cluster.storage.columns.frames import Column, Mask
 from iotdb_cluster.storage.columns.sparse import Cells, SparseColumns
 from iotdb_cluster.storage.columns.values import native
-from iotdb_cluster.types.helpers.cached import cached_property
 from iotdb_cluster.types.paths import series_path
 from iotdb_cluster.types.schema import DataType, Measurement
 from iotdb_cluster.types.widening import NARROWER, check_not_widened, former_types, wider_types

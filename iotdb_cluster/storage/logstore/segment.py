@@ -11,12 +11,12 @@ corruption. A batch without records is only a mark.
 import struct
 from collections.abc import Iterator
 from dataclasses import dataclass
+from functools import cached_property
 
 from zlib_ng.zlib_ng import crc32
 
 from iotdb_cluster.errors import Corruption
 from iotdb_cluster.types.formats import release_too_old
-from iotdb_cluster.types.helpers.cached import cached_property
 from iotdb_cluster.types.helpers.frozen import value
 
 FORMAT_VERSION = 1

@@ -15,12 +15,12 @@ agree (docs/internals/storage.md, "Watches").
 from bisect import bisect_left
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
+from functools import cached_property
 from os.path import commonprefix
 
 from iotdb_cluster.errors import ChangeRunning
 from iotdb_cluster.storage.columns.blocks import DeviceRows
 from iotdb_cluster.storage.columns.frames import Mask
-from iotdb_cluster.types.helpers.cached import cached_property
 from iotdb_cluster.types.paths import split_series
 
 WATCHES_MAX = 32

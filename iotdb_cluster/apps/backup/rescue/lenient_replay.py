@@ -6,6 +6,7 @@ database or slot may be lost. So a write creates what it needs, and in case of d
 
 from collections.abc import Sequence
 from contextlib import closing, suppress
+from functools import cached_property
 
 from iotdb_cluster.apps.backup.rescue.logged_writes import (
     SeriesKey,
@@ -30,7 +31,6 @@ from iotdb_cluster.topology.moves import Adoption, MoveStep
 from iotdb_cluster.types.block import Block, database_runs
 from iotdb_cluster.types.buckets import Buckets, bucket_of
 from iotdb_cluster.types.entries import CloseFile, Entry
-from iotdb_cluster.types.helpers.cached import cached_property
 from iotdb_cluster.types.identity import LogIndex
 from iotdb_cluster.types.incarnations import OLD_INCARNATION, Incarnation
 from iotdb_cluster.types.paths import ROOT, is_prefix, nodes_of, series_path

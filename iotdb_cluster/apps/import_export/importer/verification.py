@@ -5,6 +5,7 @@ If the files have several values for a series and time, the last one counts.
 
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
+from functools import cached_property
 from time import time_ns
 
 import numpy as np
@@ -19,7 +20,6 @@ from iotdb_cluster.client.interactive.schema_lookup import SchemaLookup
 from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.sql.names import path_text
 from iotdb_cluster.storage.columns.frames import Mask
-from iotdb_cluster.types.helpers.cached import cached_property
 from iotdb_cluster.types.plans import FOR_EVER
 from iotdb_cluster.types.precision import LEAST_TIME
 from iotdb_cluster.types.schema import DataType

@@ -9,12 +9,12 @@ query reads. The one exception is that a quoted name prefers its exact spelling.
 import re
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Sequence
+from functools import cached_property
 from hashlib import blake2b
 from itertools import count
 from typing import NamedTuple
 
 from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState
-from iotdb_cluster.types.helpers.cached import cached_property
 
 _PLAIN = re.compile(r"[a-z_][a-z0-9_]*")
 _CHOICES_SHOWN = 10

@@ -2,6 +2,7 @@
 
 import json
 from collections.abc import Callable
+from functools import cached_property
 
 import numpy as np
 import pyarrow as pa
@@ -12,7 +13,6 @@ from iotdb_cluster.apps.standard_sql.engine.reader import NodeReader
 from iotdb_cluster.apps.standard_sql.engine.resolution.named_columns import NamedColumns, columns_of_schema
 from iotdb_cluster.apps.standard_sql.engine.tables import ALL_SERIES, DEVICE, Table
 from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState
-from iotdb_cluster.types.helpers.cached import cached_property
 from iotdb_cluster.types.paths import name_of, split_series, stored_path
 
 _OWN_COLUMNS = DEVICE, "name", "type", "alias"

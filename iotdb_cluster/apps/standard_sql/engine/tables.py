@@ -3,6 +3,7 @@
 from collections import Counter, defaultdict
 from collections.abc import Mapping
 from dataclasses import dataclass
+from functools import cached_property
 from typing import NamedTuple
 
 import numpy as np
@@ -22,7 +23,6 @@ from iotdb_cluster.apps.standard_sql.engine.times import TIMESTAMPTZ
 from iotdb_cluster.storage.columns.numbering import numbered, numbered_rows
 from iotdb_cluster.storage.columns.runs import Positions, equal_numbers
 from iotdb_cluster.types.helpers.bounded_cache import BoundedCache
-from iotdb_cluster.types.helpers.cached import cached_property
 from iotdb_cluster.types.paths import name_of, nodes_of
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.schema import DataType

@@ -3,10 +3,10 @@
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
+from functools import cached_property
 
 from iotdb_cluster.client.connections.failover import Address
 from iotdb_cluster.types.formats import FORMAT_2, MINIMUM_FORMAT
-from iotdb_cluster.types.helpers.cached import cached_property
 from iotdb_cluster.types.identity import LogIndex, Node, NodeId, Term, address_text
 from iotdb_cluster.types.membership import majority_of
 from iotdb_cluster.types.status.report import GroupReport, Report

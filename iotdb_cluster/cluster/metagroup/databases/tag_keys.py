@@ -15,6 +15,7 @@ series, because results, grants and backups rely on it. Only DROP UNUSED TAG KEY
 from bisect import bisect_left
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
+from functools import cached_property
 from hashlib import blake2b
 from itertools import starmap
 from operator import itemgetter
@@ -23,7 +24,6 @@ from typing import Annotated, TypeVar
 from iotdb_cluster.protocol.payloads.reader import PayloadReader, each, i32, read_all, text
 from iotdb_cluster.protocol.payloads.records import encode_record
 from iotdb_cluster.types.entries import EntryKind, Payload
-from iotdb_cluster.types.helpers.cached import cached_property
 from iotdb_cluster.types.paths import is_prefix, name_of, node_of, nodes_of, split_series
 from iotdb_cluster.types.schema import TAG, TimeseriesSchema
 from iotdb_cluster.types.tag_paths import split_keyed_name

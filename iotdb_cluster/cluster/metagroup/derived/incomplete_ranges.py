@@ -7,9 +7,9 @@ a merge has brought its points back (*refilled* it), or a DELETE has emptied it.
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
+from functools import cached_property
 from typing import Annotated
 
-from iotdb_cluster.types.helpers.cached import cached_property
 from iotdb_cluster.types.lost_files import FileLoss
 from iotdb_cluster.types.patterns import BELOW, Pattern, overlap
 from iotdb_cluster.types.spans import MarkedSpan, subtracted, within

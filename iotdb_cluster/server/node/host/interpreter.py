@@ -9,8 +9,7 @@ log = structlog.get_logger()
 
 def warn_without_lock() -> None:
     """Log a warning if Python runs without the global interpreter lock, on which the caches and schemas rely."""
-    is_lock_enabled = getattr(sys, "_is_gil_enabled", None)  # Before Python 3.13, the lock is always on.
-    if is_lock_enabled is not None and not is_lock_enabled():
+    if not sys._is_gil_enabled():
         log.warning(
             "interpreter_lock_off",
             reason="free-threaded Python is not supported, and may give wrong results",

@@ -12,6 +12,7 @@ cells cover.
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager
 from dataclasses import replace
+from functools import cached_property
 from itertools import accumulate, chain, pairwise, repeat
 from typing import NamedTuple
 
@@ -45,7 +46,6 @@ from iotdb_cluster.storage.columns.widening import check_no_wider
 from iotdb_cluster.storage.timeseries.read.last_points import LastPoints
 from iotdb_cluster.storage.timeseries.read.ordered_chunks import OrderedChunks
 from iotdb_cluster.types.devices import DeviceScan, RowChoice
-from iotdb_cluster.types.helpers.cached import cached_property
 from iotdb_cluster.types.identity import META_GROUP, GroupId
 from iotdb_cluster.types.paths import series_path, split_series
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME

@@ -5,7 +5,7 @@ SELECT, WHERE, HAVING, ORDER BY and GROUP BY all use it.
 
 import re
 from collections.abc import Mapping, Sequence
-from functools import reduce
+from functools import cached_property, reduce
 from itertools import chain, pairwise
 from typing import Any
 
@@ -29,7 +29,6 @@ from iotdb_cluster.sql.expressions import COMPARISONS, NULL, Call, Constant, Exp
 from iotdb_cluster.storage.columns.frames import Column, Mask, Points
 from iotdb_cluster.storage.columns.runs import Positions
 from iotdb_cluster.storage.columns.values import NATIVE, TIME, object_array, text_bytes_of
-from iotdb_cluster.types.helpers.cached import cached_property
 from iotdb_cluster.types.helpers.frozen import value
 from iotdb_cluster.types.schema import EXACT_IN_DOUBLE, DataType
 

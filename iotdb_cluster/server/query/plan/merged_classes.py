@@ -7,7 +7,7 @@ computed as ALIGN BY DEVICE would compute it, and the results are merged by grou
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
-from functools import partial
+from functools import cached_property, partial
 
 import numpy as np
 
@@ -35,7 +35,6 @@ from iotdb_cluster.server.query.scan.whole_devices import Offers
 from iotdb_cluster.server.query.selection import KnownSeries
 from iotdb_cluster.sql.expressions import NULL, merged_in, text_of
 from iotdb_cluster.storage.columns.frames import Column
-from iotdb_cluster.types.helpers.cached import cached_property
 from iotdb_cluster.types.identity import META_GROUP
 from iotdb_cluster.types.paths import split_series
 

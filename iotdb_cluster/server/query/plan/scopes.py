@@ -7,7 +7,7 @@ derived from them.
 
 from collections.abc import Hashable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
-from functools import lru_cache
+from functools import cached_property, lru_cache
 from itertools import product
 
 from iotdb_cluster.server.query.aggregate.aggregate_plan import AggregatePlan, StoredCall
@@ -44,7 +44,6 @@ from iotdb_cluster.sql.expressions import (
 from iotdb_cluster.sql.rules import Rules
 from iotdb_cluster.sql.tree import Query
 from iotdb_cluster.storage.columns.blocks import ColumnKey
-from iotdb_cluster.types.helpers.cached import cached_property
 from iotdb_cluster.types.helpers.frozen import value
 from iotdb_cluster.types.identity import GroupId
 from iotdb_cluster.types.paths import series_path, split_series

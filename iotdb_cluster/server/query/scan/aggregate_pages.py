@@ -16,7 +16,7 @@ from collections.abc import Mapping, Sequence
 from collections.abc import Set as AbstractSet
 from contextlib import suppress
 from dataclasses import replace
-from functools import partial
+from functools import cached_property, partial
 from itertools import chain, compress
 from typing import NamedTuple
 
@@ -66,7 +66,6 @@ from iotdb_cluster.storage.timeseries.read.timeline import FileBatch
 from iotdb_cluster.storage.timeseries.summaries.planning import hour_length
 from iotdb_cluster.storage.timeseries.summaries.summary import SummaryUnusable
 from iotdb_cluster.types.devices import Aggregation, DeviceScan, PartialFunction
-from iotdb_cluster.types.helpers.cached import cached_property
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 
 READ_PER_PAGE_CELL = 256

@@ -1,6 +1,7 @@
 """Finds the devices that a statement treats alike (docs/internals/reads.md, "Classes of devices")."""
 
 from collections.abc import Hashable, Mapping, Sequence
+from functools import cached_property
 from itertools import chain, repeat
 from typing import NamedTuple
 
@@ -16,7 +17,6 @@ from iotdb_cluster.storage.columns.numbering import numbered
 from iotdb_cluster.storage.columns.runs import Positions, equal_numbers
 from iotdb_cluster.storage.columns.values import Values, object_array
 from iotdb_cluster.types.helpers.bounded_cache import BoundedCache
-from iotdb_cluster.types.helpers.cached import cached_property
 from iotdb_cluster.types.path_columns import depths_of, nodes_at
 from iotdb_cluster.types.paths import nodes_of, path_above
 

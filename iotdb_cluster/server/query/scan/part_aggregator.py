@@ -9,6 +9,7 @@ Scans of devices and the builder of summaries both use this module, each with it
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from functools import cached_property
 from itertools import zip_longest
 from typing import NamedTuple, Protocol
 
@@ -39,7 +40,6 @@ from iotdb_cluster.storage.timeseries.read.chunks import (
 from iotdb_cluster.storage.timeseries.read.database_reader import DatabaseReader
 from iotdb_cluster.storage.timeseries.read.row_filter import RowFilter
 from iotdb_cluster.storage.timeseries.read.visible_cells import RowRule, existing_rows
-from iotdb_cluster.types.helpers.cached import cached_property
 from iotdb_cluster.types.schema import DataType
 
 SHORTER = 16

@@ -6,6 +6,7 @@ blocks each value of a request belongs. It does not depend on the values, so it 
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
+from functools import cached_property
 from itertools import chain
 from typing import NamedTuple
 
@@ -22,7 +23,6 @@ from iotdb_cluster.storage.columns.buffer_parts import joined_parts
 from iotdb_cluster.storage.columns.shapes import Shapes
 from iotdb_cluster.storage.columns.values import PACKED, TIME, Times, Values, native
 from iotdb_cluster.types.block import Block, Packed
-from iotdb_cluster.types.helpers.cached import cached_property
 from iotdb_cluster.types.helpers.frozen import value
 from iotdb_cluster.types.paths import check_device, stored_nodes, stored_path
 from iotdb_cluster.types.plans import InsertPlan

@@ -15,6 +15,7 @@ their tiles.
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field, replace
+from functools import cached_property
 from itertools import groupby, islice, takewhile
 from math import ceil, inf
 from typing import NamedTuple
@@ -24,7 +25,6 @@ from iotdb_cluster.storage.timeseries.parquet.file_set import FileSet
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.storage.timeseries.parquet.partitions import ORDERING_DAYS_MAX, Partition, load_of
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
-from iotdb_cluster.types.helpers.cached import cached_property
 from iotdb_cluster.types.helpers.connected_sets import connected_sets
 from iotdb_cluster.types.precision import LEAST_TIME
 from iotdb_cluster.types.spans import Span

@@ -12,6 +12,7 @@ from bisect import bisect_left, bisect_right
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
+from functools import cached_property
 from itertools import accumulate, chain, compress
 from operator import itemgetter
 from sys import intern
@@ -36,7 +37,6 @@ from iotdb_cluster.storage.columns.values import (
 )
 from iotdb_cluster.storage.timeseries.memory.deletions import Deletion, spans_left, times_within
 from iotdb_cluster.storage.timeseries.memory.name_list import NameList
-from iotdb_cluster.types.helpers.cached import cached_property
 from iotdb_cluster.types.helpers.name_caches import cache_of_names
 from iotdb_cluster.types.schema import DataType
 

@@ -11,6 +11,7 @@ from bisect import bisect_left, bisect_right
 from collections import Counter
 from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
+from functools import cached_property
 from itertools import accumulate
 from operator import attrgetter
 
@@ -33,7 +34,6 @@ from iotdb_cluster.storage.timeseries.parquet.partitions import (
 )
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.types.buckets import BUCKETS
-from iotdb_cluster.types.helpers.cached import cached_property
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.spans import Span
 

@@ -7,6 +7,7 @@ groups of a file, which are read only when they are needed.
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
+from functools import cached_property
 
 import numpy as np
 
@@ -14,7 +15,6 @@ from iotdb_cluster.storage.columns.blocks import DeviceRows, joined
 from iotdb_cluster.storage.columns.row_sizes import copied, memory_bytes, text_bytes
 from iotdb_cluster.storage.timeseries.parquet.writer import row_groups, text_groups
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
-from iotdb_cluster.types.helpers.cached import cached_property
 from iotdb_cluster.types.spans import Span
 
 Key = tuple[str, int]

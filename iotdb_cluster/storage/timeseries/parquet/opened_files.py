@@ -3,6 +3,7 @@
 from collections import OrderedDict
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
+from functools import cached_property
 from threading import Lock
 from typing import Any, NamedTuple
 
@@ -14,7 +15,6 @@ from iotdb_cluster.storage.columns.parquet_leaves import leaf_batches
 from iotdb_cluster.storage.timeseries.parquet.file_health import FileHealth
 from iotdb_cluster.storage.timeseries.parquet.format import STATISTICS_KEY
 from iotdb_cluster.types.disk import Disk
-from iotdb_cluster.types.helpers.cached import cached_property
 
 FOOTER_FACTOR, TEXT_FACTOR = 12, 5
 """The memory of an open file per byte of its footer: for Parquet's own metadata, and for our texts in the footer."""

@@ -7,6 +7,7 @@ line for each part, and the columns `SOURCE` to `LAST`.
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Collection, Container, Hashable, Iterator, Sequence
+from functools import cached_property
 from itertools import pairwise, repeat
 from operator import eq
 from typing import Literal, NamedTuple, Protocol
@@ -23,7 +24,6 @@ from iotdb_cluster.storage.timeseries.memory.memtable import MemoryBlock
 from iotdb_cluster.storage.timeseries.parquet.format import FIXED_COLUMNS, Fill
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.storage.timeseries.parquet.reader import FileAccess, FileReader
-from iotdb_cluster.types.helpers.cached import cached_property
 from iotdb_cluster.types.helpers.frozen import value
 from iotdb_cluster.types.schema import DataType
 

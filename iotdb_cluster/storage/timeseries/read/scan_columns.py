@@ -4,6 +4,7 @@ A device's *kind* is its set of measurements and types, which many devices usual
 """
 
 from collections.abc import Sequence
+from functools import cached_property
 
 import numpy as np
 
@@ -15,7 +16,6 @@ from iotdb_cluster.storage.timeseries.read.row_filter import RowFilter
 from iotdb_cluster.storage.timeseries.read.visible_cells import RowRule
 from iotdb_cluster.storage.timeseries.schema.tree import DeviceKinds
 from iotdb_cluster.types.devices import DeviceScan
-from iotdb_cluster.types.helpers.cached import cached_property
 from iotdb_cluster.types.schema import DataType
 
 _CELLS_OF_A_TEXT = 8

@@ -1,12 +1,12 @@
 """Finds the measurements of a template that a pattern matches, once for all devices that share the template."""
 
 from collections.abc import Collection, Iterator, Sequence
+from functools import cached_property
 from itertools import pairwise
 
 from iotdb_cluster.storage.timeseries.schema.templates import Template
 from iotdb_cluster.types.hash_order import in_hash_order
 from iotdb_cluster.types.helpers.bounded_cache import BoundedCache
-from iotdb_cluster.types.helpers.cached import cached_property
 from iotdb_cluster.types.patterns import Places
 from iotdb_cluster.types.schema import Measurement
 

@@ -5,10 +5,10 @@ keeps the order in which its own series were created.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
+from functools import cached_property
 from typing import NamedTuple
 
 from iotdb_cluster.storage.timeseries.schema.sizes import measurement_bytes, template_bytes
-from iotdb_cluster.types.helpers.cached import cached_property
 from iotdb_cluster.types.helpers.name_caches import cache_of_names
 from iotdb_cluster.types.schema import ALIAS, ALIGNED, DataType, Measurement, Properties
 from iotdb_cluster.types.widening import WIDENED_FROM

@@ -6,12 +6,12 @@ A *summary* is a file with the statistics of many data files in one time range, 
 from bisect import bisect_left, bisect_right
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
+from functools import cached_property
 
 from iotdb_cluster.storage.timeseries.parquet.file_set import FileSet
 from iotdb_cluster.storage.timeseries.summaries.format import SourceFile
 from iotdb_cluster.storage.timeseries.summaries.silence import SilenceSearch, SummarizedSpan, WantedPoints
 from iotdb_cluster.storage.timeseries.summaries.summary import Summary
-from iotdb_cluster.types.helpers.cached import cached_property
 from iotdb_cluster.types.spans import Span, spans_without
 
 

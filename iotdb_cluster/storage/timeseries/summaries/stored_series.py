@@ -6,6 +6,7 @@ import zlib
 from bisect import bisect_left
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from functools import cached_property
 from itertools import pairwise
 from operator import itemgetter
 
@@ -17,7 +18,6 @@ from iotdb_cluster.storage.columns.frames import ranges
 from iotdb_cluster.storage.columns.runs import Positions
 from iotdb_cluster.storage.columns.series_table import SeriesTable
 from iotdb_cluster.storage.timeseries.parquet.packed_arrays import PackedArrays, pack
-from iotdb_cluster.types.helpers.cached import cached_property
 from iotdb_cluster.types.schema import DataType
 
 _TEXT_MAX_BYTES = 1 << 30

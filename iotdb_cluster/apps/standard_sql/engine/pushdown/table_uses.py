@@ -4,6 +4,7 @@ The rules that shrink a scan decide on this basis, whatever else the SELECT join
 """
 
 from dataclasses import dataclass
+from functools import cached_property
 
 from sqlglot import exp
 
@@ -17,7 +18,6 @@ from iotdb_cluster.apps.standard_sql.engine.pushdown.joins import is_nearest_par
 from iotdb_cluster.apps.standard_sql.engine.statement import Statement
 from iotdb_cluster.apps.standard_sql.engine.tables import TIME, Table
 from iotdb_cluster.apps.standard_sql.engine.templates import find_all, without_parentheses
-from iotdb_cluster.types.helpers.cached import cached_property
 
 
 @dataclass(frozen=True)

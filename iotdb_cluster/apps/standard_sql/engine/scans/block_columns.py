@@ -1,6 +1,7 @@
 """Converts a block of rows from the nodes to the Arrow columns of a table."""
 
 from collections.abc import Callable, Iterator, Mapping
+from functools import cached_property
 
 import numpy as np
 import pyarrow as pa
@@ -14,7 +15,6 @@ from iotdb_cluster.client.calls.device_calls import DeviceBlock
 from iotdb_cluster.storage.columns.arrow_arrays import column_to_arrow
 from iotdb_cluster.storage.columns.blocks import ColumnKey
 from iotdb_cluster.storage.columns.widening import check_no_wider
-from iotdb_cluster.types.helpers.cached import cached_property
 from iotdb_cluster.types.schema import DataType
 from iotdb_cluster.types.widening import wider_types
 

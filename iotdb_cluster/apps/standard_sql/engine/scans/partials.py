@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
-from functools import partial
+from functools import cached_property, partial
 from math import gcd
 from typing import NamedTuple
 
@@ -18,7 +18,6 @@ from iotdb_cluster.apps.standard_sql.engine.times import SECOND_US, TIMESTAMPTZ,
 from iotdb_cluster.apps.standard_sql.engine.zones import REGULAR_SINCE_US
 from iotdb_cluster.client.calls.device_calls import DeviceBlock
 from iotdb_cluster.types.devices import LOW_BITS, Aggregation, Partial, PartialFunction
-from iotdb_cluster.types.helpers.cached import cached_property
 
 _EXACT_SUM = pa.decimal128(38, 0)
 _HALF_OF_A_SUM = pa.decimal128(19, 0)

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
-from functools import partial
+from functools import cached_property, partial
 
 import pyarrow as pa
 
@@ -18,7 +18,6 @@ from iotdb_cluster.apps.standard_sql.engine.scans.limits import (
 from iotdb_cluster.apps.standard_sql.engine.scans.selection import Selection
 from iotdb_cluster.client.calls.device_calls import DeviceBlock
 from iotdb_cluster.types.devices import RowChoice, RowLimit
-from iotdb_cluster.types.helpers.cached import cached_property
 
 
 @dataclass(frozen=True)

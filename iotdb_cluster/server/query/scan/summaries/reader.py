@@ -7,7 +7,7 @@ in memory, or of series whose type was widened.
 
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass
-from functools import partial
+from functools import cached_property, partial
 from typing import NamedTuple
 
 import numpy as np
@@ -23,7 +23,6 @@ from iotdb_cluster.storage.timeseries.read.timeline import FileBatch
 from iotdb_cluster.storage.timeseries.summaries.format import as_integers
 from iotdb_cluster.storage.timeseries.summaries.stored_series import StoredSeries
 from iotdb_cluster.storage.timeseries.summaries.summary import Summary
-from iotdb_cluster.types.helpers.cached import cached_property
 from iotdb_cluster.types.schema import DataType
 from iotdb_cluster.types.spans import Span
 
